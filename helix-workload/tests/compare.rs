@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use helix_workload::compare::{self, CompareOptions, ROWS, Scale, System};
+use helix_workload::compare::{self, CompareOptions, KafkaPart, ROWS, Scale, System};
 use helix_workload::progress::Progress;
 use helix_workload::server_binary::server_binary;
 
@@ -45,6 +45,9 @@ fn every_row_can_be_measured_without_errors() {
     let page = directory.join("page.md");
     compare::write_page(&results, &page).unwrap_or_else(|error| panic!("{error}"));
     let text = std::fs::read_to_string(&page).unwrap();
-    assert!(ROWS.iter().all(|row| text.contains(&format!("## {}\n", row.name))), "{text}");
+    for row in ROWS {
+        let needs_java = row.kafka == KafkaPart::BrokerAndClient;
+        assert_eq!(text.contains(&format!("## {}\n", row.name)), !needs_java, "{}: {text}", row.name);
+    }
     std::fs::remove_dir_all(&directory).unwrap();
 }

@@ -1,7 +1,7 @@
 //! The clusters to measure. They start when the first row needs them and then keep running, so that both
 //! systems are warm.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 use super::error::CompareError;
 use super::full_memory::FullMemory;
 use super::producer_load::{ProducerLoad, profile};
+use super::row::KafkaPart;
 use super::scale::Scale;
 use super::system::{ClusterInfo, System};
 use crate::certificates::{self, Authority};
@@ -76,12 +77,19 @@ impl Clusters {
     }
 
     /// The systems to measure for a row, in order.
-    pub(super) fn systems(&self, against_kafka: bool) -> Vec<System> {
-        if against_kafka && self.options.kafka_libs.is_some() {
-            vec![System::Helix, System::Kafka]
-        } else {
-            vec![System::Helix]
+    pub(super) fn systems(&self, kafka: KafkaPart) -> Vec<System> {
+        match (kafka, &self.options.kafka_libs) {
+            (KafkaPart::Nothing, _) | (KafkaPart::Broker, None) => vec![System::Helix],
+            (KafkaPart::BrokerAndClient, None) => Vec::new(),
+            (_, Some(_)) => vec![System::Helix, System::Kafka],
         }
+    }
+
+    /// The directory with Apache Kafka's jar files.
+    pub(super) fn kafka_libs(&self) -> Result<&Path, CompareError> {
+        self.options.kafka_libs.as_deref().ok_or_else(|| {
+            CompareError::Invalid("the directory of Apache Kafka's jar files is not given".into())
+        })
     }
 
     /// If the options say so, fills the machine's memory with page cache and waits until everything written
@@ -284,11 +292,8 @@ impl Clusters {
 
     fn kafka(&mut self) -> Result<ClusterInfo, CompareError> {
         if self.kafka.is_none() {
-            let libs = self.options.kafka_libs.as_deref().ok_or_else(|| {
-                CompareError::Invalid("the directory of Apache Kafka's jar files is not given".into())
-            })?;
+            let libs = self.kafka_libs()?.to_owned();
             self.progress.note("starting Apache Kafka");
-            let libs = libs.to_owned();
             let certificates = self.certificates()?;
             let cluster = KafkaCluster::start(&KafkaOptions {
                 libs,
@@ -296,7 +301,11 @@ impl Clusters {
                 directory: self.options.directory.join("kafka"),
                 nodes: NODES as usize,
                 heap: "1g",
-                settings: vec![("log.retention.check.interval.ms", "5000".into())],
+                settings: vec![
+                    ("log.retention.check.interval.ms", "5000".into()),
+                    // Otherwise it removes the files of a deleted topic during the next measurement.
+                    ("log.segment.delete.delay.ms", "1000".into()),
+                ],
             })?;
             let info = ClusterInfo::of_kafka(&cluster);
             self.kafka = Some(cluster);

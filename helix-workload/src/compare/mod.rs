@@ -24,6 +24,7 @@ mod results;
 mod row;
 mod rows;
 mod rows_groups;
+mod rows_java;
 mod rows_latency;
 mod rows_load;
 mod rows_partitions;
@@ -39,7 +40,7 @@ use std::time::Duration;
 pub use error::CompareError;
 pub use page::write as write_page;
 pub use results::Results;
-pub use row::Row;
+pub use row::{KafkaPart, Row};
 pub use rows::ROWS;
 pub use scale::Scale;
 pub use system::System;
@@ -93,11 +94,15 @@ pub fn run(options: &CompareOptions, progress: Progress) -> Results {
     let mut results = Results::new(options.about.clone());
     let mut clusters = Clusters::new(options.clusters(), progress);
     for row in &options.rows {
+        if clusters.systems(row.kafka).is_empty() {
+            progress.note(&format!("SKIPPED: {}, because it needs Apache Kafka's jar files", row.name));
+            continue;
+        }
         let mut rounds = Vec::new();
         let mut faults = Vec::new();
         for number in 1..=options.rounds {
             let mut round = Round::default();
-            for system in clusters.systems(row.against_kafka) {
+            for system in clusters.systems(row.kafka) {
                 progress.note(&format!("{} (round {number} of {}): {system}", row.name, options.rounds));
                 let settled = clusters.settle();
                 let measured = settled.and_then(|()| (row.measure)(&mut clusters, system));

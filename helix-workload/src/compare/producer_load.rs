@@ -7,6 +7,7 @@ use super::scale::Scale;
 use super::system::ClusterInfo;
 use crate::bench::{self, BenchOptions};
 use crate::client::{ClusterClient, TopicSpec};
+use crate::process::reset_peak;
 use crate::profile::Profile;
 use crate::progress::Progress;
 use crate::report::Report;
@@ -44,6 +45,7 @@ impl ProducerLoad {
             floor_directory: None,
             verify: self.verify,
         };
+        info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
         let report = bench::run(&options, &self.progress)?;
         ClusterClient::new(&info.bootstrap)?.delete_topic(&options.topic.name)?;
         report.fault().map_or(Ok(report), |fault| Err(CompareError::Invalid(fault)))

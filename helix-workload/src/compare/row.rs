@@ -16,14 +16,25 @@ pub struct Row {
     pub title: &'static str,
     /// How it is measured, if the title does not say so.
     pub method: &'static str,
-    /// Whether Apache Kafka is measured as well.
-    pub against_kafka: bool,
+    /// What it uses of Apache Kafka.
+    pub kafka: KafkaPart,
     /// The figure that the plot shows.
     pub plotted: &'static str,
     /// The targets for its figures.
     pub targets: &'static [Target],
     /// Measures the workload once.
     pub(super) measure: fn(&mut Clusters, System) -> Result<Figures, CompareError>,
+}
+
+/// What a row uses of Apache Kafka.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KafkaPart {
+    /// Only Helix is measured.
+    Nothing,
+    /// Its broker is measured as well, if its jar files are given.
+    Broker,
+    /// Its client also makes the load, so the row is left out without its jar files.
+    BrokerAndClient,
 }
 
 /// A target for one figure.

@@ -8,8 +8,10 @@ use super::figures::{
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
-use super::row::{Row, Target};
-use super::{rows_groups, rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start};
+use super::row::{KafkaPart, Row, Target};
+use super::{
+    rows_groups, rows_java, rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start,
+};
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
                            is measured first; latency counts from when a request was due";
@@ -18,13 +20,20 @@ const fn target(figure: &'static str, basis: Basis, bound: Bound) -> Target {
     Target { figure, basis, bound }
 }
 
+const SIX_PRODUCERS_TARGETS: &[Target] = &[
+    target(MB_PER_S, Kafka, AtLeast(2.0)),
+    target(CPU_PER_GB, Kafka, AtMost(0.3)),
+    target(PEAK_MB, Kafka, AtMost(0.2)),
+    target(PEAK_MB, One, AtMost(200.0)),
+];
+
 /// All rows, in the order in which they are measured.
 pub static ROWS: &[Row] = &[
     Row {
         name: "one-producer",
         title: "1 librdkafka producer, 12 partitions",
         method: "throughput profile: 2000 messages of 1 KiB in flight, linger 5 ms; everything that Helix acknowledged is read back",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MB_PER_S,
         targets: &[target(MB_PER_S, Kafka, AtLeast(2.0)), target(CPU_PER_GB, Kafka, AtMost(0.3))],
         measure: rows_load::one_producer,
@@ -33,17 +42,27 @@ pub static ROWS: &[Row] = &[
         name: "six-producers",
         title: "6 librdkafka producers, 12 partitions",
         method: "as above, six of them in one process",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MB_PER_S,
-        targets: &[target(MB_PER_S, Kafka, AtLeast(2.0)), target(CPU_PER_GB, Kafka, AtMost(0.3))],
+        targets: SIX_PRODUCERS_TARGETS,
         measure: rows_load::six_producers,
+    },
+    Row {
+        name: "java-producers",
+        title: "6 Java producers, 12 partitions",
+        method: "as above with Apache Kafka's own client, idempotent, with batches of up to 256 KiB; measured after \
+                 the client has written 1.5 GB",
+        kafka: KafkaPart::BrokerAndClient,
+        plotted: MB_PER_S,
+        targets: SIX_PRODUCERS_TARGETS,
+        measure: rows_java::java_producers,
     },
     Row {
         name: "own-load",
         title: "own load generator, 12 partitions",
         method: "`flood`: 6 connections, 5 requests of 100 messages of 1 KiB in flight on each; both floors are \
                  measured before and after: one overwrites a file in a circle, one keeps what it writes, as a log must",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MB_PER_S,
         targets: &[
             target(MB_PER_S, Own(FLOOR), AtLeast(0.6)),
@@ -55,7 +74,7 @@ pub static ROWS: &[Row] = &[
         name: "tls",
         title: "own load generator over TLS, 12 partitions",
         method: "as above, on connections with TLS 1.3; nodes talk to each other without it",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: CPU_PER_GB,
         targets: &[target(CPU_PER_GB, Kafka, AtMost(0.5))],
         measure: rows_load::tls,
@@ -64,7 +83,7 @@ pub static ROWS: &[Row] = &[
         name: "stress",
         title: "stress profile: 12 librdkafka producers, 4000 messages in flight each",
         method: "peak memory of a process since the start of the row",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: PEAK_MB,
         targets: &[
             target(PEAK_MB, Kafka, AtMost(0.2)),
@@ -77,7 +96,7 @@ pub static ROWS: &[Row] = &[
         name: "sustained",
         title: "full load for minutes while retention deletes",
         method: "`flood` as above on a topic that keeps 50 MB of each partition; retention and reclaiming run every 5 s",
-        against_kafka: false,
+        kafka: KafkaPart::Nothing,
         plotted: P999_MS,
         targets: &[
             target(P999_MS, One, AtMost(60.0)),
@@ -90,7 +109,7 @@ pub static ROWS: &[Row] = &[
         name: "latency",
         title: "5,000 messages/s, linger 0",
         method: "4 librdkafka producers; latency from handing a message to the client until its acknowledgement",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: P99_MS,
         targets: &[target(P99_MS, Kafka, AtMost(1.0 / 3.0)), target(P999_MS, Kafka, AtMost(1.0 / 3.0))],
         measure: rows_latency::latency,
@@ -100,7 +119,7 @@ pub static ROWS: &[Row] = &[
         title: "fsync mode, 6 librdkafka producers",
         method: "Helix with `--write-durability fsync`, Apache Kafka with `flush.messages=1`; the floor here waits for an \
                  fdatasync on each of three replicas, which covers everything that has arrived by then",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MB_PER_S,
         targets: &[target(MB_PER_S, Kafka, AtLeast(3.0)), target(MB_PER_S, Own(FLOOR), AtLeast(0.6))],
         measure: rows_load::fsync,
@@ -109,7 +128,7 @@ pub static ROWS: &[Row] = &[
         name: "loads",
         title: "latency at 5 %, 50 % and 80 % of the maximum load",
         method: LOADS_METHOD,
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: LOAD_50.p99_ms,
         targets: &[],
         measure: rows_latency::loads,
@@ -118,7 +137,7 @@ pub static ROWS: &[Row] = &[
         name: "loads-fsync",
         title: "the same in fsync mode",
         method: LOADS_METHOD,
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: LOAD_50.p99_ms,
         targets: &[],
         measure: rows_latency::loads_fsync,
@@ -127,7 +146,7 @@ pub static ROWS: &[Row] = &[
         name: "small",
         title: "100-byte messages, 200 connections, linger 0",
         method: "`flood`: one message per request, one request in flight on each connection",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: REQUESTS_PER_S,
         targets: &[target(REQUESTS_PER_S, Kafka, AtLeast(2.0))],
         measure: rows_load::small,
@@ -136,7 +155,7 @@ pub static ROWS: &[Row] = &[
         name: "spread",
         title: "100-byte messages over 1,000 partitions, linger 5 ms",
         method: "`flood`: 6 connections, 5 requests in flight on each; a request has one message for each of 100 partitions",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MESSAGES_PER_S,
         targets: &[
             target(MESSAGES_PER_S, One, AtLeast(105_000.0)),
@@ -149,7 +168,7 @@ pub static ROWS: &[Row] = &[
         title: "8 MiB messages together with 1 KiB messages",
         method: "`flood`: 200 requests/s of one message of 1 KiB on 4 connections, first alone, then with 6 requests/s of 8 MiB on \
                  2 other connections; latency counts from when a request was due",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: P99_MS,
         targets: &[target(P99_MS, Own(ALONE_P99_MS), AtMost(3.0))],
         measure: rows_load::mixed,
@@ -158,7 +177,7 @@ pub static ROWS: &[Row] = &[
         name: "fetch",
         title: "reading back what was written, 2 librdkafka readers",
         method: "once right after writing, and once after removing everything from the page cache",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: HOT_CPU_PER_GB,
         targets: &[target(HOT_CPU_PER_GB, Kafka, AtMost(1.0)), target(COLD_CPU_PER_GB, Kafka, AtMost(0.7))],
         measure: rows_read::fetch,
@@ -168,7 +187,7 @@ pub static ROWS: &[Row] = &[
         title: "catching up from disk while others write",
         method: "200 requests/s of one message of 1 KiB on 4 connections, first alone, then while 2 librdkafka readers read a topic \
                  repeatedly, each time after it was removed from the page cache",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: P99_MS,
         targets: &[],
         measure: rows_read::catching_up,
@@ -177,7 +196,7 @@ pub static ROWS: &[Row] = &[
         name: "consumers",
         title: "50 consumers on one topic",
         method: "50 librdkafka clients at once; each reads the whole topic repeatedly",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: MB_PER_S,
         targets: &[],
         measure: rows_read::consumers,
@@ -187,7 +206,7 @@ pub static ROWS: &[Row] = &[
         title: "consumers that do not read the responses to their requests",
         method: "15 connections, each with 20 fetches of everything whose responses are not read; 200 requests/s of one message of 1 KiB \
                  before and during this, and then 2 librdkafka readers that do read",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: P99_MS,
         targets: &[],
         measure: rows_read::slow_consumers,
@@ -196,7 +215,7 @@ pub static ROWS: &[Row] = &[
         name: "idle",
         title: "10,000 partitions on each of three nodes, idle",
         method: "a restart lasts from the start of the process until `/health/ready` succeeds",
-        against_kafka: false,
+        kafka: KafkaPart::Nothing,
         plotted: IDLE_PERCENT,
         targets: &[
             target(IDLE_PERCENT, One, AtMost(5.0)),
@@ -209,7 +228,7 @@ pub static ROWS: &[Row] = &[
         name: "failover",
         title: "a leader killed with 10,000 partitions",
         method: "kill -9 of one node of three; then a message to every partition, retried until each is acknowledged",
-        against_kafka: false,
+        kafka: KafkaPart::Nothing,
         plotted: WRITABLE_S,
         targets: &[target(WRITABLE_S, One, AtMost(3.0))],
         measure: rows_partitions::failover,
@@ -218,7 +237,7 @@ pub static ROWS: &[Row] = &[
         name: "cold-start",
         title: "start of a single node with 10 GB stored, until its first acknowledgement",
         method: "the node was stopped with SIGTERM, and its files were removed from the page cache",
-        against_kafka: false,
+        kafka: KafkaPart::Nothing,
         plotted: FIRST_ACK_S,
         targets: &[target(FIRST_ACK_S, One, AtMost(1.0))],
         measure: rows_start::cold_start,
@@ -230,7 +249,7 @@ pub static ROWS: &[Row] = &[
                  1 KiB to another topic, whose latency is measured from when a request was due; the same for a quarter of the time without \
                  retention; retention and reclaiming run every second; the disk space of all data directories is sampled ten times a second; the \
                  bound is explained in operations.md",
-        against_kafka: false,
+        kafka: KafkaPart::Nothing,
         plotted: PEAK_DISK_MB,
         targets: &[
             target(PEAK_DISK_MB, Own(DISK_BOUND_MB), AtMost(1.0)),
@@ -246,7 +265,7 @@ pub static ROWS: &[Row] = &[
         method: "one connection per member, all in one process, with the defaults of Kafka's clients: heartbeats every 3 s, a session timeout of \
                  45 s. After one unmeasured run: the time from the first member's start until all groups are stable; a minute of heartbeats; and \
                  the time from killing the node that coordinates the most groups until all of its members have failed over and all groups are stable",
-        against_kafka: true,
+        kafka: KafkaPart::Broker,
         plotted: GROUPS_AGAIN_S,
         targets: &[
             target(GROUPS_STABLE_S, Kafka, AtMost(1.0)),
@@ -280,6 +299,6 @@ mod tests {
     #[test]
     fn rows_without_kafka_have_no_targets_relative_to_it() {
         let relative = |row: &Row| row.targets.iter().any(|target| target.basis == Kafka);
-        assert!(ROWS.iter().all(|row| row.against_kafka || !relative(row)));
+        assert!(ROWS.iter().all(|row| row.kafka != KafkaPart::Nothing || !relative(row)));
     }
 }

@@ -14,7 +14,6 @@ use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
 use crate::flood::{self, FloodOptions, FloodReport, Stream, TlsTarget};
 use crate::floor::{self, Durability, Floor, WrittenData};
-use crate::process::reset_peak;
 use crate::report::{Latency, Report};
 
 /// The small messages whose latency is measured while something else happens.
@@ -49,11 +48,9 @@ fn producers(
 pub(super) fn stress(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let info = clusters.three_nodes(system)?;
     let profile = profile("stress", clusters.scale(), clusters.scale().stress);
-    info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
     let report = clusters.producer_load(system, profile).run_on(&info)?;
     let elections = report.counters.and_then(|counters| counters.elections);
-    let peak_mb = report.brokers.map(|brokers| brokers.peak_mb_of_one);
-    Ok(throughput(&report).with_known(PEAK_MB, peak_mb).with_known(ELECTIONS, elections))
+    Ok(throughput(&report).with_known(ELECTIONS, elections))
 }
 
 pub(super) fn fsync(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -210,7 +207,8 @@ fn throughput(report: &Report) -> Figures {
     let figures = Figures::default()
         .with(MB_PER_S, report.mb_per_s)
         .with(CLIENT_CPU_PER_GB, report.client_cpu_s_per_gb)
-        .with_known(CPU_PER_GB, report.brokers.map(|brokers| brokers.cpu_s_per_gb));
+        .with_known(CPU_PER_GB, report.brokers.map(|brokers| brokers.cpu_s_per_gb))
+        .with_known(PEAK_MB, report.brokers.map(|brokers| brokers.peak_mb_of_one));
     with_latency(figures, &report.latency)
 }
 
