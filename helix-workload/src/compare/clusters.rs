@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 use super::error::CompareError;
 use super::full_memory::FullMemory;
 use super::producer_load::{ProducerLoad, profile};
+use super::removals;
 use super::row::KafkaPart;
 use super::scale::Scale;
 use super::system::{ClusterInfo, System};
@@ -92,8 +93,8 @@ impl Clusters {
         })
     }
 
-    /// If the options say so, fills the machine's memory with page cache and waits until everything written
-    /// earlier is on disk.
+    /// If the options say so, waits until deleted topics are gone, fills the machine's memory with page cache,
+    /// and waits until everything written earlier is on disk.
     pub(super) fn settle(&mut self) -> Result<(), CompareError> {
         if !self.options.settle {
             return Ok(());
@@ -103,6 +104,7 @@ impl Clusters {
             Some(memory) => memory,
             none => none.insert(FullMemory::new(&self.options.directory).map_err(filling())?),
         };
+        removals::wait_for_end(&self.options.directory)?;
         memory.fill().map_err(filling())?;
         rustix::fs::sync();
         Ok(())
@@ -173,7 +175,7 @@ impl Clusters {
             System::Helix => {
                 let cluster = match self.helix_fsync.take() {
                     Some(running) => running,
-                    None => self.start_helix("helix-fsync", NODES, "fsync", &[])?,
+                    None => self.start_helix("helix-fsync", NODES, "fsync", &[removals::helix_setting()])?,
                 };
                 Ok(ClusterInfo::of(self.helix_fsync.insert(cluster)))
             }
@@ -245,7 +247,8 @@ impl Clusters {
     /// Starts the usual cluster, whose nodes have a second listener with TLS.
     fn start_with_tls(&mut self) -> Result<Cluster, CompareError> {
         let certificates = self.certificates()?.display().to_string();
-        let mut cluster = Cluster::prepare(self.helix_options("helix", NODES, "replication-only", &[]))?;
+        let options = self.helix_options("helix", NODES, "replication-only", &[removals::helix_setting()]);
+        let mut cluster = Cluster::prepare(options)?;
         for (id, port) in cluster.ids().into_iter().zip(free_ports(NODES as usize)?) {
             let listeners = format!("PLAINTEXT://{},SSL://127.0.0.1:{port}", cluster.kafka_address(id));
             let settings = [("listeners", listeners), ("ssl.keystore.location", certificates.clone())];
@@ -301,11 +304,7 @@ impl Clusters {
                 directory: self.options.directory.join("kafka"),
                 nodes: NODES as usize,
                 heap: "1g",
-                settings: vec![
-                    ("log.retention.check.interval.ms", "5000".into()),
-                    // Otherwise it removes the files of a deleted topic during the next measurement.
-                    ("log.segment.delete.delay.ms", "1000".into()),
-                ],
+                settings: vec![("log.retention.check.interval.ms", "5000".into()), removals::kafka_setting()],
             })?;
             let info = ClusterInfo::of_kafka(&cluster);
             self.kafka = Some(cluster);

@@ -4,7 +4,7 @@
 //! * `row` defines what a row is, `rows` lists all rows, and the modules `rows_*` measure them;
 //! * `clusters` runs the clusters to measure, and `producer_load` runs librdkafka producers on them;
 //! * `full_memory` fills the machine's memory first, so that no system is measured on memory that was never
-//!   used before;
+//!   used before, and `removals` waits until the topics of the last measurement are gone;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
 //!   round;
 //! * `page` and `plot` write the page.
@@ -20,6 +20,7 @@ mod page;
 mod plot;
 mod probe;
 mod producer_load;
+mod removals;
 mod results;
 mod row;
 mod rows;

@@ -79,21 +79,22 @@ pub(super) fn own_load(clusters: &mut Clusters, system: System) -> Result<Figure
     let info = clusters.three_nodes(system)?;
     let measured = clusters.scale().measured;
     let topic = clusters.topic(PARTITIONS, &[]);
-    let before = both_floors(clusters)?;
+    let floors = |clusters: &Clusters| (system == System::Helix).then(|| both_floors(clusters)).transpose();
+    let before = floors(clusters)?;
     clusters.settle()?;
     let report = flood_with(clusters, &info, topic, &[Stream::default()], measured)?;
     clusters.settle()?;
-    let after = both_floors(clusters)?;
+    let both = before.zip(floors(clusters)?);
+    let mean = |of: fn(&BothFloors) -> f64| {
+        both.as_ref().map(|(before, after)| f64::midpoint(of(before), of(after)))
+    };
     let figures = Figures::default()
         .with(MB_PER_S, report.mb_per_s)
         .with(CLIENT_CPU_PER_GB, report.client_cpu_s_per_gb)
         .with_known(CPU_PER_GB, report.broker_cpu_s_per_gb)
-        .with(FLOOR, f64::midpoint(before.overwriting.mb_per_s, after.overwriting.mb_per_s))
-        .with(KEEPING_FLOOR, f64::midpoint(before.keeping.mb_per_s, after.keeping.mb_per_s))
-        .with(
-            KEEPING_FLOOR_CPU_PER_GB,
-            f64::midpoint(before.keeping.cpu_s_per_gb, after.keeping.cpu_s_per_gb),
-        );
+        .with_known(FLOOR, mean(|floors| floors.overwriting.mb_per_s))
+        .with_known(KEEPING_FLOOR, mean(|floors| floors.keeping.mb_per_s))
+        .with_known(KEEPING_FLOOR_CPU_PER_GB, mean(|floors| floors.keeping.cpu_s_per_gb));
     Ok(with_latency(figures, &report.streams[0].latency))
 }
 
