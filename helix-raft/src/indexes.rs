@@ -1,12 +1,18 @@
 //! What a shard keeps over all its groups, so that it need not visit each of them: which have work, which wait
 //! for a timeout, which concern another replica, and which hold entries in memory.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::digest::{Contribution, Digests};
 use crate::group::{DigestInputs, Group};
 use crate::peers::Context;
 use crate::types::{BUCKETS, Bucket, GroupId, Payload, ReplicaId};
+
+/// The tick in which a group last got entries, and its bytes in memory then. Of groups that are equally busy
+/// the largest loses entries first; otherwise the same ones would always lose all of theirs.
+pub(crate) type LastUse = (u64, Reverse<usize>);
 
 /// What the indexes contain about one group.
 #[derive(Debug, Default)]
@@ -21,8 +27,7 @@ pub(crate) struct Indexed {
     /// The replicas whose liveness matters to this group, as listed in `groups_by_replica`.
     related_replicas: Vec<ReplicaId>,
     tail_bytes: usize,
-    /// The tick in which the group last got entries.
-    last_used: u64,
+    last_used: LastUse,
 }
 
 impl Indexed {
@@ -45,7 +50,7 @@ pub(crate) struct Indexes {
     /// Bytes of entries in memory.
     pub(crate) tail_bytes: usize,
     /// Groups with entries in memory, least recently used first.
-    tails: BTreeSet<(u64, GroupId)>,
+    tails: BTreeSet<(LastUse, GroupId)>,
     /// Number of ticks so far. Uses in the same tick count as simultaneous, so that a busy group rarely moves
     /// in the order of `tails`.
     ticks: u64,
@@ -98,8 +103,8 @@ impl Indexes {
         }
         self.tail_bytes = self.tail_bytes + bytes - before;
         let last_used = indexed.last_used;
-        if bytes > before {
-            indexed.last_used = self.ticks;
+        if bytes > before && (before == 0 || last_used.0 != self.ticks) {
+            indexed.last_used = (self.ticks, Reverse(bytes));
         }
         if before > 0 && bytes > 0 && indexed.last_used == last_used {
             return;
@@ -122,9 +127,8 @@ impl Indexes {
     }
 
     /// The next group with entries in memory, in the order of their last use. `after` is the previous one.
-    pub(crate) fn next_tail(&self, after: Option<(u64, GroupId)>) -> Option<(u64, GroupId)> {
-        let from = after.map_or((0, GroupId(0)), |(last_used, id)| (last_used, GroupId(id.0 + 1)));
-        self.tails.range(from..).next().copied()
+    pub(crate) fn next_tail(&self, after: Option<(LastUse, GroupId)>) -> Option<(LastUse, GroupId)> {
+        self.tails.range((after.map_or(Unbounded, Excluded), Unbounded)).next().copied()
     }
 
     /// The number of groups that the next tick concerns.
@@ -174,8 +178,16 @@ mod tests {
     const TWO: GroupId = GroupId(2);
 
     fn tails(indexes: &Indexes) -> Vec<GroupId> {
-        let next = |last: &(u64, GroupId)| indexes.next_tail(Some(*last));
+        let next = |last: &(LastUse, GroupId)| indexes.next_tail(Some(*last));
         std::iter::successors(indexes.next_tail(None), next).map(|(_, id)| id).collect()
+    }
+
+    #[test]
+    fn the_largest_of_equally_busy_groups_comes_first() {
+        let mut indexes = Indexes::default();
+        indexes.update_tail(ONE, &mut Indexed::default(), 10);
+        indexes.update_tail(TWO, &mut Indexed::default(), 20);
+        assert_eq!(tails(&indexes), [TWO, ONE]);
     }
 
     #[test]

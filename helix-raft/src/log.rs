@@ -144,7 +144,8 @@ impl<P: Payload> RaftLog<P> {
 
     /// First index in memory; the one after the last index if there is none.
     pub(crate) fn tail_first(&self) -> Index {
-        self.tail.front().map_or(self.last().index.next(), |entry| entry.index)
+        // The oldest entry has this index too, but is rarely in the processor's cache.
+        Index(self.last().index.next().get() - self.tail.len() as u64)
     }
 
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {

@@ -1,7 +1,7 @@
 //! The consensus groups of one shard. A tick visits only the groups that wait for a timeout, and `take_ready`
 //! only those to which something happened.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 use crate::config::{
     AddGroupError, ConfirmError, GroupOptions, MultiRaftConfig, ProposeError, TransferError,
@@ -47,7 +47,7 @@ struct Slot<P> {
 #[derive(Debug)]
 pub struct MultiRaft<P> {
     cx: Context,
-    slots: BTreeMap<GroupId, Slot<P>>,
+    slots: FxHashMap<GroupId, Box<Slot<P>>>,
     indexes: Indexes,
     ticks_visited: u64,
 }
@@ -57,7 +57,7 @@ impl<P: Payload> MultiRaft<P> {
     pub fn new(config: MultiRaftConfig) -> MultiRaft<P> {
         MultiRaft {
             cx: Context::new(config),
-            slots: BTreeMap::new(),
+            slots: FxHashMap::default(),
             indexes: Indexes::default(),
             ticks_visited: 0,
         }
@@ -81,7 +81,7 @@ impl<P: Payload> MultiRaft<P> {
             return Err(AddGroupError::Exists(id));
         }
         let group = Group::open(&self.cx, id, options)?;
-        self.slots.insert(id, Slot { group, indexed: Indexed::default() });
+        self.slots.insert(id, Box::new(Slot { group, indexed: Indexed::default() }));
         self.with_group(id, |_, _| ());
         Ok(())
     }
@@ -95,7 +95,9 @@ impl<P: Payload> MultiRaft<P> {
 
     /// The ids of all groups.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
-        self.slots.keys().copied()
+        let mut groups: Vec<GroupId> = self.slots.keys().copied().collect();
+        groups.sort_unstable();
+        groups.into_iter()
     }
 
     /// The status of a group.
@@ -116,7 +118,7 @@ impl<P: Payload> MultiRaft<P> {
 
     /// Runs `act` on a group, then updates the indexes over all groups.
     fn with_group<R>(&mut self, id: GroupId, act: impl FnOnce(&mut Group<P>, &Context) -> R) -> Option<R> {
-        let Slot { group, indexed } = self.slots.get_mut(&id)?;
+        let Slot { group, indexed } = self.slots.get_mut(&id).map(Box::as_mut)?;
         let result = act(group, &self.cx);
         self.indexes.update(id, indexed, group, &self.cx);
         Some(result)
@@ -368,7 +370,7 @@ impl<P: Payload> MultiRaft<P> {
         let tell_commits = dirty.len() < MANY_GROUPS;
         let mut result = Vec::with_capacity(dirty.len());
         for id in dirty {
-            let Some(Slot { group, indexed }) = self.slots.get_mut(&id) else { continue };
+            let Some(Slot { group, indexed }) = self.slots.get_mut(&id).map(Box::as_mut) else { continue };
             let ready = group.take_ready(&self.cx, tell_commits);
             self.indexes.update(id, indexed, group, &self.cx);
             indexed.visited();
@@ -430,7 +432,7 @@ impl<P: Payload> MultiRaft<P> {
         {
             last = Some(least_used);
             let (_, id) = least_used;
-            if let Some(Slot { group, indexed }) = self.slots.get_mut(&id) {
+            if let Some(Slot { group, indexed }) = self.slots.get_mut(&id).map(Box::as_mut) {
                 group.trim_tail(self.indexes.tail_bytes - wanted_bytes);
                 self.indexes.update_tail(id, indexed, group.log().tail_bytes());
             }

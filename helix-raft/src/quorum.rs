@@ -49,7 +49,13 @@ pub fn vote_result(membership: &Membership, vote: impl Fn(ReplicaId) -> Option<b
 }
 
 fn half_index(voters: &[ReplicaId], position: impl Fn(ReplicaId) -> Index) -> Option<Index> {
-    let mut positions: Vec<Index> = voters.iter().map(|voter| position(*voter)).collect();
+    // This runs for each response, so groups of the usual sizes allocate nothing.
+    let (mut few, mut many) = ([Index::ZERO; 7], Vec::new());
+    let positions = few.get_mut(..voters.len()).unwrap_or_else(|| {
+        many.resize(voters.len(), Index::ZERO);
+        &mut many
+    });
+    positions.iter_mut().zip(voters).for_each(|(index, voter)| *index = position(*voter));
     positions.sort_unstable_by(|a, b| b.cmp(a));
     positions.get(voters.len() / 2).copied()
 }
@@ -129,5 +135,13 @@ mod tests {
         let nobody = Membership::default();
         assert_eq!(vote_result(&nobody, |_| Some(true)), VoteResult::Pending);
         assert_eq!(majority_index(&nobody, |_| Index(7)), Index::ZERO);
+    }
+
+    #[test]
+    fn groups_of_any_size_have_the_index_of_their_middle_voter() {
+        for (count, middle) in [(1, 1), (7, 4), (8, 4), (9, 5)] {
+            let voters: Vec<ReplicaId> = (1..=count).map(ReplicaId).collect();
+            assert_eq!(half_index(&voters, |voter| Index(voter.get())), Some(Index(middle)));
+        }
     }
 }

@@ -8,12 +8,14 @@ pub(crate) struct TermRuns {
     start: Position,
     /// First index and term of each run of equal terms after `start`.
     runs: Vec<(Index, Term)>,
+    /// The last of them, or the start. Nearly all lookups end here, without a visit to the list's memory.
+    newest: (Index, Term),
     last: Index,
 }
 
 impl TermRuns {
     pub(crate) const fn new(start: Position) -> TermRuns {
-        TermRuns { start, runs: Vec::new(), last: start.index }
+        TermRuns { start, runs: Vec::new(), newest: (start.index, start.term), last: start.index }
     }
 
     pub(crate) const fn start(&self) -> Position {
@@ -21,7 +23,7 @@ impl TermRuns {
     }
 
     pub(crate) fn last(&self) -> Position {
-        Position::new(self.last, self.runs.last().map_or(self.start.term, |run| run.1))
+        Position::new(self.last, self.newest.1)
     }
 
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
@@ -30,6 +32,9 @@ impl TermRuns {
         }
         if index < self.start.index || index > self.last {
             return None;
+        }
+        if index >= self.newest.0 {
+            return Some(self.newest.1);
         }
         let run = self.runs.partition_point(|run| run.0 <= index);
         self.runs.get(run.checked_sub(1)?).map(|run| run.1)
@@ -40,6 +45,7 @@ impl TermRuns {
         debug_assert!(through > self.last, "entries are added at the end");
         if self.last().term != term || self.runs.is_empty() {
             self.runs.push((self.last.next(), term));
+            self.update_newest();
         }
         self.last = through;
     }
@@ -51,6 +57,7 @@ impl TermRuns {
         while self.runs.last().is_some_and(|run| run.0 >= index) {
             self.runs.pop();
         }
+        self.update_newest();
     }
 
     /// Forgets all entries through `start`, which must be one of them.
@@ -66,6 +73,11 @@ impl TermRuns {
             self.last = start.index;
         }
         self.start = start;
+        self.update_newest();
+    }
+
+    fn update_newest(&mut self) {
+        self.newest = self.runs.last().copied().unwrap_or((self.start.index, self.start.term));
     }
 
     /// The highest position at or before `index` whose term is at most `term`: where two logs may still match

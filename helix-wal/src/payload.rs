@@ -58,7 +58,8 @@ impl Payload {
     }
 
     /// Like [`Payload::from_parts_verified`], for a single chunk.
-    pub(crate) fn from_bytes_verified(bytes: Bytes, crc32: u32) -> Self {
+    #[must_use]
+    pub fn from_bytes_verified(bytes: Bytes, crc32: u32) -> Self {
         Self { len: bytes.len(), chunks: Chunks::One(bytes), crc32 }
     }
 

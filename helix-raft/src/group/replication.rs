@@ -29,8 +29,9 @@ impl<P: Payload> Group<P> {
     pub(super) fn replicate(&mut self, cx: &Context, tell_commits: bool) {
         let Some(leading) = &mut self.leading else { return };
         let tell_commits = std::mem::take(&mut leading.ticked) || tell_commits;
-        let followers: Vec<ReplicaId> = leading.progress.keys().copied().collect();
-        for to in followers {
+        let mut done = 0;
+        while let Some(&to) = self.leading.as_ref().and_then(|leading| leading.progress.keys().nth(done)) {
+            done += 1;
             while self.replicate_once(cx, to) {}
             if tell_commits {
                 self.send_commit(cx, to);

@@ -230,13 +230,8 @@ impl PendingEntry {
 
     /// Responds to requests with `acks` of 0 or 1: the leader has stored the entry.
     pub(super) fn respond_acks_one(&mut self) {
-        let all = std::mem::take(&mut self.waiting);
-        for waiting in all {
-            if waiting.acks == Acks::All {
-                self.waiting.push(waiting);
-            } else {
-                waiting.reply.send(Ok(waiting.appended));
-            }
+        for waiting in self.waiting.extract_if(.., |waiting| waiting.acks != Acks::All) {
+            waiting.reply.send(Ok(waiting.appended));
         }
     }
 }

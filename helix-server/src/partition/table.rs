@@ -1,17 +1,17 @@
 //! The partition replicas of this node, for readers.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use helix_raft::GroupId;
 use parking_lot::RwLock;
+use rustc_hash::FxHashMap;
 
 use crate::partition::view::PartitionView;
 
 /// The views of this node's partition replicas, by group. Changes only when a replica is added or removed.
 #[derive(Debug, Default)]
 pub struct PartitionTable {
-    views: RwLock<HashMap<GroupId, Arc<PartitionView>>>,
+    views: RwLock<FxHashMap<GroupId, Arc<PartitionView>>>,
 }
 
 impl PartitionTable {

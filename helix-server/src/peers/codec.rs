@@ -312,7 +312,11 @@ impl Reader<'_> {
         if count > self.meta.len() / MIN_ENTRY_BYTES {
             return Err(DecodeError::Short);
         }
-        let entries = (0..count).map(|_| self.entry()).collect::<Result<_, _>>()?;
+        // Most appends have one entry, and a growing list would take the memory of four.
+        let mut entries = Vec::with_capacity(count.min(1));
+        for _ in 0..count {
+            entries.push(self.entry()?);
+        }
         Ok(Append { prev_index, prev_term, entries, commit, required, verify_through, seq })
     }
 
@@ -342,8 +346,7 @@ impl Reader<'_> {
         if crc32fast::hash(&bytes) != crc32 {
             return Err(DecodeError::Payload);
         }
-        let chunks = if bytes.is_empty() { vec![] } else { vec![bytes] };
-        let payload = Payload::from_parts_verified(chunks, crc32);
+        let payload = Payload::from_bytes_verified(bytes, crc32);
         Ok(Command { tag, base_offset, offset_count, max_timestamp_ms, payload })
     }
 

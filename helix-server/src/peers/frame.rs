@@ -169,9 +169,10 @@ pub fn encode(kind: FrameKind, meta: &[u8]) -> Result<Bytes, FrameError> {
 
 fn checksum(kind: u8, body_length: u32, meta: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&[kind]);
-    hasher.update(&body_length.to_le_bytes());
-    hasher.update(&(meta.len() as u32).to_le_bytes());
+    let mut head = [kind; 9];
+    head[1..5].copy_from_slice(&body_length.to_le_bytes());
+    head[5..].copy_from_slice(&(meta.len() as u32).to_le_bytes());
+    hasher.update(&head);
     hasher.update(meta);
     hasher.finalize()
 }

@@ -154,7 +154,7 @@ impl Shard {
     fn await_repair(&mut self, group: GroupId, waiting: AwaitsRepair) {
         let damaged = waiting.damaged;
         warn!(%group, index = %damaged, "cannot read an entry after the last checkpoint: this replica opens once the entry is readable or repaired from another node");
-        self.replicas.insert(group, Slot::AwaitsRepair(waiting));
+        self.replicas.insert(group, Slot::AwaitsRepair(Box::new(waiting)));
         self.context.repairs.report(group, damaged);
     }
 
@@ -173,10 +173,8 @@ impl Shard {
         if !matches!(self.replicas.slot_mut(group), Some(Slot::AwaitsRepair(_))) {
             return;
         }
-        let Some(Slot::AwaitsRepair(AwaitsRepair { opening, recovered, .. })) = self.replicas.remove(group)
-        else {
-            return;
-        };
+        let Some(Slot::AwaitsRepair(waiting)) = self.replicas.remove(group) else { return };
+        let AwaitsRepair { opening, recovered, .. } = *waiting;
         self.recovered.extend(recovered.map(|recovered| (group, recovered)));
         let opened = match opening {
             Opening::Metadata(members) => self.open_metadata_of(members, at_damage),
@@ -251,7 +249,7 @@ impl Shard {
                 warn!(%group, %damaged, "no other replica has the damaged entry: truncating the local log before it and marking this replica as recovering");
                 options.recovering = true;
                 let marking = Marking { options, track, machine, target_replicas };
-                self.replicas.insert(group, Slot::Marking(marking));
+                self.replicas.insert(group, Slot::Marking(Box::new(marking)));
                 self.mark_suspect(group);
             }
             Err(Unreadable::Other(reason)) => return Err(reason),

@@ -57,7 +57,7 @@ impl Shard {
 
     fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {
         self.context.metrics.replica_reset();
-        self.replicas.insert(group, Slot::Resetting(resetting));
+        self.replicas.insert(group, Slot::Resetting(Box::new(resetting)));
         self.mark_suspect(group);
     }
 
@@ -87,7 +87,7 @@ impl Shard {
     pub(super) fn on_marked_recovering(&mut self, group: GroupId) {
         match self.replicas.remove(group) {
             Some(Slot::Marking(marking)) => {
-                if let Err(reason) = self.add(group, marking) {
+                if let Err(reason) = self.add(group, *marking) {
                     self.fail_group(group, &reason);
                 }
             }
@@ -127,7 +127,7 @@ impl Shard {
             return;
         }
         let Some(Slot::Resetting(resetting)) = self.replicas.remove(group) else { return };
-        let Resetting { machine, hard_state, target_replicas } = resetting;
+        let Resetting { machine, hard_state, target_replicas } = *resetting;
         self.context.env.show(group, &Event::LogDiscarded);
         let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
         options.hard_state = hard_state;

@@ -1,10 +1,11 @@
 //! The groups of a shard. Each has one slot, which says whether its replica is in service and, if not, what
 //! it waits for.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use helix_raft::{GroupId, GroupOptions, HardState, Index, Membership, ReplicaId};
 use helix_wal::RecoveredGroup;
+use rustc_hash::FxHashMap;
 
 use super::mailbox::WantedPartition;
 use super::replica::{Machine, Replica};
@@ -13,11 +14,11 @@ use crate::entry::{Command, OffsetTrack};
 /// A group's replica on this node.
 pub(super) enum Slot {
     /// The replica opens once a damaged entry after its checkpoint has been repaired.
-    AwaitsRepair(AwaitsRepair),
+    AwaitsRepair(Box<AwaitsRepair>),
     /// The replica opens once the node's state file records that its log is suspect.
-    Marking(Marking),
+    Marking(Box<Marking>),
     /// The replica's log is being deleted; it continues with an empty one.
-    Resetting(Resetting),
+    Resetting(Box<Resetting>),
     /// The replica is in service.
     Open(Box<Replica>),
 }
@@ -104,7 +105,9 @@ impl Slot {
 /// The slots of all groups of a shard. Methods that return replicas return only those in service.
 #[derive(Default)]
 pub(super) struct Slots {
-    by_group: BTreeMap<GroupId, Slot>,
+    by_group: FxHashMap<GroupId, Slot>,
+    /// The same groups, for lists in order.
+    order: BTreeSet<GroupId>,
 }
 
 impl Slots {
@@ -114,10 +117,12 @@ impl Slots {
     }
 
     pub(super) fn insert(&mut self, group: GroupId, slot: Slot) {
+        self.order.insert(group);
         self.by_group.insert(group, slot);
     }
 
     pub(super) fn remove(&mut self, group: GroupId) -> Option<Slot> {
+        self.order.remove(&group);
         self.by_group.remove(&group)
     }
 
@@ -126,7 +131,7 @@ impl Slots {
     }
 
     pub(super) fn slots(&self) -> impl Iterator<Item = (GroupId, &Slot)> {
-        self.by_group.iter().map(|(group, slot)| (*group, slot))
+        self.order.iter().map(|group| (*group, &self.by_group[group]))
     }
 
     /// The replica of a group.
@@ -152,6 +157,7 @@ impl Slots {
         })
     }
 
+    /// All replicas, in an arbitrary order that is the same in each run.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (GroupId, &mut Replica)> {
         self.by_group.iter_mut().filter_map(|(group, slot)| match slot {
             Slot::Open(replica) => Some((*group, &mut **replica)),
