@@ -490,11 +490,22 @@ impl WalShared {
     /// Whether another segment should be prepared and no thread does so. If true, the caller must call
     /// [`WalShared::put_next`].
     pub(crate) fn begin_preparing(&self) -> bool {
-        let wanted = if self.has_room_ahead() { self.options.prepared_segments } else { 1 };
+        let wanted = if self.has_room_ahead() { self.wanted_prepared() } else { 1 };
         let mut next = self.next.lock();
         let begin = !next.preparing && next.ready.len() < wanted;
         next.preparing |= begin;
         begin
+    }
+
+    /// To prepare a file, the file system reads from the disk, which can take seconds under full load. So a
+    /// fast writer gets more segments in advance, as long as there are retired files.
+    fn wanted_prepared(&self) -> usize {
+        const MAX_FACTOR: usize = 4;
+        let usual = self.options.prepared_segments;
+        if !self.spares.lock().iter().any(|spare| spare.durable) {
+            return usual;
+        }
+        self.seals_per_look.load(Ordering::Relaxed).clamp(usual, MAX_FACTOR * usual)
     }
 
     fn has_room_ahead(&self) -> bool {

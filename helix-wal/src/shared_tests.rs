@@ -243,3 +243,18 @@ fn taking_a_segment_waits_for_the_next_one_but_not_for_later_ones() {
     assert!(shared.begin_preparing());
     assert_eq!(shared.take_next().map(|segment| segment.id), Some(SegmentId(6)), "7 is being prepared");
 }
+
+#[test]
+fn a_fast_writer_gets_more_prepared_segments_but_only_from_retired_files() {
+    let prepared = |seals_per_look, durable| {
+        let (shared, _) = shared(1);
+        shared.seals_per_look.store(seals_per_look, Ordering::Relaxed);
+        shared.spares.lock()[0].durable = durable;
+        (0..)
+            .take_while(|_| shared.begin_preparing())
+            .inspect(|id| shared.put_next(Some(segment(*id))))
+            .count()
+    };
+    assert_eq!([0, 5, 100].map(|seals| prepared(seals, true)), [2, 5, 8]);
+    assert_eq!(prepared(100, false), 2);
+}
