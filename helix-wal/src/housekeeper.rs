@@ -81,7 +81,8 @@ fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob) {
 /// Starts writing a range to the disk, and gives back the pages of ranges that are on disk by now.
 fn write_back(shared: &WalShared, segment: &Arc<Segment>, position: u64, len: u64) -> io::Result<()> {
     segment.file.start_writeback(position, len)?;
-    for (written, end) in shared.page_cache.writing_back(segment, position + len, len) {
+    let is_unfinished = |earlier: &Segment, position, len| earlier.file.is_writing_back(position, len);
+    for (written, end) in shared.page_cache.writing_back(segment, position + len, len, is_unfinished) {
         written.file.drop_cached(end)?;
     }
     Ok(())

@@ -41,6 +41,7 @@ pub struct WalOptions {
     /// wait for all of it.
     pub large_record_bytes: usize,
     /// The kernel is asked to start writeback after this many bytes, so that a later sync has little to do.
+    /// Best a multiple of 2 MiB, the size of the largest pages in the page cache.
     pub writeback_bytes: u64,
     /// Unsynced bytes are synced after this time even without a request, ...
     pub background_sync_ms: u64,
@@ -49,7 +50,7 @@ pub struct WalOptions {
     /// How many retired segment files are kept for reuse; under load, as many as are filled between two
     /// looks for dead segments. With 0, none.
     pub recycled_segments: usize,
-    /// How many segments are prepared in advance.
+    /// How many segments are prepared in advance; under load, up to four times as many.
     pub prepared_segments: usize,
     /// Random numbers keep those who choose the contents of records from making them look like frames: the
     /// checksum of a frame covers the number of its segment.

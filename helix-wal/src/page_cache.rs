@@ -78,28 +78,35 @@ impl PageCache {
     }
 
     /// The writeback of `len` bytes before `end` was started. Returns what to drop from the page cache: each
-    /// segment with the end of what is on disk.
+    /// segment with the end of what is on disk. `is_unfinished` gets position and length of an earlier range.
     pub(crate) fn writing_back(
         &self,
         segment: &Arc<Segment>,
         end: u64,
         len: u64,
+        is_unfinished: impl Fn(&Segment, u64, u64) -> bool,
     ) -> Vec<(Arc<Segment>, u64)> {
         let mut writing = self.writing_back.lock();
         writing.bytes += len;
         writing.ranges.push_back((Arc::downgrade(segment), end, len));
         let mut written = Vec::new();
         while writing.bytes > WRITEBACK_LAG_BYTES
-            && let Some((segment, end, len)) = writing.ranges.pop_front()
+            && let Some(&(ref oldest, end, len)) = writing.ranges.front()
         {
+            let oldest = oldest.upgrade();
+            // The kernel would keep such pages, and they would stay until the segment is sealed.
+            if oldest.as_ref().is_some_and(|oldest| is_unfinished(oldest, end - len, len)) {
+                break;
+            }
+            writing.ranges.pop_front();
             writing.bytes -= len;
-            written.extend(segment.upgrade().map(|segment| (segment, end)));
+            written.extend(oldest.map(|segment| (segment, end)));
         }
         if self.keeps_new_pages() { Vec::new() } else { written }
     }
 
     /// Whether the newest pages stay. If not, they can be dropped as soon as they are on disk.
-    fn keeps_new_pages(&self) -> bool {
+    pub(crate) fn keeps_new_pages(&self) -> bool {
         let last_read = self.last_read.load(Ordering::Relaxed);
         let is_read = last_read > 0 && self.round.load(Ordering::Relaxed) <= last_read + ROUNDS_AFTER_READ;
         self.keep_unread || is_read
@@ -253,17 +260,32 @@ mod tests {
         const PART: u64 = WRITEBACK_LAG_BYTES / 2;
         let (page_cache, all) = (PageCache::new(250, false), segments(2));
         let write = |segment: usize, end| {
-            let leaving = page_cache.writing_back(&all[segment], end, PART);
+            let leaving = page_cache.writing_back(&all[segment], end, PART, |_, _, _| false);
             leaving.iter().map(|(segment, end)| (segment.id.0, *end)).collect::<Vec<_>>()
         };
         let removed = segments(1).remove(0);
-        assert!(page_cache.writing_back(&removed, PART, PART).is_empty());
+        assert!(page_cache.writing_back(&removed, PART, PART, |_, _, _| false).is_empty());
         assert_eq!(Arc::strong_count(&removed), 1, "its file could not be reused");
         drop(removed);
         assert_eq!((write(0, PART), write(0, 2 * PART)), (vec![], vec![]));
         assert_eq!((write(1, PART), write(1, 2 * PART)), (vec![(1, PART)], vec![(1, 2 * PART)]));
         page_cache.read(&all[0]).unwrap();
         assert_eq!(write(1, 3 * PART), [], "a reader is far behind");
+    }
+
+    #[test]
+    fn pages_that_wait_for_a_slow_disk_leave_later() {
+        const PART: u64 = WRITEBACK_LAG_BYTES;
+        let (page_cache, all) = (PageCache::new(250, false), segments(1));
+        let write = |parts: u64, parts_on_disk: u64| {
+            let is_unfinished = |_: &Segment, position, len| position + len > parts_on_disk * PART;
+            let leaving = page_cache.writing_back(&all[0], parts * PART, PART, is_unfinished);
+            leaving.iter().map(|(_, end)| end / PART).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            [write(1, 0), write(2, 0), write(3, 1), write(4, 4)],
+            [vec![], vec![], vec![1], vec![2, 3]]
+        );
     }
 
     #[test]

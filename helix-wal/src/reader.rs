@@ -198,6 +198,19 @@ pub(crate) fn term_at(
     Ok(place.entries(shared, index, 1)?.first().map(|meta| meta.term))
 }
 
+pub(crate) fn base_offset_at(
+    shared: &WalShared,
+    group: GroupId,
+    index: LogIndex,
+) -> Result<Option<Offset>, ReadError> {
+    let place = match place_of(shared, group, index, 1) {
+        Ok(Some(place)) => place,
+        Ok(None) | Err(ReadError::BelowStart { .. }) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    Ok(place.entries(shared, index, 1)?.first().map(|meta| meta.base_offset))
+}
+
 /// The term at an index in a hole, if the neighbouring entries determine it.
 fn term_in_hole(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Option<Term>, ReadError> {
     let (hole, following, in_front) = {
@@ -267,7 +280,10 @@ fn read_along(
         };
         let wanted = within(&entries, &mut bytes_left, records.is_empty());
         let complete = records.len() + entries.len();
-        shared.page_cache.read(&place.segment)?;
+        // A lookup of one entry is no sign of a reader that will need the following segments.
+        if max_records > 1 {
+            shared.page_cache.read(&place.segment)?;
+        }
         let outcome = read_entries(&place.segment, group, next, wanted, mode, &mut records);
         if let Err(error) = outcome {
             return if records.is_empty() { Err(error) } else { Ok(records) };

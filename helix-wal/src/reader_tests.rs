@@ -107,3 +107,14 @@ fn a_search_covers_all_pieces_of_a_range_split_meanwhile() {
     };
     assert_eq!(found_while(&wal, split), (Some(LogIndex(8)), 4), "the first range, and three pieces");
 }
+
+#[test]
+fn lookups_in_old_segments_do_not_make_the_log_keep_its_pages() {
+    let wal = of_two_ranges();
+    let read = |max_records| wal.read(GROUP, LogIndex(1), ReadLimit { max_bytes: 1, max_records }).unwrap();
+    assert_eq!(wal.base_offset_at(GROUP, LogIndex(2)).unwrap(), Some(Offset(1)));
+    read(1);
+    assert!(!wal.shared().page_cache.keeps_new_pages());
+    read(2);
+    assert!(wal.shared().page_cache.keeps_new_pages(), "this is a reader that is far behind");
+}

@@ -197,6 +197,11 @@ impl Wal {
         reader::term_at(self.shared(), group, index)
     }
 
+    /// The base offset of the entry at `index`, without a read of the entry. `None` outside the log.
+    pub fn base_offset_at(&self, group: GroupId, index: LogIndex) -> Result<Option<Offset>, ReadError> {
+        reader::base_offset_at(self.shared(), group, index)
+    }
+
     /// The first entry that ends above `offset`; `None` if there is none.
     pub fn index_at_offset(&self, group: GroupId, offset: Offset) -> Result<Option<LogIndex>, ReadError> {
         reader::index_at_offset(self.shared(), group, offset)

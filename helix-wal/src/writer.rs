@@ -4,10 +4,12 @@
 //! assigns LSNs and positions to the records, and writes them with as few vectored writes as segments and
 //! size limits allow. Everything queued during a turn is written in the next one: this is the group commit.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Instant;
+
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::disk::is_out_of_space;
 use crate::entry_index::{FirstLive, SegmentContents, SegmentEntry};
@@ -41,7 +43,7 @@ struct ActiveSegment {
     header: Option<[u8; SEGMENT_HEADER_BYTES as usize]>,
     /// Minimum size of the footer.
     footer_bytes: u64,
-    groups: HashSet<GroupId>,
+    groups: FxHashSet<GroupId>,
     /// Writeback was started up to here.
     writeback_position: u64,
 }
@@ -100,7 +102,7 @@ struct FinishedUnit {
 pub(crate) struct Writer {
     shared: Arc<WalShared>,
     active: Option<ActiveSegment>,
-    tails: HashMap<GroupId, LogTail>,
+    tails: FxHashMap<GroupId, LogTail>,
     next_lsn: Lsn,
     /// The segment written before the active one, and the end of its frames.
     previous: (SegmentId, u64),
@@ -465,7 +467,7 @@ impl Writer {
             capacity,
             header: Some(header.encode()),
             footer_bytes: TRAILER_BYTES as u64,
-            groups: HashSet::new(),
+            groups: FxHashSet::default(),
             writeback_position: 0,
         });
         self.shared.push_job(HousekeeperJob::Prepare);
@@ -485,7 +487,11 @@ impl Writer {
     /// Ends the active segment. Its footer is written once its frames are durable. All planned frames have
     /// been written.
     fn close_active(&mut self) {
-        let Some(active) = self.active.take() else { return };
+        let Some(mut active) = self.active.take() else { return };
+        if active.writeback_position > 0 {
+            let end = active.position;
+            self.start_writeback(&mut active, end);
+        }
         self.previous = (active.segment.id, active.position);
         {
             let mut index = self.shared.index.write();
@@ -578,7 +584,10 @@ impl Writer {
             .filter(|frame| frame.header.kind != FrameKind::Mark)
             .map(|frame| frame.header.frame_bytes())
             .sum();
-        self.start_writeback(active);
+        // Only whole steps. The kernel locks a page while it waits for the disk to take it, so the page that
+        // the next write continues must not be among them.
+        let end = active.position - active.position % self.shared.options.writeback_bytes.max(1);
+        self.start_writeback(active, end);
         let written = Written { segment: Arc::clone(&active.segment), record_bytes };
         self.complete(batch, Some(&written));
     }
@@ -611,16 +620,12 @@ impl Writer {
         }
     }
 
-    fn start_writeback(&self, active: &mut ActiveSegment) {
-        let position = active.writeback_position;
-        let len = active.position - position;
-        if len >= self.shared.options.writeback_bytes {
-            active.writeback_position = active.position;
-            self.shared.push_job(HousekeeperJob::Writeback {
-                segment: Arc::clone(&active.segment),
-                position,
-                len,
-            });
+    /// Has everything before `end` written to the disk.
+    fn start_writeback(&self, active: &mut ActiveSegment, end: u64) {
+        let position = std::mem::replace(&mut active.writeback_position, end);
+        if position < end {
+            let segment = Arc::clone(&active.segment);
+            self.shared.push_job(HousekeeperJob::Writeback { segment, position, len: end - position });
         }
     }
 }
@@ -676,3 +681,7 @@ fn write_batch(active: &mut ActiveSegment, batch: &WriteBatch, scratch: &mut Vec
     slices.push(IoSlice::new(&zeros[..zeros_after(position, end, room_end)]));
     active.segment.file.write_vectored_at(&slices, position)
 }
+
+#[cfg(test)]
+#[path = "writer_tests.rs"]
+mod tests;

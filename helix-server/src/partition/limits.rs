@@ -1,7 +1,7 @@
 //! Finds the log start that retention requires. Reads only the WAL's index; blocks.
 
 use helix_raft::{GroupId, Index};
-use helix_wal::{Offset, ReadError, ReadLimit, Wal};
+use helix_wal::{Offset, ReadError, Wal};
 
 use crate::entry::ToWal;
 use crate::partition::view::PartitionView;
@@ -27,18 +27,21 @@ pub(crate) fn log_start(wal: &Wal, view: &PartitionView, limits: Limits) -> Resu
     if current >= end {
         return Ok(None);
     }
+    // The entry may have been removed meanwhile.
+    let base_offset =
+        |index| wal.base_offset_at(group, index).map(|base| base.map_or(current, |base| base.0 as i64));
     let mut start = current;
     if limits.retention_ms >= 0 {
         let oldest_kept_ms = limits.now_ms.saturating_sub(limits.retention_ms);
         start = start.max(match wal.index_written_since(group, oldest_kept_ms)? {
-            Some(index) => base_offset(wal, group, index)?.unwrap_or(current),
+            Some(index) => base_offset(index)?,
             None => end,
         });
     }
     if limits.retention_bytes >= 0
         && let Some(index) = wal.index_keeping(group, limits.retention_bytes as u64)?
     {
-        start = start.max(base_offset(wal, group, index)?.unwrap_or(current));
+        start = start.max(base_offset(index)?);
     }
     let start = start.min(end);
     Ok((start > current).then_some(start))
@@ -56,23 +59,7 @@ pub(crate) fn first_kept(
     let wal_group = group.to_wal();
     let Some(bounds) = wal.bounds(wal_group) else { return Ok(None) };
     match wal.index_at_offset(wal_group, Offset(log_start as u64))? {
-        Some(index) => {
-            let base = base_offset(wal, wal_group, index)?;
-            Ok(base.map(|base| (Index(index.0), Offset(base as u64))))
-        }
+        Some(index) => Ok(wal.base_offset_at(wal_group, index)?.map(|base| (Index(index.0), base))),
         None => Ok(Some((Index(bounds.last_index.0 + 1), bounds.next_offset))),
     }
-}
-
-/// The base offset of an entry; `None` if it has been removed meanwhile.
-fn base_offset(
-    wal: &Wal,
-    group: helix_wal::GroupId,
-    index: helix_wal::LogIndex,
-) -> Result<Option<i64>, ReadError> {
-    let read = match wal.read(group, index, ReadLimit { max_bytes: 1, max_records: 1 }) {
-        Err(ReadError::BelowStart { .. }) => return Ok(None),
-        read => read?,
-    };
-    Ok(read.first().map(|stored| stored.record.base_offset.0 as i64))
 }

@@ -162,9 +162,14 @@ impl CachedPages {
         None
     }
 
+    /// Whether none wait to be written.
+    pub(super) const fn are_clean(&self) -> bool {
+        self.dirty + self.in_writeback == 0
+    }
+
     /// Whether hardly any of `len` bytes are cached, and none wait to be written.
     const fn are_few(&self, len: u64) -> bool {
-        self.dirty + self.in_writeback == 0 && self.cached * BLOCK_BYTES * 4 <= len
+        self.are_clean() && self.cached * BLOCK_BYTES * 4 <= len
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 
-use super::direct::{DirectFile, DirectReads};
+use super::direct::{CachedPages, DirectFile, DirectReads};
 use super::open_files::{FileHandle, OpenFile, OpenFiles, open, read_no_further};
 use super::traits::{Disk, DiskFile, DiskLock};
 
@@ -200,6 +200,11 @@ impl DiskFile for RealFile {
         start_writeback(&*self.handle.get()?, position, len)
     }
 
+    fn is_writing_back(&self, position: u64, len: u64) -> bool {
+        let pages = self.handle.get().ok().and_then(|file| CachedPages::of(&file, position, len));
+        pages.is_some_and(|pages| !pages.are_clean())
+    }
+
     fn will_read(&self, position: u64, len: u64) -> io::Result<()> {
         let file = self.handle.get()?;
         if self.direct(&file, position, len).is_some() {
@@ -301,7 +306,6 @@ fn start_writeback(_file: &File, _position: u64, _len: u64) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::direct::CachedPages;
     use super::*;
 
     #[test]

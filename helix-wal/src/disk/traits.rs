@@ -67,6 +67,12 @@ pub trait DiskFile: Send + Sync {
     /// Asks the system to write the range soon. Only a hint.
     fn start_writeback(&self, position: u64, len: u64) -> io::Result<()>;
 
+    /// Whether pages of the range still wait for the disk, so that they can't leave the cache. False if the
+    /// system doesn't tell. Says nothing about durability.
+    fn is_writing_back(&self, _position: u64, _len: u64) -> bool {
+        false
+    }
+
     /// Announces that the range will be read soon. Only a hint.
     fn will_read(&self, _position: u64, _len: u64) -> io::Result<()> {
         Ok(())

@@ -514,6 +514,10 @@ fn check_lookups(wal: &Wal, views: &BTreeMap<GroupId, View>) {
     for (group, view) in views {
         for entry in &view.entries {
             assert_eq!(wal.term_at(*group, entry.index).unwrap(), Some(entry.term));
+            assert_eq!(wal.base_offset_at(*group, entry.index).unwrap(), Some(entry.base_offset));
+        }
+        for outside in [view.start_index, view.last_index.next()] {
+            assert_eq!(wal.base_offset_at(*group, outside).unwrap(), None);
         }
         assert_eq!(wal.term_at(*group, view.start_index).unwrap(), Some(view.start_term));
         assert_eq!(wal.term_at(*group, view.last_index.next()).unwrap(), None);
