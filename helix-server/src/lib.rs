@@ -29,6 +29,7 @@ pub mod node;
 pub mod ops;
 pub mod partition;
 pub mod peers;
+mod pieces;
 pub mod security;
 pub mod shard;
 pub mod versioned;

@@ -33,6 +33,7 @@ use crate::entry::Command;
 use crate::env::PeerStream;
 use crate::ids::NodeId;
 use crate::levels::Level;
+use crate::pieces::{self, Pieces};
 use crate::watch;
 
 /// Timeout for opening a connection, and again for the response to the hello.
@@ -608,7 +609,7 @@ fn encode_raft(
     Ok(())
 }
 
-/// Writes all chunks in as few calls as possible. Fails if there is no progress for `stall`.
+/// Writes all chunks. Fails if there is no progress for `stall`.
 async fn write_all(
     stream: &mut (impl AsyncWrite + Unpin),
     mut chunks: Vec<Bytes>,
@@ -616,10 +617,12 @@ async fn write_all(
 ) -> io::Result<()> {
     // Writing only empty slices returns 0, which would look like a broken connection.
     chunks.retain(|chunk| !chunk.is_empty());
+    let pieces = Pieces::of(chunks.iter().map(Bytes::len).sum());
     let mut next = 0;
     while next < chunks.len() {
+        let piece_bytes = pieces.next().await;
         let slices: Vec<IoSlice<'_>> =
-            chunks[next..].iter().take(SLICES).map(|chunk| IoSlice::new(chunk)).collect();
+            pieces::first_bytes(&chunks[next..], piece_bytes).take(SLICES).collect();
         let mut written = match timeout(stall, stream.write_vectored(&slices)).await {
             Ok(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(written) => written?,

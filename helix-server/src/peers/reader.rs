@@ -7,6 +7,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::frame::{FRAME_HEADER_BYTES, FrameError, FrameHeader};
+use crate::pieces::Pieces;
 
 /// Why no more frames can be read from a connection.
 #[derive(Debug, Error)]
@@ -73,8 +74,8 @@ impl<R: AsyncRead + Unpin> PeerFrameReader<R> {
         body.extend_from_slice(&self.buffer[..buffered]);
         self.buffer.advance(buffered);
         while body.len() < length {
-            let missing = (length - body.len()) as u64;
-            if (&mut self.stream).take(missing).read_buf(&mut body).await? == 0 {
+            let piece_bytes = Pieces::of(length).next().await.min(length - body.len());
+            if (&mut self.stream).take(piece_bytes as u64).read_buf(&mut body).await? == 0 {
                 return Err(cut_off());
             }
         }

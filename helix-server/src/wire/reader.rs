@@ -7,6 +7,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
+use crate::pieces::Pieces;
+
 /// The size of the buffer. It holds several small requests, so that they cost one system call.
 pub const BUFFER_BYTES: usize = 64 * 1024;
 /// After a large request another one usually follows. Reading no more than this before its length is known
@@ -128,7 +130,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         body.extend_from_slice(&self.buffer[..buffered]);
         self.buffer.advance(buffered);
         while body.len() < bytes {
-            let mut rest = (&mut self.socket).take((bytes - body.len()) as u64);
+            let piece_bytes = Pieces::of(bytes).next().await.min(bytes - body.len());
+            let mut rest = (&mut self.socket).take(piece_bytes as u64);
             read_paced(&mut rest, &mut self.pace, body).await?;
         }
         Ok(())
