@@ -1,37 +1,44 @@
 //! The memory allocator of the program.
 
-use std::ffi::{c_int, c_long};
+use std::io;
+use std::time::Duration;
+
+use helix_server::ops::metrics::resident_bytes;
 
 /// A quarter of the CPU time of small writes went into the allocator of the C library.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// `mi_option_purge_delay`, which the bindings do not name.
-const PURGE_DELAY: c_int = 15;
-const PURGE_DELAY_MS: c_long = 10;
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval while the process is too large and its size changes.
+const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Makes the process return unused memory to the system. Under load, huge pages hold 60 MB of it, and the
-/// allocator's usual delay of a second another 30 MB. `MIMALLOC_PURGE_DELAY` has the last word about the
-/// delay.
-#[allow(unsafe_code)] // The allocator is written in C.
-pub(crate) fn return_unused_memory() {
+/// Under load, huge pages would hold 60 MB of unused memory.
+pub(crate) fn avoid_huge_pages() {
     // Where this is impossible, the process needs more memory.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    // SAFETY: The function writes one number, which the allocator reads atomically.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unused_memory_is_returned_sooner_than_by_default() {
-        #[allow(unsafe_code)]
-        // SAFETY: The function reads one number.
-        let delay_ms = || unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) };
-        assert_eq!(delay_ms(), 1000, "another option has this number now, or the default has changed");
-        return_unused_memory();
-        assert_eq!(delay_ms(), PURGE_DELAY_MS);
-    }
+/// From now on, returns unused memory to the system whenever the process has more than `kept_bytes`.
+///
+/// Otherwise the allocator keeps it for a second. That saves a fifth of the CPU time under load, because the
+/// buffer of a request would consist of pages that the kernel has to provide again.
+#[allow(unsafe_code)] // The allocator is written in C.
+pub(crate) fn return_unused_memory_above(kept_bytes: usize) -> io::Result<()> {
+    let watch = move || {
+        let mut bytes = 0;
+        loop {
+            let before = std::mem::replace(&mut bytes, resident_bytes().unwrap_or(0) as usize);
+            if bytes > kept_bytes {
+                // SAFETY: Any thread may call this at any time. It touches only memory that has been freed.
+                unsafe { libmimalloc_sys::mi_collect(true) };
+            }
+            std::thread::sleep(if bytes > kept_bytes && bytes != before {
+                BUSY_INTERVAL
+            } else {
+                CHECK_INTERVAL
+            });
+        }
+    };
+    std::thread::Builder::new().name("helix-memory".into()).spawn(watch).map(drop)
 }

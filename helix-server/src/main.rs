@@ -11,7 +11,7 @@ use helix_server::commands::{doctor, password, workload};
 use helix_server::config::{ServerConfig, effective};
 use helix_server::durable::layout::WAL_DIRECTORY;
 use helix_server::env::{Env, open_files};
-use helix_server::ops::{force_election, logging, missing_acls};
+use helix_server::ops::{force_election, logging, metrics, missing_acls};
 use helix_server::security::scram::{DEFAULT_ITERATIONS, ScramCredential, ScramHash};
 use helix_server::security::users;
 use helix_server::{node, watch};
@@ -20,9 +20,10 @@ use helix_wal::inspect::{self, DumpOptions, VerifyReport};
 use tokio::signal::unix::{SignalKind, signal};
 
 mod allocator;
+mod program_pages;
 
 fn main() -> ExitCode {
-    allocator::return_unused_memory();
+    allocator::avoid_huge_pages();
     match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
         Ok(Command::Check(config)) => print_config(&config),
@@ -93,6 +94,9 @@ fn run(config: ServerConfig) -> ExitCode {
     };
     let result = runtime.block_on(async {
         ignore_hangups()?;
+        tokio::task::spawn_blocking(program_pages::lock);
+        metrics::watch_pauses()?;
+        allocator::return_unused_memory_above(config.broker.memory().kept_bytes)?;
         let stop = stop_on_signal()?;
         node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
     });

@@ -24,21 +24,30 @@ pub struct MemoryLimits {
     pub read_cache_bytes: usize,
     /// The index entries of old segments of the log.
     pub index_cache_bytes: usize,
+    /// Entries that wait to be sent to one node on one lane. Not a part of its own: the queues share the
+    /// entries with each other, with their requests and with the newest records.
+    pub send_queue_bytes: usize,
+    /// A process up to this size keeps freed memory for reuse.
+    pub kept_bytes: usize,
 }
 
 impl BrokerConfig {
     /// The limits in force: those that are set, and parts of `helix.memory.bytes` for the others.
     pub fn memory(&self) -> MemoryLimits {
         let parts = |count| self.memory_bytes / PARTS * count;
+        let produce_bytes = self.produce_max_pending_bytes.unwrap_or(parts(8));
         MemoryLimits {
             tail_bytes: self.tail_max_bytes.unwrap_or(parts(4)),
-            produce_bytes: self.produce_max_pending_bytes.unwrap_or(parts(8)),
+            produce_bytes,
             request_bytes: self.request_max_pending_bytes.unwrap_or(parts(2)),
             response_bytes: parts(2),
             fetch_bytes: self.fetch_max_pending_bytes.unwrap_or(parts(6)),
             peer_bytes: self.peer_max_pending_bytes.unwrap_or(parts(6)),
             read_cache_bytes: parts(3),
             index_cache_bytes: parts(1),
+            // A full queue drops entries, so it has room for all that producers wait for.
+            send_queue_bytes: parts(10).max(produce_bytes),
+            kept_bytes: parts(22),
         }
     }
 }
@@ -58,5 +67,13 @@ mod tests {
         assert_eq!(all.iter().sum::<usize>() + read_cache_bytes + index_cache_bytes, budget);
         config.tail_max_bytes = Some(7);
         assert_eq!(config.memory(), MemoryLimits { tail_bytes: 7, ..limits });
+    }
+
+    #[test]
+    fn send_queues_follow_the_budget_and_hold_all_unanswered_requests() {
+        let mut config = BrokerConfig { memory_bytes: 64 << 20, ..BrokerConfig::default() };
+        assert_eq!(config.memory().send_queue_bytes, 20 << 20);
+        config.produce_max_pending_bytes = Some(100 << 20);
+        assert_eq!(config.memory().send_queue_bytes, 100 << 20);
     }
 }

@@ -91,6 +91,7 @@ fn peer_options(
         limits: PeerLimits {
             bulk_bytes: broker.peer_bulk_bytes,
             receive_budget_bytes: broker.memory().peer_bytes,
+            data_queue_bytes: broker.memory().send_queue_bytes,
             // An entry is at most a full batch plus one request.
             max_data_frame_bytes: (broker.batch_max_bytes + broker.socket_request_max_bytes + (1 << 20))
                 .max(PeerLimits::default().max_data_frame_bytes),

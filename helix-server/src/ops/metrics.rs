@@ -7,6 +7,7 @@ mod cluster;
 #[cfg(test)]
 mod docs;
 mod histogram;
+mod pauses;
 mod process;
 mod scrape;
 
@@ -28,7 +29,9 @@ use prometheus_client::registry::{Registry, Unit};
 
 pub use cluster::{ClusterSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic};
 use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
+pub use pauses::watch_pauses;
 use process::ProcessCollector;
+pub use process::resident_bytes;
 pub use scrape::{BudgetSample, NodeSample};
 use scrape::{CertificateCollector, DiskCollector, NodeCollector, Source, WalCollector};
 
@@ -151,6 +154,7 @@ impl Metrics {
         let (wal_source, disk_source, node_source) =
             (Source::default(), Source::default(), Source::default());
         let certificate_source = Source::default();
+        pauses::register(&mut registry);
         let shard_rounds = AtomicHistogram::new(&LATENCY_MICROS);
         let help = "Time for which a shard was busy between two waits; it never waits for the disk";
         registry.register_with_unit("shard_round_duration", help, Unit::Seconds, shard_rounds.clone());

@@ -107,6 +107,10 @@ const WHAT_TO_DO: &[(&str, &str)] = &[
         "helix_shard_round_duration_seconds",
         "If many rounds take longer than 0.1 s, the node needs more cores.",
     ),
+    (
+        "helix_process_pause_duration_seconds",
+        "Long delays come from a CPU limit, a busy machine or its host. Requests wait at least as long.",
+    ),
     ("helix_entry_size_bytes", "For performance work."),
     ("helix_entry_batches", "For performance work."),
     ("helix_wal_sync_duration_seconds", "If it rises, the disk is overloaded or failing."),

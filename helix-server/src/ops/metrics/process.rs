@@ -62,8 +62,8 @@ fn cpu_seconds() -> f64 {
     used.tv_sec as f64 + used.tv_nsec as f64 * 1e-9
 }
 
-/// `None` if the kernel doesn't tell; the metric is then left out.
-fn resident_bytes() -> Option<i64> {
+/// The memory of this process. `None` if the kernel doesn't tell.
+pub fn resident_bytes() -> Option<i64> {
     let pages = std::fs::read_to_string("/proc/self/statm").ok()?;
     let resident: i64 = pages.split(' ').nth(1)?.parse().ok()?;
     Some(resident * i64::try_from(rustix::param::page_size()).ok()?)
