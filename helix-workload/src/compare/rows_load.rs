@@ -9,9 +9,11 @@ use super::figures::{
     KEEPING_FLOOR, KEEPING_FLOOR_CPU_PER_GB, MB_PER_S, MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_MB,
     REQUESTS_PER_S,
 };
+use super::probe;
 use super::producer_load::profile;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
+use crate::cluster::DEADLINE;
 use crate::flood::{self, FloodOptions, FloodReport, Stream, TlsTarget};
 use crate::floor::{self, Durability, Floor, WrittenData};
 use crate::report::{Latency, Report};
@@ -129,6 +131,10 @@ pub(super) fn spread(clusters: &mut Clusters, system: System) -> Result<Figures,
     let info = clusters.three_nodes(system)?;
     let measured = clusters.scale().measured;
     let topic = clusters.topic(SPREAD_PARTITIONS, &[]);
+    // Apache Kafka names the leaders of so many partitions seconds before they take records.
+    ClusterClient::new(&info.bootstrap)?.ensure_topic(&topic, DEADLINE)?;
+    let addresses: Vec<String> = info.bootstrap.split(',').map(str::to_owned).collect();
+    probe::write_to_all(&addresses, &topic.name, SPREAD_PARTITIONS, DEADLINE)?;
     let stream = Stream { connections: 6, in_flight: 5, partitions: 100, messages: 1, bytes: 100, rate: 0 };
     let report = flood_with(clusters, &info, topic, &[stream], measured)?;
     let messages_per_request = f64::from(stream.partitions * stream.messages);
