@@ -94,7 +94,7 @@ fn run(config: ServerConfig) -> ExitCode {
     };
     let result = runtime.block_on(async {
         ignore_hangups()?;
-        tokio::task::spawn_blocking(program_pages::lock);
+        tokio::task::spawn_blocking(lock_program);
         metrics::watch_pauses()?;
         allocator::return_unused_memory_above(config.broker.memory().kept_bytes)?;
         let stop = stop_on_signal()?;
@@ -103,6 +103,16 @@ fn run(config: ServerConfig) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),
+    }
+}
+
+fn lock_program() {
+    if let Err(error) = program_pages::lock() {
+        tracing::info!(
+            %error,
+            "cannot lock the program in memory; if it shares a disk with the log, avoid pauses with \
+             LimitMEMLOCK=64M (systemd) or --ulimit memlock=67108864 (containers)"
+        );
     }
 }
 

@@ -7,16 +7,8 @@ use std::io;
 use std::ops::Range;
 
 /// Loads and locks the code and the constants of the program and its libraries. Reads from the disk.
-pub(crate) fn lock() {
-    let maps = std::fs::read_to_string("/proc/self/maps");
-    if let Err(error) = maps.and_then(|maps| maps.lines().filter_map(read_only_file).try_for_each(lock_range))
-    {
-        tracing::info!(
-            %error,
-            "cannot lock the program in memory; if it shares a disk with the log, avoid pauses with \
-             LimitMEMLOCK=64M (systemd) or --ulimit memlock=67108864 (containers)"
-        );
-    }
+pub(crate) fn lock() -> io::Result<()> {
+    std::fs::read_to_string("/proc/self/maps")?.lines().filter_map(read_only_file).try_for_each(lock_range)
 }
 
 /// The addresses in a line of `/proc/self/maps`, if they show a file and can't be written.
