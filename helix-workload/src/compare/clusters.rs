@@ -46,6 +46,8 @@ pub(super) struct Clusters {
     kafka: Option<KafkaCluster>,
     /// The payload that Apache Kafka got before its first measurement.
     kafka_warmup_gb: Option<f64>,
+    /// What the Java client added to it.
+    java_warmup_gb: Option<f64>,
     /// Writes of the usual Helix cluster that had failed at the last check.
     failed_writes: f64,
     topics: u32,
@@ -69,6 +71,7 @@ impl Clusters {
             helix_fsync: None,
             kafka: None,
             kafka_warmup_gb: None,
+            java_warmup_gb: None,
             failed_writes: 0.0,
             topics: 0,
             memory: None,
@@ -124,8 +127,26 @@ impl Clusters {
 
     /// Says how warm Apache Kafka was, if it was measured.
     pub(super) fn kafka_warmup(&self) -> Option<String> {
-        self.kafka_warmup_gb
-            .map(|gb| format!("before its first measurement, Apache Kafka was given {gb:.0} GB of load"))
+        let java = self
+            .java_warmup_gb
+            .map(|gb| format!(", and {gb:.0} GB more from the Java client before its row"));
+        let (gb, java) = (self.kafka_warmup_gb?, java.unwrap_or_default());
+        Some(format!("before its first measurement, Apache Kafka was given {gb:.0} GB of load{java}"))
+    }
+
+    /// The requests of the Java client run other code of Apache Kafka than those of librdkafka. So the first
+    /// call runs `load`, which writes to a topic for a time and returns the GB.
+    pub(super) fn warm_kafka_for_java(
+        &mut self,
+        load: impl FnOnce(&Self, &TopicSpec, Duration) -> Result<f64, CompareError>,
+    ) -> Result<(), CompareError> {
+        if self.java_warmup_gb.is_some() {
+            return Ok(());
+        }
+        self.progress.note("warming Apache Kafka up with the Java client");
+        let topic = self.topic(PARTITIONS, &SHORT_LIVED);
+        self.java_warmup_gb = Some(load(self, &topic, self.options.kafka_warmup / 2)?);
+        self.settle()
     }
 
     pub(super) fn scale(&self) -> Scale {

@@ -9,8 +9,8 @@ use super::clusters::{Clusters, PARTITIONS};
 use super::error::CompareError;
 use super::figures::{CLIENT_CPU_PER_GB, CPU_PER_GB, Figures, MB_PER_S, PEAK_MB};
 use super::producer_load::profile;
-use super::system::System;
-use crate::client::ClusterClient;
+use super::system::{ClusterInfo, System};
+use crate::client::{ClusterClient, TopicSpec};
 use crate::process::{Usage, reset_peak, usage, usage_of_all};
 use crate::profile::ProducerShape;
 use crate::wait;
@@ -21,27 +21,41 @@ const DEADLINE: Duration = Duration::from_secs(300);
 
 pub(super) fn java_producers(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let info = clusters.three_nodes(system)?;
-    let (topic, scale) = (clusters.topic(PARTITIONS, &[]), clusters.scale());
-    let shape = profile("throughput", scale, scale.measured).producer;
+    if system == System::Kafka {
+        clusters.warm_kafka_for_java(|clusters, topic, time| Ok(produce(clusters, &info, topic, time)?.0))?;
+    }
+    let topic = clusters.topic(PARTITIONS, &[]);
+    Ok(produce(clusters, &info, &topic, clusters.scale().measured)?.1)
+}
+
+/// Returns the GB that were written in `time`, and the figures.
+fn produce(
+    clusters: &Clusters,
+    info: &ClusterInfo,
+    topic: &TopicSpec,
+    time: Duration,
+) -> Result<(f64, Figures), CompareError> {
+    let shape = profile("throughput", clusters.scale(), time).producer;
     let client = ClusterClient::new(&info.bootstrap)?;
-    client.ensure_topic(&topic, DEADLINE)?;
+    client.ensure_topic(topic, DEADLINE)?;
     info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
     let mut load =
         JavaLoad::start(clusters.kafka_libs()?, &clusters.directory(), &info.bootstrap, &topic.name, &shape)
             .map_err(CompareError::io("starting java"))?;
     load.warm_up()?;
     let before = load.sample(&info.pids)?;
-    std::thread::sleep(scale.measured);
+    std::thread::sleep(time);
     let after = load.sample(&info.pids)?;
     drop(load);
     check_stored(&client, &topic.name, after.acknowledged)?;
     client.delete_topic(&topic.name)?;
     let gb = (after.acknowledged - before.acknowledged) as f64 * shape.message_size as f64 / 1e9;
-    Ok(Figures::default()
+    let figures = Figures::default()
         .with(MB_PER_S, gb * 1e3 / (after.at - before.at).as_secs_f64())
         .with(CPU_PER_GB, (after.brokers.cpu - before.brokers.cpu).as_secs_f64() / gb)
         .with(CLIENT_CPU_PER_GB, (after.client.cpu - before.client.cpu).as_secs_f64() / gb)
-        .with(PEAK_MB, after.brokers.peak_bytes as f64 / 1e6))
+        .with(PEAK_MB, after.brokers.peak_bytes as f64 / 1e6);
+    Ok((gb, figures))
 }
 
 fn check_stored(client: &ClusterClient, topic: &str, acknowledged: u64) -> Result<(), CompareError> {
