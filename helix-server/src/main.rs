@@ -78,7 +78,7 @@ fn finish(result: Result<bool, Failure>) -> ExitCode {
 }
 
 fn run(config: ServerConfig) -> ExitCode {
-    logging::start(&config);
+    let log = logging::start(&config);
     logging::announce(&config);
     match open_files::raise_limit() {
         Ok(limit) => tracing::info!(limit, "open files and sockets"),
@@ -100,6 +100,8 @@ fn run(config: ServerConfig) -> ExitCode {
         let stop = stop_on_signal()?;
         node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
     });
+    // The reason for a failure comes after all messages.
+    drop(log);
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&error),

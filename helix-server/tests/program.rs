@@ -3,7 +3,9 @@
 
 mod support;
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
@@ -181,9 +183,22 @@ fn sighup_does_not_stop_a_node() {
 
 #[tokio::test]
 async fn a_node_that_cannot_log_still_serves() {
-    let directory = tempfile::tempdir().unwrap();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let server = Server::start_with_log(directory.path(), &[], full.into());
+    serve_and_stop_with_log(full.into()).await;
+}
+
+#[tokio::test]
+async fn a_node_whose_log_hangs_still_serves() {
+    let (mut log, _never_read) = UnixStream::pair().unwrap();
+    log.set_nonblocking(true).unwrap();
+    while log.write(b"earlier lines").is_ok() {}
+    log.set_nonblocking(false).unwrap();
+    serve_and_stop_with_log(OwnedFd::from(log).into()).await;
+}
+
+async fn serve_and_stop_with_log(log: Stdio) {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Server::start_with_log(directory.path(), &[], log);
     let mut connection = until("a connection", async || TcpStream::connect(&server.kafka).await.ok()).await;
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_static_str("orders")))

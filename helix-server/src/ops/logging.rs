@@ -4,19 +4,29 @@ pub(crate) mod levels;
 
 use std::io::IsTerminal;
 
+use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{LogFormat, ServerConfig, effective};
 
-/// Writes log messages to standard error from now on.
-pub fn start(config: &ServerConfig) {
+/// With so many unwritten lines, those who log wait. None is dropped, because some are the audit trail.
+const QUEUED_LINES: usize = 8192;
+
+/// Writes log messages to standard error until the result is dropped. A thread of its own does it: on a busy
+/// disk one line can take a second.
+pub fn start(config: &ServerConfig) -> WorkerGuard {
+    let (queue, writing) = NonBlockingBuilder::default()
+        .buffered_lines_limit(QUEUED_LINES)
+        .lossy(false)
+        .thread_name("helix-log")
+        .finish(std::io::stderr());
     let filtered = tracing_subscriber::registry().with(levels::start(&config.log_level));
     // In a file, colour codes would get in the way of searches.
     let ansi = std::io::stderr().is_terminal();
     let lines = fmt::layer()
-        .with_writer(std::io::stderr)
+        .with_writer(queue)
         // A lost terminal or a full disk must not cause a panic.
         .log_internal_errors(false);
     match config.log_format {
@@ -26,6 +36,7 @@ pub fn start(config: &ServerConfig) {
             filtered.with(lines).init();
         }
     }
+    writing
 }
 
 /// Logs the version, the machine, and everything about the configuration that the operator should know.
