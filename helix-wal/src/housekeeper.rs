@@ -1,4 +1,4 @@
-//! Background work on files: preparing segments, writing footers, retiring segments.
+//! Background work on files: runs the jobs, and prepares and retires segments.
 
 use std::collections::VecDeque;
 use std::io;
@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::disk::{is_out_of_files, is_out_of_space};
-use crate::entry_index::{SegmentContents, SegmentEntry};
+use crate::entry_index::SegmentEntry;
 use crate::error::FatalError;
-use crate::footer::{Directory, Footer};
-use crate::options::SealedSegment;
+use crate::sealer::{FooterOrder, seal_waiting};
 use crate::segment::{BLOCK_BYTES, FileName, Segment};
 use crate::shared::{HousekeeperJob, SpareFile, WalShared};
-use crate::types::{GroupId, LogIndex, SegmentId};
+use crate::types::SegmentId;
 
 /// The threads that do the jobs. Under load a sync takes most of a second, so no job that syncs may delay
 /// those of another thread.
@@ -26,9 +25,7 @@ pub(crate) enum Housekeeper {
 impl Housekeeper {
     pub(crate) fn does(self, job: &HousekeeperJob) -> bool {
         let thread = match job {
-            HousekeeperJob::Seal { .. } | HousekeeperJob::SyncNames | HousekeeperJob::RefreshSpace => {
-                Self::Sealer
-            }
+            HousekeeperJob::Seal | HousekeeperJob::SyncNames | HousekeeperJob::RefreshSpace => Self::Sealer,
             HousekeeperJob::Prepare => Self::Preparer,
             HousekeeperJob::Writeback { .. } => Self::Flusher,
         };
@@ -38,26 +35,22 @@ impl Housekeeper {
     /// Does the jobs of this thread until told to stop.
     pub(crate) fn run(self, shared: &Arc<WalShared>) {
         while let Some(job) = shared.wait_job(|job| self.does(job)) {
-            do_job(shared, job);
+            do_job(shared, job, FooterOrder::Concurrent);
         }
     }
 }
 
 /// Does one job, if there is one.
 pub(crate) fn step(shared: &Arc<WalShared>) -> bool {
-    shared.take_job().map(|job| do_job(shared, job)).is_some()
+    shared.take_job().map(|job| do_job(shared, job, FooterOrder::NewestFirst)).is_some()
 }
 
-fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob) {
+fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, order: FooterOrder) {
     if shared.failure().is_some() {
         return;
     }
     match job {
-        HousekeeperJob::Seal { segment, data_end } => {
-            if let Err(error) = seal(shared, &segment, data_end) {
-                shared.fail(&FatalError::new(format!("sealing segment {}", segment.id), error));
-            }
-        }
+        HousekeeperJob::Seal => seal_waiting(shared, order),
         HousekeeperJob::Prepare => prepare_ahead(shared),
         HousekeeperJob::SyncNames => {
             if let Err(error) = shared.names.sync_all(&*shared.disk) {
@@ -162,54 +155,6 @@ fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     Ok(Segment::new(id, file))
 }
 
-fn seal(shared: &WalShared, segment: &Arc<Segment>, data_end: u64) -> io::Result<()> {
-    let closing = {
-        let index = shared.index.read();
-        match index.segments.get(&segment.id).map(|entry| &entry.contents) {
-            Some(SegmentContents::Closing(dense)) => Arc::clone(dense),
-            _ => return Ok(()),
-        }
-    };
-    let footer = Footer::of(&closing, segment.id, data_end);
-    let written = footer.write(&*segment.file);
-    segment.close_when_idle();
-    match written {
-        Err(error) if is_out_of_space(&error) => {
-            // The frames are durable and the index stays in memory; the next start writes the footer.
-            tracing::warn!(segment = %segment.id, "no space for the index footer of a segment");
-            return Ok(());
-        }
-        other => other?,
-    }
-    shared.index.write().seal(segment.id, &footer.directory, footer.end());
-    shared.stats.seals.add(1);
-    give_back_pages(shared, segment, footer.end());
-    shared.space.refresh(&*shared.disk);
-    (shared.options.on_seal)(SealedSegment { sequence: segment.id, groups: last_indexes(&footer.directory) });
-    Ok(())
-}
-
-/// After a segment was sealed, drops from the page cache those that are unlikely to be read.
-fn give_back_pages(shared: &WalShared, segment: &Arc<Segment>, file_bytes: u64) {
-    for leaving in shared.page_cache.sealed(segment, file_bytes) {
-        // Only a hint; pages left in the cache do no harm.
-        if let Err(error) = leaving.file.drop_cached(u64::MAX) {
-            tracing::debug!(%error, segment = %leaving.id, "dropping a segment from the page cache");
-        }
-    }
-}
-
-fn last_indexes(directory: &Directory) -> Vec<(GroupId, LogIndex)> {
-    let mut groups: Vec<(GroupId, LogIndex)> = Vec::new();
-    for run in &directory.runs {
-        match groups.last_mut() {
-            Some((group, last)) if *group == run.group => *last = run.last(),
-            _ => groups.push((run.group, run.last())),
-        }
-    }
-    groups
-}
-
 /// Takes segments out of use. When this returns, their files have been removed or renamed; the next directory
 /// sync makes that durable. Returns the bytes freed. After an error, the remaining segments stay in the
 /// index.
@@ -284,38 +229,5 @@ fn retire_file(shared: &WalShared, entry: &SegmentEntry) -> io::Result<()> {
             segment.file.keep_open()?;
         }
         shared.disk.remove(&name)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::frame::FrameHeader;
-    use crate::payload::Payload;
-    use crate::record::{Record, RecordKind};
-    use crate::segment_index::SegmentIndex;
-    use crate::types::{Lsn, Offset, Term};
-
-    #[test]
-    fn each_group_is_reported_once_with_its_last_index() {
-        let mut contents = SegmentIndex::default();
-        // The entries of the first group are not consecutive, so they form two runs.
-        for (lsn, (group, index)) in [(1, 1), (1, 5), (2, 3)].into_iter().enumerate() {
-            let record = Record {
-                group: GroupId(group),
-                kind: RecordKind::Entry { tag: 0 },
-                index: LogIndex(index),
-                term: Term(1),
-                prev_term: Term(1),
-                base_offset: Offset(0),
-                offset_count: 0,
-                max_timestamp_ms: 0,
-                payload: Payload::empty(),
-            };
-            contents.add(&FrameHeader::of(&record, Lsn(lsn as u64 + 1), Lsn(0), Lsn(0)), 64);
-        }
-        let directory = Footer::of(&contents, SegmentId(1), 4096).directory;
-        assert_eq!(directory.runs.len(), 3);
-        assert_eq!(last_indexes(&directory), [(GroupId(1), LogIndex(5)), (GroupId(2), LogIndex(3))]);
     }
 }

@@ -9,7 +9,7 @@
 //! Where to look:
 //!
 //! - on-disk format: `frame`, `segment`, `meta` and `footer`;
-//! - threads that change files: `writer`, `syncer` and `housekeeper`, which share `shared`;
+//! - threads that change files: `writer`, `syncer`, `sealer` and `housekeeper`, which share `shared`;
 //! - location of every record: `entry_index`, and per segment `segment_index`;
 //! - reads: `reader`, through `segment_reader`;
 //! - opening a log: `recovery`, which uses `scan`, `classify` and `resolve`;
@@ -78,6 +78,7 @@ mod repair;
 mod resolve;
 mod rewrite;
 mod scan;
+mod sealer;
 mod segment;
 mod segment_index;
 mod segment_names;
@@ -88,6 +89,7 @@ mod space_usage;
 mod stats;
 mod syncer;
 mod tail;
+mod throttle;
 mod types;
 mod wal;
 mod writer;

@@ -47,6 +47,8 @@ pub struct WalOptions {
     pub background_sync_ms: u64,
     /// ... or as soon as there are this many of them.
     pub background_sync_bytes: u64,
+    /// With more unsynced bytes than this, the writer slows down. Best several times `background_sync_bytes`.
+    pub throttle_bytes: u64,
     /// How many retired segment files are kept for reuse; under load, as many as are filled between two
     /// looks for dead segments. With 0, none.
     pub recycled_segments: usize,
@@ -87,6 +89,7 @@ impl Default for WalOptions {
             writeback_bytes: 8 << 20,
             background_sync_ms: 1000,
             background_sync_bytes: 64 << 20,
+            throttle_bytes: 1 << 30,
             recycled_segments: 4,
             prepared_segments: 3,
             skipped_numbers: Arc::new(|| 0),
@@ -112,6 +115,7 @@ impl fmt::Debug for WalOptions {
             .field("writeback_bytes", &self.writeback_bytes)
             .field("background_sync_ms", &self.background_sync_ms)
             .field("background_sync_bytes", &self.background_sync_bytes)
+            .field("throttle_bytes", &self.throttle_bytes)
             .field("recycled_segments", &self.recycled_segments)
             .field("prepared_segments", &self.prepared_segments)
             .field("reserve_bytes", &self.reserve_bytes)

@@ -50,14 +50,17 @@ struct Queue {
     closed: bool,
 }
 
+/// A segment whose frames end at `data_end` and are durable.
+pub(crate) struct FullSegment {
+    pub(crate) segment: Arc<Segment>,
+    pub(crate) data_end: u64,
+}
+
 /// A job for the housekeeper.
 #[derive(Debug)]
 pub(crate) enum HousekeeperJob {
-    /// Write the footer. The frames end at `data_end` and are durable.
-    Seal {
-        segment: Arc<Segment>,
-        data_end: u64,
-    },
+    /// Write the footers of full segments.
+    Seal,
     /// Prepare segments for the writer.
     Prepare,
     /// Make the names of new segments durable, so that no sync that somebody waits for has to do it.
@@ -73,6 +76,8 @@ pub(crate) enum HousekeeperJob {
 #[derive(Default)]
 struct Jobs {
     pending: VecDeque<HousekeeperJob>,
+    /// Oldest first.
+    full: VecDeque<FullSegment>,
     stop: bool,
 }
 
@@ -81,9 +86,12 @@ struct SyncWaiter {
     done: Completion,
 }
 
-struct DirtySegment {
-    segment: Arc<Segment>,
+/// The unsynced part of a segment.
+#[derive(Clone)]
+pub(crate) struct DirtySegment {
+    pub(crate) segment: Arc<Segment>,
     last_lsn: Lsn,
+    record_bytes: u64,
 }
 
 #[derive(Default)]
@@ -96,13 +104,6 @@ struct SyncQueue {
     /// The synced position should be written to the log once it is idle.
     mark_due: bool,
     stop: bool,
-}
-
-/// The work of one round of syncing.
-pub(crate) struct SyncRound {
-    pub(crate) segments: Vec<Arc<Segment>>,
-    target: Lsn,
-    bytes: u64,
 }
 
 /// Prepared segments that the writer uses next, in the order of their numbers.
@@ -326,8 +327,15 @@ impl WalShared {
             sync.written_lsn = lsn;
             sync.dirty_bytes += record_bytes;
             match sync.dirty.last_mut() {
-                Some(dirty) if dirty.segment.id == segment.id => dirty.last_lsn = lsn,
-                _ => sync.dirty.push(DirtySegment { segment: Arc::clone(segment), last_lsn: lsn }),
+                Some(dirty) if dirty.segment.id == segment.id => {
+                    dirty.last_lsn = lsn;
+                    dirty.record_bytes += record_bytes;
+                }
+                _ => sync.dirty.push(DirtySegment {
+                    segment: Arc::clone(segment),
+                    last_lsn: lsn,
+                    record_bytes,
+                }),
             }
             self.stats.unsynced_bytes.set(sync.dirty_bytes);
             let before = sync.dirty_bytes.saturating_sub(record_bytes);
@@ -364,9 +372,9 @@ impl WalShared {
 
     // ---- syncer ----
 
-    /// What has to be synced. Without `background`, only if a completion waits or the limit of unsynced bytes
-    /// is reached.
-    pub(crate) fn sync_round(&self, background: bool) -> Option<SyncRound> {
+    /// What has to be synced, oldest first. Without `background`, only if a completion waits or the limit of
+    /// unsynced bytes is reached.
+    pub(crate) fn sync_round(&self, background: bool) -> Option<Vec<DirtySegment>> {
         if self.failure().is_some() {
             self.fail_waiters();
             return None;
@@ -375,28 +383,27 @@ impl WalShared {
         let due = !sync.waiters.is_empty()
             || sync.dirty_bytes >= self.options.background_sync_bytes
             || (background && sync.dirty_bytes > 0);
-        due.then(|| SyncRound {
-            segments: sync.dirty.iter().map(|dirty| Arc::clone(&dirty.segment)).collect(),
-            target: sync.written_lsn,
-            bytes: sync.dirty_bytes,
-        })
+        due.then(|| sync.dirty.clone())
     }
 
-    /// Completes a round: everything it covered is durable.
-    pub(crate) fn synced(&self, round: &SyncRound) {
-        let ready = {
-            let mut sync = self.sync.lock();
-            sync.dirty.retain(|dirty| dirty.last_lsn > round.target);
-            sync.dirty_bytes -= round.bytes;
-            sync.mark_due |= round.bytes > 0;
-            self.stats.unsynced_bytes.set(sync.dirty_bytes);
-            let (ready, rest) =
-                std::mem::take(&mut sync.waiters).into_iter().partition(|waiter| waiter.lsn <= round.target);
-            sync.waiters = rest;
-            let ready: Vec<SyncWaiter> = ready;
-            ready
-        };
-        self.synced_lsn.fetch_max(round.target.0, Ordering::Release);
+    /// The next part of a round is durable.
+    pub(crate) fn synced(&self, part: &DirtySegment) {
+        let mut sync = self.sync.lock();
+        if let Some(oldest) = sync.dirty.first_mut() {
+            oldest.record_bytes -= part.record_bytes;
+        }
+        sync.dirty.retain(|dirty| dirty.last_lsn > part.last_lsn);
+        sync.dirty_bytes -= part.record_bytes;
+        sync.mark_due |= part.record_bytes > 0;
+        self.stats.unsynced_bytes.set(sync.dirty_bytes);
+        self.synced_lsn.fetch_max(part.last_lsn.0, Ordering::Release);
+    }
+
+    /// Runs the completions whose records are durable.
+    pub(crate) fn complete_synced(&self) {
+        let synced_lsn = self.synced_lsn();
+        let ready: Vec<_> =
+            self.sync.lock().waiters.extract_if(.., |waiter| waiter.lsn <= synced_lsn).collect();
         for waiter in ready {
             (waiter.done)(Ok(()));
         }
@@ -434,6 +441,17 @@ impl WalShared {
         // Each waiting thread takes only some kinds of jobs.
         self.jobs_changed.notify_all();
         self.notify_stepper(WalTask::Housekeeper);
+    }
+
+    pub(crate) fn seal_soon(&self, full: FullSegment) {
+        self.jobs.lock().full.push_back(full);
+        self.push_job(HousekeeperJob::Seal);
+    }
+
+    /// Takes the oldest segments that wait for a footer.
+    pub(crate) fn take_full(&self, max_count: usize) -> Vec<FullSegment> {
+        let full = &mut self.jobs.lock().full;
+        full.drain(..max_count.min(full.len())).collect()
     }
 
     /// Queues a refresh of the free space, unless one is queued.

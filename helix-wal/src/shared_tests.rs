@@ -39,6 +39,13 @@ fn waiter(outcomes: &Outcomes) -> Completion {
     Box::new(move |outcome| outcomes.lock().push(outcome.is_ok()))
 }
 
+fn finish(shared: &WalShared, parts: &[DirtySegment]) {
+    for part in parts {
+        shared.synced(part);
+    }
+    shared.complete_synced();
+}
+
 fn unit(payload_bytes: u64) -> WriterCommand {
     WriterCommand::Append(AppendUnit {
         records: Vec::new(),
@@ -74,22 +81,25 @@ fn a_sync_round_completes_everything_written_before_it() {
     shared.written(&one, Lsn(12), 20, Vec::new());
     shared.written(&two, Lsn(13), 40, vec![waiter(&outcomes)]);
     let round = shared.sync_round(false).unwrap();
-    assert_eq!(round.segments.iter().map(|segment| segment.id.0).collect::<Vec<_>>(), [5, 6]);
+    assert_eq!(round.iter().map(|part| part.segment.id.0).collect::<Vec<_>>(), [5, 6]);
     shared.written(&two, Lsn(14), 80, vec![waiter(&outcomes)]);
-    shared.synced(&round);
+    finish(&shared, &round[..1]);
+    assert_eq!((outcomes.lock().len(), shared.synced_lsn()), (1, Lsn(12)));
+    assert_eq!(shared.stats.unsynced_bytes.get(), 120);
+    finish(&shared, &round[1..]);
     assert_eq!((outcomes.lock().len(), shared.synced_lsn()), (2, Lsn(13)));
     assert_eq!(shared.stats.unsynced_bytes.get(), 80);
     assert!(!shared.take_mark_due(), "something is unsynced");
     let round = shared.sync_round(false).unwrap();
-    assert_eq!(round.segments.iter().map(|segment| segment.id.0).collect::<Vec<_>>(), [6]);
-    shared.synced(&round);
+    assert_eq!(round.iter().map(|part| part.segment.id.0).collect::<Vec<_>>(), [6]);
+    finish(&shared, &round);
     assert_eq!((outcomes.lock().len(), shared.synced_lsn()), (3, Lsn(14)));
     assert!(shared.sync_round(true).is_none());
     assert!(shared.take_mark_due() && !shared.take_mark_due(), "once");
     shared.when_synced(waiter(&outcomes));
     let nothing_new = shared.sync_round(false).unwrap();
-    assert!(nothing_new.segments.is_empty());
-    shared.synced(&nothing_new);
+    assert!(nothing_new.is_empty());
+    finish(&shared, &nothing_new);
     assert_eq!(*outcomes.lock(), [true; 4]);
     assert!(!shared.take_mark_due(), "nothing has been written since");
 }
@@ -153,7 +163,7 @@ fn the_syncer_waits_only_if_nothing_is_due() {
     assert_eq!(shared.wait_for_sync(Duration::ZERO), Some(true), "timeout");
     shared.written(&segment(5), Lsn(12), 99, Vec::new());
     assert_eq!(shared.wait_for_sync(Duration::from_secs(60)), Some(false), "the limit is reached");
-    shared.synced(&shared.sync_round(false).unwrap());
+    finish(&shared, &shared.sync_round(false).unwrap());
     assert_eq!(shared.wait_for_sync(Duration::ZERO), Some(true), "a mark is due");
     shared.when_synced(waiter(&Outcomes::default()));
     assert_eq!(shared.wait_for_sync(Duration::from_secs(60)), Some(false), "a completion waits");

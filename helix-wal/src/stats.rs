@@ -49,6 +49,8 @@ pub struct WalStats {
     pub write_latency: LatencyHistogram,
     /// How long the writer took to switch to another segment.
     pub roll_latency: LatencyHistogram,
+    /// How long the writer waited because too much was unsynced.
+    pub throttle_latency: LatencyHistogram,
     /// How long rounds of `fdatasync` took.
     pub sync_latency: LatencyHistogram,
 }
@@ -140,6 +142,7 @@ pub(crate) struct Stats {
     pub(crate) append_latency: Latencies,
     pub(crate) write_latency: Latencies,
     pub(crate) roll_latency: Latencies,
+    pub(crate) throttle_latency: Latencies,
     pub(crate) sync_latency: Latencies,
 }
 
@@ -167,6 +170,7 @@ impl Stats {
             append_latency: self.append_latency.snapshot(),
             write_latency: self.write_latency.snapshot(),
             roll_latency: self.roll_latency.snapshot(),
+            throttle_latency: self.throttle_latency.snapshot(),
             sync_latency: self.sync_latency.snapshot(),
         }
     }

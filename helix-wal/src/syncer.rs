@@ -21,22 +21,26 @@ pub(crate) fn step(shared: &WalShared, background: bool) -> bool {
         return background && shared.take_mark_due() && shared.enqueue(WriterCommand::Mark).is_ok();
     };
     let begun = Instant::now();
-    if let Some(last) = round.segments.last()
-        && let Err(error) = shared.names.sync(last.id, &*shared.disk)
+    if let Some(last) = round.last()
+        && let Err(error) = shared.names.sync(last.segment.id, &*shared.disk)
     {
         shared.fail(&FatalError::new("syncing the directory", error));
         return true;
     }
-    for segment in &round.segments {
+    for part in &round {
+        // A round on a busy disk takes seconds. The sealer need not wait for its end.
+        shared.complete_synced();
+        let segment = &part.segment;
         if let Err(error) = segment.file.sync_data() {
             shared.fail(&FatalError::new(format!("syncing segment {}", segment.id), error));
             return true;
         }
+        shared.synced(part);
     }
-    if !round.segments.is_empty() {
+    if !round.is_empty() {
         shared.stats.syncs.add(1);
         shared.stats.sync_latency.record(begun.elapsed());
     }
-    shared.synced(&round);
+    shared.complete_synced();
     true
 }

@@ -24,8 +24,9 @@ use crate::reader;
 use crate::record::{Durability, Record, RecordKind};
 use crate::segment::{BLOCK_BYTES, SEGMENT_HEADER_BYTES, Segment, SegmentHeader, zeros_after};
 use crate::segment_index::SegmentIndex;
-use crate::shared::{AppendUnit, Completion, HousekeeperJob, WalShared, WriterCommand};
+use crate::shared::{AppendUnit, Completion, FullSegment, HousekeeperJob, WalShared, WriterCommand};
 use crate::tail::{self, LogTail, TailState};
+use crate::throttle::Throttle;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// Approximate limit of one vectored write, so that the first append in it does not wait for all others.
@@ -117,10 +118,13 @@ pub(crate) struct Writer {
     resumed: VecDeque<AppendUnit>,
     /// Headers and padding of the batch; reused between writes.
     scratch: Vec<u8>,
+    /// Only a writer with a thread of its own can wait.
+    throttle: Option<Throttle>,
 }
 
 /// Runs the writer until the log is closed.
 pub(crate) fn run(mut writer: Writer) {
+    writer.throttle = Some(Throttle::new(writer.shared.options.throttle_bytes));
     while let Some(commands) = writer.next_commands() {
         writer.turn(commands);
     }
@@ -145,6 +149,7 @@ impl Writer {
             large: None,
             resumed: VecDeque::new(),
             scratch: Vec::new(),
+            throttle: None,
         }
     }
 
@@ -510,7 +515,7 @@ impl Writer {
         let (segment, data_end) = (active.segment, active.position);
         self.shared.when_synced(Box::new(move |synced| {
             if let (Ok(()), Some(shared)) = (synced, shared.upgrade()) {
-                shared.push_job(HousekeeperJob::Seal { segment, data_end });
+                shared.seal_soon(FullSegment { segment, data_end });
             }
         }));
     }
@@ -590,6 +595,15 @@ impl Writer {
         self.start_writeback(active, end);
         let written = Written { segment: Arc::clone(&active.segment), record_bytes };
         self.complete(batch, Some(&written));
+        self.wait_for_disk(record_bytes);
+    }
+
+    fn wait_for_disk(&mut self, written_bytes: u64) {
+        let (Some(throttle), stats) = (&mut self.throttle, &self.shared.stats) else { return };
+        if let Some(wait) = throttle.wait_after(written_bytes, stats.unsynced_bytes.get(), Instant::now()) {
+            stats.throttle_latency.record(wait);
+            std::thread::sleep(wait);
+        }
     }
 
     /// Runs the completions that wait for the page cache and hands the others to the syncer.

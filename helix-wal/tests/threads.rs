@@ -251,3 +251,26 @@ fn the_newest_entry_is_found_while_the_log_is_trimmed() {
     looker.join().unwrap();
     wal.close().unwrap();
 }
+
+#[test]
+fn the_writer_waits_only_while_too_much_is_unsynced() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = WalOptions {
+        segment_bytes: 4 << 20,
+        throttle_bytes: 64 << 10,
+        background_sync_ms: 3_600_000,
+        reserve_bytes: 0,
+        ..WalOptions::default()
+    };
+    let (wal, _) = Wal::open(Arc::new(RealDisk::new(directory.path()).unwrap()), options).unwrap();
+    let waits = [(1, 60), (2, 512), (3, 60)].map(|(index, kib)| {
+        let payload = Payload::from_chunks(vec![Bytes::from(vec![0; kib << 10])]);
+        let (done, written) = mpsc::channel();
+        let record = Record { payload, ..entry(1, index) };
+        wal.append(vec![record], Durability::PageCache, move |outcome| done.send(outcome).unwrap());
+        written.recv().unwrap().unwrap();
+        wal.sync_now().unwrap();
+        wal.stats().throttle_latency.count()
+    });
+    assert_eq!(waits, [0, 1, 1]);
+}

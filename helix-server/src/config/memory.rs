@@ -32,6 +32,13 @@ pub struct MemoryLimits {
 }
 
 impl BrokerConfig {
+    /// The unsynced bytes from which writes are slowed down. On a slow disk they grow to a little more than twice
+    /// that, and the kernel starts to stop writers at 15 % of the memory.
+    pub fn throttle_bytes(&self, machine_memory_bytes: u64) -> u64 {
+        let wanted = self.wal_throttle_bytes.unwrap_or((machine_memory_bytes / 16).min(1 << 30));
+        wanted.max(2 * self.wal_background_sync_bytes)
+    }
+
     /// The limits in force: those that are set, and parts of `helix.memory.bytes` for the others.
     pub fn memory(&self) -> MemoryLimits {
         let parts = |count| self.memory_bytes / PARTS * count;
@@ -55,6 +62,16 @@ impl BrokerConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_throttle_follows_the_machine_and_leaves_room_for_a_sync() {
+        let mib = |config: &BrokerConfig| [1, 4, 64].map(|gib| config.throttle_bytes(gib << 30) >> 20);
+        assert_eq!(mib(&BrokerConfig::default()), [128, 256, 1024]);
+        assert_eq!(
+            mib(&BrokerConfig { wal_throttle_bytes: Some(4 << 30), ..BrokerConfig::default() }),
+            [4096; 3]
+        );
+    }
 
     #[test]
     fn the_limits_make_up_the_budget_and_each_can_be_set() {

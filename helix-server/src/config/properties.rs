@@ -291,6 +291,10 @@ properties! {
     "helix.wal.background.sync.ms" => wal_background_sync_ms: u64 = 1000, "ms", Some(1..=3_600_000);
     /// The same, after this many bytes.
     "helix.wal.background.sync.bytes" => wal_background_sync_bytes: u64 = 64 << 20, "bytes", Some(MIB..=64 * GIB);
+    /// With more unsynced bytes than this, a node slows writes down to the speed of its disk. Raise it to take
+    /// longer bursts into the page cache. By default it is a sixteenth of the memory, up to 1 GiB. At least
+    /// twice `helix.wal.background.sync.bytes` is used.
+    "helix.wal.throttle.bytes" => wal_throttle_bytes: Option<u64> = None, "bytes", Some(MIB..=16_384 * GIB);
     /// How much of the newest part of the log stays in the page cache. By default that is a quarter of the
     /// memory while consumers read old records, and 64 MiB otherwise. The node releases older pages, so that
     /// the log doesn't push other data out of memory.

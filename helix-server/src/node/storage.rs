@@ -146,7 +146,9 @@ fn wal_options(
         segment_bytes: config.broker.wal_segment_bytes,
         background_sync_ms: config.broker.background_sync_ms(),
         background_sync_bytes: config.broker.wal_background_sync_bytes,
-        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or_else(quarter_of_memory),
+        throttle_bytes: config.broker.throttle_bytes(machine_memory_bytes()),
+        // The rest is for other programs, and for old records that readers load from disk.
+        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or_else(|| machine_memory_bytes() / 4),
         footer_cache_bytes: config.broker.memory().index_cache_bytes as u64,
         read_cache_bytes: config.broker.memory().read_cache_bytes as u64,
         keep_unread_pages: config.broker.wal_page_cache_bytes.is_some(),
@@ -161,10 +163,9 @@ fn wal_options(
     }
 }
 
-/// Leaves the rest to other programs, and to old records that readers load from disk.
-fn quarter_of_memory() -> u64 {
+fn machine_memory_bytes() -> u64 {
     let system = rustix::system::sysinfo();
-    system.totalram.saturating_mul(u64::from(system.mem_unit)) / 4
+    system.totalram.saturating_mul(u64::from(system.mem_unit))
 }
 
 /// Logs the damage that recovery found in the WAL.

@@ -7,6 +7,7 @@ mod opening;
 mod reading;
 mod reclaiming;
 mod rewriting;
+mod sealing;
 mod space;
 
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -127,6 +127,7 @@ const WHAT_TO_DO: &[(&str, &str)] = &[
     ("helix_wal_roll_stalls_total", "The same."),
     ("helix_wal_appends_failed_total", ""),
     ("helix_wal_disk_bytes", "Compare with \"Sizing and limits\"."),
+    ("helix_wal_throttle_duration_seconds", "If its sum grows, the disk is slower than the load."),
     ("helix_wal_unsynced_bytes", "A power failure of this machine loses them; the other replicas have them."),
 ];
 

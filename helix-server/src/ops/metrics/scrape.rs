@@ -224,6 +224,12 @@ impl Collector for WalCollector {
             &stats.append_latency,
         )?;
         latency(&mut encoder, "wal_roll_duration", "Time of a switch to a new segment", &stats.roll_latency)?;
+        latency(
+            &mut encoder,
+            "wal_throttle_duration",
+            "Time that the log waited for the disk to catch up",
+            &stats.throttle_latency,
+        )?;
         latency(&mut encoder, "wal_write_duration", "Time of a write to the log", &stats.write_latency)?;
         latency(&mut encoder, "wal_sync_duration", "Time of a call of fdatasync", &stats.sync_latency)
     }

@@ -1,0 +1,171 @@
+//! Writes the footers of full segments.
+//!
+//! A footer takes two syncs, and on a busy disk these take longer than it takes to fill a segment. Only sealed
+//! segments can be freed, so the footers of all waiting segments are written at the same time.
+
+use std::io;
+use std::sync::Arc;
+use std::thread;
+
+use crate::disk::is_out_of_space;
+use crate::entry_index::SegmentContents;
+use crate::error::FatalError;
+use crate::footer::{Directory, Footer};
+use crate::options::SealedSegment;
+use crate::segment::Segment;
+use crate::segment_index::SegmentIndex;
+use crate::shared::{FullSegment, WalShared};
+use crate::types::{GroupId, LogIndex};
+
+/// Limits the threads, and the memory for encoded footers.
+const MAX_AT_ONCE: usize = 8;
+
+/// How to write several footers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FooterOrder {
+    Concurrent,
+    /// For a log without threads. Its crashes then leave what those of concurrent writes can leave.
+    NewestFirst,
+}
+
+/// Seals the oldest waiting segments. Whichever footer is durable first, the index learns of them in order.
+pub(crate) fn seal_waiting(shared: &WalShared, order: FooterOrder) {
+    let segments = shared.take_full(MAX_AT_ONCE);
+    let write = |full: &FullSegment| write_footer(shared, full);
+    let outcomes = match order {
+        FooterOrder::Concurrent => map_concurrently(&segments, &write),
+        FooterOrder::NewestFirst => {
+            let mut outcomes: Vec<_> = segments.iter().rev().map(write).collect();
+            outcomes.reverse();
+            outcomes
+        }
+    };
+    for (FullSegment { segment, .. }, outcome) in segments.iter().zip(outcomes) {
+        match outcome {
+            Ok(Some(footer)) => publish(shared, segment, &footer),
+            Ok(None) => {}
+            // The frames are durable and the index stays in memory; the next start writes the footer.
+            Err(error) if is_out_of_space(&error) => {
+                tracing::warn!(segment = %segment.id, "no space for the index footer of a segment");
+            }
+            Err(error) => {
+                return shared.fail(&FatalError::new(format!("sealing segment {}", segment.id), error));
+            }
+        }
+    }
+}
+
+/// The calling thread does the first item, and those for which no thread can be started.
+fn map_concurrently<T: Sync, R: Send>(items: &[T], work: &(impl Fn(&T) -> R + Sync)) -> Vec<R> {
+    thread::scope(|scope| {
+        let start = |item| thread::Builder::new().spawn_scoped(scope, move || work(item)).ok();
+        let threads: Vec<_> = std::iter::once(None).chain(items.iter().skip(1).map(start)).collect();
+        let outcomes = items.iter().zip(threads).map(|(item, thread)| match thread {
+            Some(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            None => work(item),
+        });
+        outcomes.collect()
+    })
+}
+
+/// `None` if the segment needs no footer any more.
+fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Footer>> {
+    let FullSegment { segment, data_end } = full;
+    let closing = match shared.index.read().segments.get(&segment.id).map(|entry| &entry.contents) {
+        Some(SegmentContents::Closing(dense)) => Arc::clone(dense),
+        _ => return Ok(None),
+    };
+    let footer = Footer::of(&closing, segment.id, *data_end);
+    let written = footer.write(&*segment.file);
+    segment.close_when_idle();
+    written?;
+    keep_entries(shared, segment, &closing, &footer);
+    Ok(Some(footer))
+}
+
+/// To trim a log, the writer needs the index entry that retention has just looked up. If the segment is sealed in
+/// between, it would wait for the disk. A large footer is left out, because it would evict what readers need.
+fn keep_entries(shared: &WalShared, segment: &Segment, index: &SegmentIndex, footer: &Footer) {
+    if footer.bytes.len() as u64 > shared.options.footer_cache_bytes / 16 {
+        return;
+    }
+    for (group, contents) in &index.groups {
+        for run in &contents.runs {
+            shared.footers.put((segment.id, *group, run.first), &run.entries[..].into());
+        }
+    }
+}
+
+fn publish(shared: &WalShared, segment: &Arc<Segment>, footer: &Footer) {
+    shared.index.write().seal(segment.id, &footer.directory, footer.end());
+    shared.stats.seals.add(1);
+    give_back_pages(shared, segment, footer.end());
+    shared.space.refresh(&*shared.disk);
+    (shared.options.on_seal)(SealedSegment { sequence: segment.id, groups: last_indexes(&footer.directory) });
+}
+
+/// After a segment was sealed, drops from the page cache those that are unlikely to be read.
+fn give_back_pages(shared: &WalShared, segment: &Arc<Segment>, file_bytes: u64) {
+    for leaving in shared.page_cache.sealed(segment, file_bytes) {
+        // Only a hint; pages left in the cache do no harm.
+        if let Err(error) = leaving.file.drop_cached(u64::MAX) {
+            tracing::debug!(%error, segment = %leaving.id, "dropping a segment from the page cache");
+        }
+    }
+}
+
+fn last_indexes(directory: &Directory) -> Vec<(GroupId, LogIndex)> {
+    let mut groups: Vec<(GroupId, LogIndex)> = Vec::new();
+    for run in &directory.runs {
+        match groups.last_mut() {
+            Some((group, last)) if *group == run.group => *last = run.last(),
+            _ => groups.push((run.group, run.last())),
+        }
+    }
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frame::FrameHeader;
+    use crate::payload::Payload;
+    use crate::record::{Record, RecordKind};
+    use crate::types::{Lsn, Offset, SegmentId, Term};
+
+    #[test]
+    fn all_items_are_worked_on_at_once_and_keep_their_order() {
+        let (begun, changed) = (parking_lot::Mutex::new(0), parking_lot::Condvar::new());
+        let meet = |item: &u8| {
+            let mut begun = begun.lock();
+            *begun += 1;
+            changed.notify_all();
+            changed.wait_while_for(&mut begun, |begun| *begun < 3, std::time::Duration::from_secs(60));
+            (*item, *begun)
+        };
+        assert_eq!(map_concurrently(&[7, 8, 9], &meet), [(7, 3), (8, 3), (9, 3)]);
+    }
+
+    #[test]
+    fn each_group_is_reported_once_with_its_last_index() {
+        let mut contents = SegmentIndex::default();
+        // The entries of the first group are not consecutive, so they form two runs.
+        for (lsn, (group, index)) in [(1, 1), (1, 5), (2, 3)].into_iter().enumerate() {
+            let record = Record {
+                group: GroupId(group),
+                kind: RecordKind::Entry { tag: 0 },
+                index: LogIndex(index),
+                term: Term(1),
+                prev_term: Term(1),
+                base_offset: Offset(0),
+                offset_count: 0,
+                max_timestamp_ms: 0,
+                payload: Payload::empty(),
+            };
+            contents.add(&FrameHeader::of(&record, Lsn(lsn as u64 + 1), Lsn(0), Lsn(0)), 64);
+        }
+        let directory = Footer::of(&contents, SegmentId(1), 4096).directory;
+        assert_eq!(directory.runs.len(), 3);
+        assert_eq!(last_indexes(&directory), [(GroupId(1), LogIndex(5)), (GroupId(2), LogIndex(3))]);
+    }
+}
