@@ -7,7 +7,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::frame::{FRAME_HEADER_BYTES, FrameError, FrameHeader};
-use crate::pieces::Pieces;
+use crate::pieces::{OVERLAP_BYTES, Pieces};
 
 /// Why no more frames can be read from a connection.
 #[derive(Debug, Error)]
@@ -69,16 +69,19 @@ impl<R: AsyncRead + Unpin> PeerFrameReader<R> {
             let payloads = if payloads.is_empty() { Bytes::new() } else { Bytes::copy_from_slice(&payloads) };
             return Ok((meta, payloads));
         }
-        let mut body = BytesMut::with_capacity(length);
+        let end = length + if is_long { OVERLAP_BYTES.min(self.buffer_bytes) } else { 0 };
+        let mut body = BytesMut::with_capacity(end);
         let buffered = self.buffer.len().min(length);
         body.extend_from_slice(&self.buffer[..buffered]);
         self.buffer.advance(buffered);
         while body.len() < length {
-            let piece_bytes = Pieces::of(length).next().await.min(length - body.len());
+            let piece_bytes = Pieces::of(length).next().await.min(end - body.len());
             if (&mut self.stream).take(piece_bytes as u64).read_buf(&mut body).await? == 0 {
                 return Err(cut_off());
             }
         }
+        self.buffer.extend_from_slice(&body[length..]);
+        body.truncate(length);
         Ok(header.open(body.freeze())?)
     }
 
@@ -125,7 +128,7 @@ mod tests {
             buffered.push(reader.buffer.len());
             assert_eq!(reader.body(&header).await.unwrap().0, body);
         }
-        let after_long = LONG_FRAME_READ_AHEAD_BYTES - FRAME_HEADER_BYTES;
+        let after_long = OVERLAP_BYTES - FRAME_HEADER_BYTES;
         assert_eq!(buffered[1..3], [(1 << 16) - 2 * FRAME_HEADER_BYTES - small.len(), after_long]);
         assert!(reader.header().await.unwrap().is_none());
     }

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::Instant;
 
-use crate::pieces::Pieces;
+use crate::pieces::{OVERLAP_BYTES, Pieces};
 
 /// The size of the buffer. It holds several small requests, so that they cost one system call.
 pub const BUFFER_BYTES: usize = 64 * 1024;
@@ -125,15 +125,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reads until `body` holds `bytes` of a request. The caller has reserved that much memory.
     pub async fn read_into(&mut self, body: &mut Vec<u8>, bytes: usize) -> io::Result<()> {
-        body.reserve_exact(bytes - body.len());
+        let end = bytes + OVERLAP_BYTES;
+        body.reserve_exact(end - body.len());
         let buffered = self.buffer.len().min(bytes - body.len());
         body.extend_from_slice(&self.buffer[..buffered]);
         self.buffer.advance(buffered);
         while body.len() < bytes {
-            let piece_bytes = Pieces::of(bytes).next().await.min(bytes - body.len());
+            let piece_bytes = Pieces::of(bytes).next().await.min(end - body.len());
             let mut rest = (&mut self.socket).take(piece_bytes as u64);
             read_paced(&mut rest, &mut self.pace, body).await?;
         }
+        self.buffer.extend_from_slice(&body[bytes..]);
+        body.truncate(bytes);
         Ok(())
     }
 
@@ -191,4 +194,20 @@ fn cut_off() -> io::Error {
 
 fn too_slow() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "the rest of a request arrived at less than 1 KiB/s")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_body_brings_the_start_of_the_next_request_with_it() {
+        let sent: Vec<u8> = (0..=250).cycle().take(200_000).collect();
+        let (mut reader, mut body) = (FrameReader::new(&sent[..]), Vec::new());
+        for bytes in [70_000, 100_000] {
+            reader.read_into(&mut body, bytes).await.unwrap();
+            assert_eq!(body, sent[..bytes]);
+            assert_eq!(reader.buffered(), &sent[bytes..bytes + OVERLAP_BYTES]);
+        }
+    }
 }
