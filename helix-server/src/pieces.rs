@@ -13,7 +13,8 @@ const PIECE_BYTES: usize = 512 << 10;
 /// would only delay them.
 const LONG_BYTES: usize = 6 << 20;
 
-/// The read that ends a large body also takes this much of what follows. That saves the call for the next header.
+/// The read that ends a large body also takes this much of what follows. That saves the call for the
+/// next header.
 pub(crate) const OVERLAP_BYTES: usize = 256;
 
 /// Divides the transfer of one message.

@@ -83,8 +83,9 @@ fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Foo
     Ok(Some(footer))
 }
 
-/// To trim a log, the writer needs the index entry that retention has just looked up. If the segment is sealed in
-/// between, it would wait for the disk. A large footer is left out, because it would evict what readers need.
+/// To trim a log, the writer needs the index entry that retention has just looked up. If the segment is
+/// sealed in between, it would wait for the disk. A large footer is left out, because it would evict
+/// what readers need.
 fn keep_entries(shared: &WalShared, segment: &Segment, index: &SegmentIndex, footer: &Footer) {
     if footer.bytes.len() as u64 > shared.options.footer_cache_bytes / 16 {
         return;

@@ -32,8 +32,8 @@ pub struct MemoryLimits {
 }
 
 impl BrokerConfig {
-    /// The unsynced bytes from which writes are slowed down. On a slow disk they grow to a little more than twice
-    /// that, and the kernel starts to stop writers at 15 % of the memory.
+    /// The unsynced bytes from which writes are slowed down. On a slow disk they grow to a little more
+    /// than twice that, and the kernel starts to stop writers at 15 % of the memory.
     pub fn throttle_bytes(&self, machine_memory_bytes: u64) -> u64 {
         let wanted = self.wal_throttle_bytes.unwrap_or((machine_memory_bytes / 16).min(1 << 30));
         wanted.max(2 * self.wal_background_sync_bytes)
