@@ -287,26 +287,45 @@ fn a_disconnected_follower_must_catch_up_again() {
     assert_eq!(caught_up(&cluster), Some(false), "its process has restarted");
 }
 
+/// Replica 1, which asks for pre-votes in group 1.
+fn pre_candidate(voters: u64) -> Raft {
+    let mut raft = Raft::new(MultiRaftConfig::new(ReplicaId(1), Incarnation(1), 1));
+    let membership = Membership::of_voters((1..=voters).map(ReplicaId).collect());
+    raft.add_group(GroupId(1), GroupOptions::new(membership, Durability::PageCache)).expect("a new group");
+    raft
+}
+
+fn pre_vote_response(from: u64, granted: bool, recovering: bool) -> Message<Vec<u8>> {
+    Message {
+        group: GroupId(1),
+        from: ReplicaId(from),
+        to: ReplicaId(1),
+        from_incarnation: Incarnation(1),
+        to_incarnation: Incarnation(1),
+        term: Term(granted.into()),
+        body: MessageBody::PreVoteResponse { granted, recovering },
+    }
+}
+
 #[test]
 fn status_counts_ballots_and_verified_voters() {
-    let mut raft = Raft::new(MultiRaftConfig::new(ReplicaId(1), Incarnation(1), 1));
-    let group = GroupId(1);
-    let options =
-        GroupOptions::new(Membership::of_voters((1..=7).map(ReplicaId).collect()), Durability::PageCache);
-    raft.add_group(group, options).expect("a new group");
+    let mut raft = pre_candidate(7);
     for (from, recovering) in [(2, true), (3, false)] {
-        raft.step(Message {
-            group,
-            from: ReplicaId(from),
-            to: ReplicaId(1),
-            from_incarnation: Incarnation(1),
-            to_incarnation: Incarnation(1),
-            term: Term(0),
-            body: MessageBody::PreVoteResponse { granted: false, recovering },
-        });
+        raft.step(pre_vote_response(from, false, recovering));
     }
-    let ballots = raft.status(group).unwrap().ballots;
+    let ballots = raft.status(GroupId(1)).unwrap().ballots;
     assert_eq!((ballots.answered, ballots.verified), (3, 2));
+}
+
+#[test]
+fn a_recovering_voter_that_refuses_has_answered_and_may_still_grant() {
+    let mut raft = pre_candidate(3);
+    raft.force_recover(GroupId(1)).unwrap();
+    raft.step(pre_vote_response(2, false, true));
+    let status = raft.status(GroupId(1)).unwrap();
+    assert_eq!((status.role, status.ballots.answered, status.ballots.verified), (Role::PreCandidate, 2, 1));
+    raft.step(pre_vote_response(2, true, true));
+    assert_eq!(raft.status(GroupId(1)).unwrap().role, Role::Candidate);
 }
 
 /// The entry that removes this replica could not be written, so the removal is rolled back.

@@ -47,11 +47,11 @@ fn start() -> (Cluster, Preload) {
     (cluster, preload)
 }
 
-/// Waits until a partition reports that it waits only for the lost voter.
-fn await_stuck(cluster: &Cluster) -> String {
+/// Waits until a node reports that a partition waits only for the lost voter.
+fn await_stuck(cluster: &Cluster, node: u32) -> String {
     let partition = ["--topic", TOPICS[0], "--partition", "0"];
     let stuck = wait::until("a partition to wait only for the lost voter", DEADLINE, || {
-        let (nothing_waits, text) = recover(cluster, 1, &partition);
+        let (nothing_waits, text) = recover(cluster, node, &partition);
         let stuck = !nothing_waits && text.contains("2 have answered, 0 of them sound");
         if stuck { Ok(text) } else { Err(text) }
     });
@@ -89,7 +89,10 @@ fn an_operator_can_continue_with_a_majority_after_losing_a_voter() {
         preload.reboot_machine(cluster.node_directory(id)).or_panic();
         cluster.start_node(id).or_panic();
     }
-    line(await_stuck(&cluster).trim());
+    // One of the two logs may be shorter.
+    for id in [1, 2] {
+        line(await_stuck(&cluster, id).trim());
+    }
     let (allowed, text) = recover(&cluster, 1, &["--force"]);
     assert!(!allowed && text.contains("--all"), "{text}");
 

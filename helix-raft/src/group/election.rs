@@ -156,13 +156,13 @@ impl<P: Payload> Group<P> {
         self.request_votes(cx);
     }
 
-    /// Sends the request of the current phase to every voter that has not responded.
+    /// Sends the request of the current phase to every voter whose ballot is still open.
     fn request_votes(&mut self, cx: &Context) {
         self.retry_ticks = (cx.config.election_timeout_ticks / 3).max(1);
         let Position { index: last_index, term: last_term } = self.log.last();
         let unclean = self.election.is_unclean();
         for voter in self.membership().all_voters() {
-            if voter == cx.me() || self.votes.contains_key(&voter) {
+            if voter == cx.me() || self.counted_ballot(voter).is_some() {
                 continue;
             }
             if self.role == Role::PreCandidate {
@@ -279,14 +279,24 @@ impl<P: Payload> Group<P> {
 
     /// Handles the response of a voter to a request that this replica made in `role`.
     pub(super) fn on_ballot(&mut self, cx: &Context, role: Role, from: ReplicaId, ballot: Ballot) {
-        if self.role == role && ballot.counts_in(self.election) {
-            self.votes.entry(from).or_insert(ballot);
+        if self.role != role {
+            return;
+        }
+        if self.counted_ballot(from).is_none() {
+            self.votes.insert(from, ballot);
+        }
+        if ballot.counts_in(self.election) {
             self.count_votes(cx);
         }
     }
 
+    /// A ballot that does not count is kept only for the operator, who must know that the voter is alive.
+    fn counted_ballot(&self, voter: ReplicaId) -> Option<Ballot> {
+        self.votes.get(&voter).copied().filter(|ballot| ballot.counts_in(self.election))
+    }
+
     fn count_votes(&mut self, cx: &Context) {
-        let ballot = |voter: ReplicaId| self.votes.get(&voter).copied();
+        let ballot = |voter: ReplicaId| self.counted_ballot(voter);
         match (tally(self.election, self.membership(), cx.me(), ballot), self.role) {
             (ElectionOutcome::Won { .. }, Role::PreCandidate) => self.campaign(cx),
             (ElectionOutcome::Won { clean }, Role::Candidate) => self.become_leader(cx, clean),
