@@ -5,10 +5,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::concurrent::Schedule;
 use crate::disk::{is_out_of_files, is_out_of_space};
 use crate::entry_index::SegmentEntry;
 use crate::error::FatalError;
-use crate::sealer::{FooterOrder, seal_waiting};
+use crate::sealer::seal_waiting;
 use crate::segment::{BLOCK_BYTES, FileName, Segment};
 use crate::shared::{HousekeeperJob, SpareFile, WalShared};
 use crate::types::SegmentId;
@@ -35,22 +36,22 @@ impl Housekeeper {
     /// Does the jobs of this thread until told to stop.
     pub(crate) fn run(self, shared: &Arc<WalShared>) {
         while let Some(job) = shared.wait_job(|job| self.does(job)) {
-            do_job(shared, job, FooterOrder::Concurrent);
+            do_job(shared, job, Schedule::Concurrent);
         }
     }
 }
 
 /// Does one job, if there is one.
 pub(crate) fn step(shared: &Arc<WalShared>) -> bool {
-    shared.take_job().map(|job| do_job(shared, job, FooterOrder::NewestFirst)).is_some()
+    shared.take_job().map(|job| do_job(shared, job, Schedule::NewestFirst)).is_some()
 }
 
-fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, order: FooterOrder) {
+fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, schedule: Schedule) {
     if shared.failure().is_some() {
         return;
     }
     match job {
-        HousekeeperJob::Seal => seal_waiting(shared, order),
+        HousekeeperJob::Seal => seal_waiting(shared, schedule),
         HousekeeperJob::Prepare => prepare_ahead(shared),
         HousekeeperJob::SyncNames => {
             if let Err(error) = shared.names.sync_all(&*shared.disk) {

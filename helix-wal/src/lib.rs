@@ -54,6 +54,7 @@
 
 mod chunk_cache;
 mod classify;
+mod concurrent;
 mod copies;
 pub mod disk;
 mod entry_index;

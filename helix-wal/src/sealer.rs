@@ -5,8 +5,8 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread;
 
+use crate::concurrent::{MAX_AT_ONCE, Schedule};
 use crate::disk::is_out_of_space;
 use crate::entry_index::SegmentContents;
 use crate::error::FatalError;
@@ -17,30 +17,10 @@ use crate::segment_index::SegmentIndex;
 use crate::shared::{FullSegment, WalShared};
 use crate::types::{GroupId, LogIndex};
 
-/// Limits the threads, and the memory for encoded footers.
-const MAX_AT_ONCE: usize = 8;
-
-/// How to write several footers.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FooterOrder {
-    Concurrent,
-    /// For a log without threads. Its crashes then leave what those of concurrent writes can leave.
-    NewestFirst,
-}
-
 /// Seals the oldest waiting segments. Whichever footer is durable first, the index learns of them in order.
-pub(crate) fn seal_waiting(shared: &WalShared, order: FooterOrder) {
+pub(crate) fn seal_waiting(shared: &WalShared, schedule: Schedule) {
     let segments = shared.take_full(MAX_AT_ONCE);
-    let write = |full: &FullSegment| write_footer(shared, full);
-    let outcomes = match order {
-        FooterOrder::Concurrent => map_concurrently(&segments, &write),
-        FooterOrder::NewestFirst => {
-            let mut outcomes: Vec<_> = segments.iter().rev().map(write).collect();
-            outcomes.reverse();
-            outcomes
-        }
-    };
-    for (FullSegment { segment, .. }, outcome) in segments.iter().zip(outcomes) {
+    let report = |FullSegment { segment, .. }: &FullSegment, outcome: io::Result<Option<Footer>>| {
         match outcome {
             Ok(Some(footer)) => publish(shared, segment, &footer),
             Ok(None) => {}
@@ -48,24 +28,13 @@ pub(crate) fn seal_waiting(shared: &WalShared, order: FooterOrder) {
             Err(error) if is_out_of_space(&error) => {
                 tracing::warn!(segment = %segment.id, "no space for the index footer of a segment");
             }
-            Err(error) => {
-                return shared.fail(&FatalError::new(format!("sealing segment {}", segment.id), error));
-            }
+            Err(error) => return Err(FatalError::new(format!("sealing segment {}", segment.id), error)),
         }
+        Ok(())
+    };
+    if let Err(error) = schedule.run(&segments, |full| write_footer(shared, full), report) {
+        shared.fail(&error);
     }
-}
-
-/// The calling thread does the first item, and those for which no thread can be started.
-fn map_concurrently<T: Sync, R: Send>(items: &[T], work: &(impl Fn(&T) -> R + Sync)) -> Vec<R> {
-    thread::scope(|scope| {
-        let start = |item| thread::Builder::new().spawn_scoped(scope, move || work(item)).ok();
-        let threads: Vec<_> = std::iter::once(None).chain(items.iter().skip(1).map(start)).collect();
-        let outcomes = items.iter().zip(threads).map(|(item, thread)| match thread {
-            Some(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-            None => work(item),
-        });
-        outcomes.collect()
-    })
 }
 
 /// `None` if the segment needs no footer any more.
@@ -133,19 +102,6 @@ mod tests {
     use crate::payload::Payload;
     use crate::record::{Record, RecordKind};
     use crate::types::{Lsn, Offset, SegmentId, Term};
-
-    #[test]
-    fn all_items_are_worked_on_at_once_and_keep_their_order() {
-        let (begun, changed) = (parking_lot::Mutex::new(0), parking_lot::Condvar::new());
-        let meet = |item: &u8| {
-            let mut begun = begun.lock();
-            *begun += 1;
-            changed.notify_all();
-            changed.wait_while_for(&mut begun, |begun| *begun < 3, std::time::Duration::from_secs(60));
-            (*item, *begun)
-        };
-        assert_eq!(map_concurrently(&[7, 8, 9], &meet), [(7, 3), (8, 3), (9, 3)]);
-    }
 
     #[test]
     fn each_group_is_reported_once_with_its_last_index() {
