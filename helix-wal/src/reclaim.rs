@@ -157,10 +157,11 @@ impl Reclaimer {
         self.measured_bytes = shared.stats.bytes.get();
         let seals = shared.stats.seals.get();
         let since_last = self.measured_seals.replace(seals).map_or(0, |before| seals - before);
-        // A look that follows at once says nothing about the load.
-        if since_last > 0 {
-            shared.seals_per_look.store(usize::try_from(since_last).unwrap_or(usize::MAX), Ordering::Relaxed);
-        }
+        let filled = usize::try_from(since_last).unwrap_or(usize::MAX);
+        // Segments die in bursts, hence the reserve. A look that soon follows another says little about the
+        // load, so the demand falls only as fast as files are used.
+        let left = shared.file_demand.load(Ordering::Relaxed).saturating_sub(filled);
+        shared.file_demand.store(left.max(filled.saturating_mul(2)), Ordering::Relaxed);
     }
 
     /// Measuring looks at every group. During a rewrite, once per written segment is enough.

@@ -134,8 +134,8 @@ pub(crate) struct WalShared {
     pub(crate) stats: Stats,
     pub(crate) spares: Mutex<Vec<SpareFile>>,
     pub(crate) names: SegmentNames,
-    /// Segments that were sealed between the last two looks for dead ones.
-    pub(crate) seals_per_look: AtomicUsize,
+    /// How many files the writer may need before more are retired.
+    pub(crate) file_demand: AtomicUsize,
     /// Entries have been repaired since the last reclaim, so segments that were unreadable may be readable
     /// again.
     pub(crate) repaired: AtomicBool,
@@ -177,7 +177,7 @@ impl WalShared {
             stats: Stats::default(),
             spares: Mutex::new(foundation.spares),
             names: SegmentNames::default(),
-            seals_per_look: AtomicUsize::new(0),
+            file_demand: AtomicUsize::new(0),
             repaired: AtomicBool::new(false),
             next: Mutex::default(),
             next_changed: Condvar::new(),
@@ -523,7 +523,7 @@ impl WalShared {
         if !self.spares.lock().iter().any(|spare| spare.durable) {
             return usual;
         }
-        self.seals_per_look.load(Ordering::Relaxed).clamp(usual, MAX_FACTOR * usual)
+        self.file_demand.load(Ordering::Relaxed).clamp(usual, MAX_FACTOR * usual)
     }
 
     fn has_room_ahead(&self) -> bool {
@@ -554,12 +554,11 @@ impl WalShared {
         self.count_spares();
     }
 
-    /// How many retired files to keep: as many as are filled between two looks for dead segments. Creating
-    /// and removing files under load delays writes, because the file system's journal has to wait for the
-    /// disk.
+    /// How many retired files to keep. Creating and removing files under load delays writes, because the
+    /// file system's journal has to wait for the disk.
     pub(crate) fn wanted_spares(&self) -> usize {
         let recycled = self.options.recycled_segments;
-        if recycled == 0 { 0 } else { recycled.max(self.seals_per_look.load(Ordering::Relaxed)) }
+        if recycled == 0 { 0 } else { recycled.max(self.file_demand.load(Ordering::Relaxed)) }
     }
 
     /// Takes a retired file that can be written to.

@@ -256,9 +256,9 @@ fn taking_a_segment_waits_for_the_next_one_but_not_for_later_ones() {
 
 #[test]
 fn a_fast_writer_gets_more_prepared_segments_but_only_from_retired_files() {
-    let prepared = |seals_per_look, durable| {
+    let prepared = |file_demand, durable| {
         let (shared, _) = shared(1);
-        shared.seals_per_look.store(seals_per_look, Ordering::Relaxed);
+        shared.file_demand.store(file_demand, Ordering::Relaxed);
         shared.spares.lock()[0].durable = durable;
         (0..)
             .take_while(|_| shared.begin_preparing())

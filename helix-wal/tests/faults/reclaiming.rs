@@ -206,6 +206,29 @@ fn deletions_free_space_on_a_full_disk() {
 }
 
 #[test]
+fn a_busy_log_reuses_all_files_however_unevenly_they_die() {
+    let mut log = Mixed::new(1);
+    let files = |log: &Mixed| names(&log.disk, ".wal").len() + names(&log.disk, ".spare").len();
+    log.reclaim(PACED);
+    for entries in [600, 1200, 100] {
+        log.write_all(entries);
+        log.reclaim(PACED);
+    }
+    log.trim(1, 1899);
+    let before = files(&log);
+    assert!(sum(&log.reclaim(PACED), |report| report.dead_segments) > 25);
+    assert_eq!(files(&log), before);
+
+    // A log that has become slow gives the space back.
+    for _ in 0..60 {
+        log.write_all(60);
+        log.trim(1, log.last[0] - 1);
+        log.reclaim(PACED);
+    }
+    assert_eq!(names(&log.disk, ".spare").len(), larger().recycled_segments);
+}
+
+#[test]
 fn retired_files_are_removed_from_an_idle_log() {
     let mut log = Mixed::new(1);
     log.write_all(700);
