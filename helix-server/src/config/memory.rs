@@ -54,7 +54,7 @@ impl BrokerConfig {
             index_cache_bytes: parts(1),
             // A full queue drops entries, so it has room for all that producers wait for.
             send_queue_bytes: parts(10).max(produce_bytes),
-            kept_bytes: parts(22),
+            kept_bytes: parts(25),
         }
     }
 }
