@@ -20,8 +20,7 @@ use std::ops::Range;
 /// The seeds of every test run.
 const SEEDS: Range<u64> = 0..60;
 /// Seeds that find bugs that few others do, when they are planted (`scripts/planted`): `metadata-is-suspect`,
-/// `removed-while-read`, `append-of-an-old-term`, `transfer-ends-serving`, `young-is-suspect` and
-/// `failed-sync-forgotten`.
+/// `transfer-ends-serving`, `young-is-suspect` and `failed-sync-forgotten`.
 const FOUND: [u64; 6] = [157, 209, 386, 1049, 1178, 1404];
 /// Number of new seeds in each test run.
 const NEW_SEEDS: u64 = 5;
