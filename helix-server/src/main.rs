@@ -26,14 +26,17 @@ fn main() -> ExitCode {
     allocator::avoid_huge_pages();
     match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
-        Ok(Command::Check(config)) => print_config(&config),
+        Ok(Command::Check(config)) => match node::check_files(&Env::real(), &config) {
+            Ok(()) => print_config(&config),
+            Err(error) => fail(&error),
+        },
         Ok(Command::WalDump { data_dir, json: false }) => inspect_log(&data_dir, Inspection::Dump),
         Ok(Command::WalDump { data_dir, json: true }) => inspect_log(&data_dir, Inspection::DumpJson),
         Ok(Command::WalVerify { data_dir }) => inspect_log(&data_dir, Inspection::Verify),
         Ok(Command::User { name, hash }) => print_user(&name, hash),
         Ok(Command::MissingAcls { node }) => match missing_acls::run(&node, &mut std::io::stdout().lock()) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => fail(&error),
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => fail(&error),
+            _ => ExitCode::SUCCESS,
         },
         Ok(Command::Recover { nodes, request }) => {
             match force_election::run(&nodes, &request, &mut std::io::stdout().lock()) {

@@ -26,7 +26,19 @@ const LAYERS: &[&[&str]] = &[
     &["wire"],
     &["ops", "env", "durable"],
     &["config", "security"],
-    &["budget", "entry", "ids", "levels", "log_limit", "manual", "pieces", "versioned", "watch"],
+    &[
+        "budget",
+        "entry",
+        "ids",
+        "levels",
+        "log_limit",
+        "manual",
+        "pieces",
+        "secrets",
+        "text_file",
+        "versioned",
+        "watch",
+    ],
 ];
 
 /// Imports against that direction that are there for a reason: (file, imported file, reason).

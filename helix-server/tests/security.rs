@@ -6,8 +6,6 @@ mod support;
 
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use helix_server::levels::Level;
 use helix_server::ops::admin_client::NodeAddress;
@@ -38,7 +36,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use support::authority::{Authority, write_certificate};
-use support::logins::{choose, send};
+use support::logins::{choose, salted, scram, send};
 use support::node::{Node, call, free_address, metric_over, response, until, within};
 use support::requests::{encoded, framed};
 
@@ -112,46 +110,6 @@ async fn told_addresses(connection: &mut (impl AsyncRead + AsyncWrite + Unpin)) 
 /// The address of the only broker, as soon as the new cluster knows all its listeners.
 async fn told_address(connection: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> String {
     until("a broker", async || told_addresses(connection).await.pop()).await
-}
-
-/// Logs in as a client does that knows only the password.
-async fn scram(
-    connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    hash: ScramHash,
-    user: &str,
-    password: &str,
-) -> Result<(), i16> {
-    assert_eq!(choose(connection, hash.mechanism()).await.0, 0);
-    let first = format!("n={user},r=client");
-    let answer = send(connection, format!("n,,{first}")).await?;
-    let field = |name: &str| answer.split(',').find_map(|field| field.strip_prefix(name)).unwrap();
-    let salt = BASE64.decode(field("s=")).unwrap();
-    // The client's keys follow from the salted password, as RFC 5802 describes.
-    let salted = salted(hash, password, &salt, field("i=").parse().unwrap());
-    let client_key = hash.hmac(&salted, b"Client Key");
-    let unsigned = format!("c=biws,r={}", field("r="));
-    let signed = format!("{first},{answer},{unsigned}");
-    let signature = hash.hmac(&digest(hash, &client_key), signed.as_bytes());
-    let proof: Vec<u8> = client_key.iter().zip(&signature).map(|(one, other)| one ^ other).collect();
-    let answer = send(connection, format!("{unsigned},p={}", BASE64.encode(proof))).await?;
-    let expected = hash.hmac(&hash.hmac(&salted, b"Server Key"), signed.as_bytes());
-    assert_eq!(answer, format!("v={}", BASE64.encode(expected)), "the node knows the user too");
-    Ok(())
-}
-
-fn digest(hash: ScramHash, bytes: &[u8]) -> Vec<u8> {
-    use aws_lc_rs::digest::{SHA256, SHA512, digest};
-    let algorithm = if hash == ScramHash::Sha256 { &SHA256 } else { &SHA512 };
-    digest(algorithm, bytes).as_ref().to_vec()
-}
-
-fn salted(hash: ScramHash, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
-    use aws_lc_rs::pbkdf2::{PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512, derive};
-    let (algorithm, bytes) =
-        if hash == ScramHash::Sha256 { (PBKDF2_HMAC_SHA256, 32) } else { (PBKDF2_HMAC_SHA512, 64) };
-    let mut out = vec![0; bytes];
-    derive(algorithm, iterations.try_into().unwrap(), salt, password.as_bytes(), &mut out);
-    out
 }
 
 #[tokio::test]

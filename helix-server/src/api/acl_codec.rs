@@ -8,6 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::errors::ApiError;
 use crate::security::acl::{Acl, CLUSTER, Operation, PatternKind, Permission, ResourceKind};
+use crate::security::host;
 
 /// In a filter: any value.
 const ANY: i8 = 1;
@@ -103,7 +104,7 @@ impl AclFilter {
         is(self.kind, acl.kind.code())
             && self.selects_name(acl)
             && is_text(&self.principal, &acl.principal)
-            && is_text(&self.host, &acl.host)
+            && self.host.as_ref().is_none_or(|wanted| host::is_same(wanted, &acl.host))
             && is(self.operation, acl.operation.code())
             && is(self.permission, acl.permission.code())
     }

@@ -1,7 +1,6 @@
 //! AlterClientQuotas (key 49): changes the quotas of users, client ids and addresses.
 
 use std::collections::{BTreeMap, HashSet};
-use std::net::IpAddr;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -17,6 +16,7 @@ use super::errors::ApiError;
 use super::submit_valid::submit_valid;
 use crate::broker::controller::SubmitError;
 use crate::controller::commands::{CommandOutcome, MetadataCommand};
+use crate::security::host;
 use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, Rate};
 
 pub(super) async fn handle(
@@ -34,8 +34,14 @@ pub(super) async fn handle(
         if request.validate_only {
             return changes.iter().map(|_| Ok(CommandOutcome::Done)).collect();
         }
-        let commands = changes.into_iter().map(MetadataCommand::AlterQuotas);
-        broker.controller().submit_all(commands, Instant::now() + CHANGE_TIMEOUT).await
+        let image = broker.image();
+        let spelled: Vec<_> =
+            changes.into_iter().map(|change| image.quotas().in_all_spellings(change)).collect();
+        let commands: Vec<_> = spelled.iter().flatten().cloned().map(MetadataCommand::AlterQuotas).collect();
+        let mut outcomes =
+            broker.controller().submit_all(commands, Instant::now() + CHANGE_TIMEOUT).await.into_iter();
+        let of_change = |all: &Vec<_>| outcomes.by_ref().take(all.len()).reduce(Result::and);
+        spelled.iter().filter_map(of_change).collect()
     };
     let outcomes = submit_valid(changes.collect::<Vec<_>>(), submit).await;
     let entries = request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| {
@@ -88,7 +94,7 @@ fn entity(parts: &[EntityData]) -> Result<QuotaEntity, ApiError> {
         let name = match part.entity_name.as_ref().map(|name| name.as_str()) {
             None => EntityName::Default,
             Some("") => return Err(invalid(format!("the name of a {kind} is empty"))),
-            Some(name) if kind == IP && name.parse::<IpAddr>().is_err() => {
+            Some(name) if kind == IP && host::address(name).is_none() => {
                 return Err(invalid(format!("{name:?} is not an IP address")));
             }
             Some(name) => EntityName::Named(name.to_owned()),

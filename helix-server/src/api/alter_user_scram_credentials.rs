@@ -17,13 +17,19 @@ use super::submit_valid::submit_valid;
 use crate::controller::access::{StoredUsers, UserChange};
 use crate::controller::commands::MetadataCommand;
 use crate::security::scram::{MAX_ITERATIONS, MIN_ITERATIONS, ScramCredential, ScramHash};
+use crate::security::users::IN_USERS_FILE;
 
 pub(super) async fn handle(
     context: &mut Context,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
     let broker = context.broker();
-    let changes = changes(&request, &broker.image().access().users);
+    let mut changes = changes(&request, &broker.image().access().users);
+    for (name, change) in &mut changes {
+        if let Some(reason) = in_users_file(context, name) {
+            *change = Err(ApiError::new(ResponseError::UnacceptableCredential, reason));
+        }
+    }
     let names: Vec<StrBytes> = changes.keys().cloned().collect();
     let submit = |changes: Vec<UserChange>| {
         let commands = changes.into_iter().map(MetadataCommand::AlterUser);
@@ -38,6 +44,17 @@ pub(super) async fn handle(
         }
     });
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
+}
+
+/// Why a change of this user would have no effect on this node, if it would have none.
+pub(super) fn in_users_file(context: &Context, name: &str) -> Option<String> {
+    context.services.users.users().is_in_file(name).then(|| {
+        format!(
+            "{IN_USERS_FILE} on node {}, and wins over what the cluster stores: change the user's lines in \
+             helix.users.file on every node, or remove them and try again",
+            context.broker().node()
+        )
+    })
 }
 
 /// The change of each user that the request names.

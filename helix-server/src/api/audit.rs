@@ -15,8 +15,8 @@ use kafka_protocol::messages::{
 
 use super::configs;
 use super::context::Session;
-use crate::config::is_secret;
 use crate::controller::image::ClusterImage;
+use crate::secrets::is_secret;
 
 /// The longest client id, value or list that is logged, in characters. Clients may send thousands.
 const MAX_LOGGED: usize = 200;
@@ -280,7 +280,7 @@ fn assignment(name: &str, operator: &str, value: Option<&str>) -> String {
     format!("{name}{operator}{value}")
 }
 
-fn shortened(text: &str) -> String {
+pub(super) fn shortened(text: &str) -> String {
     match text.char_indices().nth(MAX_LOGGED) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),

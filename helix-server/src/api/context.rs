@@ -8,12 +8,17 @@ use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
 use crate::coordinator::GroupCoordinators;
 use crate::security::principal::Principal;
+use crate::security::stand_in::SaltSecret;
+use crate::security::users::UserDirectory;
 
 /// What this node does for clients.
 pub struct Services {
     /// The cluster's metadata and the partitions.
     pub broker: Arc<Broker>,
     pub(crate) groups: Arc<GroupCoordinators>,
+    /// The users of the users file.
+    pub(crate) users: Arc<UserDirectory>,
+    pub(crate) salt_secret: SaltSecret,
 }
 
 /// The client at the other end of a connection.

@@ -10,6 +10,8 @@ use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::controller::access::AclChange;
 use crate::controller::commands::MetadataCommand;
+use crate::security::acl::Acl;
+use crate::security::host;
 
 /// How long a change may take; the request has no timeout.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +34,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
             results.iter_mut().filter(|one| one.is_ok()).for_each(|one| *one = Err(refused.clone()));
         }
     }
+    warn_of_hosts(results.iter().flatten());
     let results = results.into_iter().map(|outcome| match outcome {
         Ok(_) => AclCreationResult::default(),
         Err(error) => {
@@ -39,4 +42,13 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
         }
     });
     CreateAclsResponse::default().with_results(results.collect())
+}
+
+/// Kafka accepts any text as a host, so tools that copy ACLs expect no error.
+fn warn_of_hosts<'a>(created: impl Iterator<Item = &'a Acl>) {
+    let mut useless = created.filter_map(|acl| Some((acl, host::never_matches(&acl.host)?)));
+    if let Some((acl, reason)) = useless.next() {
+        let (host, others) = (super::audit::shortened(&acl.host), useless.count());
+        tracing::warn!(host, others, "the host of a new ACL never matches a client: {reason}");
+    }
 }

@@ -23,6 +23,8 @@ const ID_FROM: i16 = 6;
 /// First version with error messages, and whose clients know that a quota can be exceeded.
 const MESSAGE_FROM: i16 = 5;
 
+pub(super) const NOT_HOSTED: &str = "this server does not host this topic";
+
 /// How a client names a topic: by name, or by id.
 type TopicRef = (Option<TopicName>, Uuid);
 
@@ -97,7 +99,7 @@ fn find(image: &ClusterImage, topic: TopicRef) -> (TopicRef, Result<Uuid, ApiErr
     };
     match found {
         Some(topic) => ((Some(TopicName(topic.name.clone().into())), topic.topic_id), Ok(topic.topic_id)),
-        None => (topic, Err(ApiError::new(missing, "this server does not host this topic"))),
+        None => (topic, Err(ApiError::new(missing, NOT_HOSTED))),
     }
 }
 

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::errors::ApiError;
+use crate::security::host;
 use crate::security::quota::{EntityName, QuotaEntity, QuotaKey, QuotaTable, Rate};
 
 /// The entity types that quotas can apply to.
@@ -73,7 +74,12 @@ type Filter = BTreeMap<String, Option<EntityName>>;
 fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
     let found: BTreeMap<_, _> = parts(entity).collect();
     let has = |(kind, wanted): (&String, &Option<EntityName>)| {
-        found.get(kind.as_str()).is_some_and(|name| wanted.as_ref().is_none_or(|wanted| wanted == *name))
+        found.get(kind.as_str()).is_some_and(|name| match (wanted, name) {
+            (Some(EntityName::Named(wanted)), EntityName::Named(name)) if kind == IP => {
+                host::is_same(wanted, name)
+            }
+            _ => wanted.as_ref().is_none_or(|wanted| wanted == *name),
+        })
     };
     filter.iter().all(has) && !(strict && found.len() != filter.len())
 }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::alter_user_scram_credentials::code_of;
+use super::alter_user_scram_credentials::{code_of, in_users_file};
 use super::context::Context;
 use crate::controller::access::StoredUsers;
 
@@ -17,7 +17,13 @@ pub(super) async fn handle(
     context: &mut Context,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    describe(request, &context.broker().image().access().users)
+    let mut response = describe(request, &context.broker().image().access().users);
+    for result in &mut response.results {
+        if let Some(reason) = in_users_file(context, &result.user) {
+            result.error_message = Some(StrBytes::from_string(reason));
+        }
+    }
+    response
 }
 
 fn describe(

@@ -26,7 +26,6 @@ use crate::config::BrokerConfig;
 use crate::ids::NodeId;
 use crate::partition::slices::Slice;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
-use crate::security::quota::QuotaKey;
 use crate::watch;
 
 /// A response takes at most this fraction of the fetch budget (one eighth), so that a few slow readers do not
@@ -92,8 +91,9 @@ async fn fetch(
     reading: watch::Receiver<()>,
 ) -> FetchReply {
     let mut options = FetchOptions::of(&request, version, &broker.config());
-    if !broker.charge(QuotaKey::FetchedBytes, &session.principal, &session.client_id, 0.0).is_zero() {
-        options = options.throttled();
+    match broker.fetch_allowance(&session.principal, &session.client_id) {
+        Some(bytes) => options.max_bytes = options.max_bytes.min(bytes.max(1)),
+        None => options = options.throttled(),
     }
     let SessionPart { claim, requested, forgotten } = SessionPart::of(request, version);
     let sessions = broker.fetch_sessions();

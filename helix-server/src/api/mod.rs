@@ -77,7 +77,7 @@ mod update_features;
 
 pub(crate) use api_versions::unsupported as unsupported_api_versions;
 pub use context::{Services, Session};
-pub(crate) use produce::note_refused;
 pub use produce::refused as refused_produce;
+pub(crate) use produce::{note_refused, refused_for as refused_produce_for};
 pub use request::{DECODE_LIMITS, Outcome, Response};
 pub(crate) use request::{PendingOutcome, Request, RequestError};

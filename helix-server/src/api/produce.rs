@@ -454,17 +454,33 @@ pub(crate) fn note_refused(broker: &Broker, version: i16, topics: &ProduceOutlin
 
 /// The response to a request that was refused unread: nothing was appended, and the client should retry.
 pub fn refused(correlation_id: i32, version: i16, topics: ProduceOutline) -> Outcome {
+    refused_for(correlation_id, version, topics, Duration::ZERO)
+}
+
+/// The same for a client that has to wait this long because of its quota, if the time is not zero.
+pub(crate) fn refused_for(
+    correlation_id: i32,
+    version: i16,
+    topics: ProduceOutline,
+    wait: Duration,
+) -> Outcome {
+    let refusal = |index| {
+        let mut refusal = partition_response(index, Err(AppendError::Overloaded), None, version);
+        if let Some(message) = refusal.error_message.as_mut().filter(|_| !wait.is_zero()) {
+            *message = "the client has used up its producer_byte_rate; try again".into();
+        }
+        refusal
+    };
     let responses = topics
         .into_iter()
         .map(|(name, topic_id, partitions)| {
-            let partitions = partitions
-                .into_iter()
-                .map(|(index, _)| partition_response(index, Err(AppendError::Overloaded), None, version))
-                .collect();
+            let partitions = partitions.into_iter().map(|(index, _)| refusal(index)).collect();
             let out = TopicProduceResponse::default().with_partition_responses(partitions);
             if version >= 13 { out.with_topic_id(topic_id) } else { out.with_name(name) }
         })
         .collect();
-    let response = ProduceResponse::default().with_responses(responses);
+    let response = ProduceResponse::default()
+        .with_responses(responses)
+        .with_throttle_time_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX));
     Reply::new(ApiKey::Produce, version, correlation_id).whole(&response)
 }

@@ -80,13 +80,27 @@ impl Rights {
         let decision = authorizer::decide_any(&self.config, &self.image.access().acls, &any_topic);
         // What the log names must be a right that can be granted.
         let idempotent = self.request(Operation::IdempotentWrite, ResourceKind::Cluster, CLUSTER);
-        self.has(Operation::IdempotentWrite, ResourceKind::Cluster, CLUSTER)
-            || self.decided(&idempotent, decision)
+        self.has_on_cluster(Operation::IdempotentWrite) || self.decided(&idempotent, decision)
     }
 
     /// Whether the client may create a topic: this one, or any.
     pub(super) fn create_topic(&self, name: &str) -> bool {
-        self.has(Operation::Create, ResourceKind::Cluster, CLUSTER) || self.topic(Operation::Create, name)
+        self.has_on_cluster(Operation::Create) || self.topic(Operation::Create, name)
+    }
+
+    /// Whether the client may delete a topic: this one, or any.
+    pub(super) fn delete_topic(&self, name: &str) -> bool {
+        self.has_on_cluster(Operation::Delete) || self.topic(Operation::Delete, name)
+    }
+
+    /// Whether the client has a right on the cluster that makes those for single topics unnecessary.
+    pub(super) fn has_on_cluster(&self, operation: Operation) -> bool {
+        self.has(operation, ResourceKind::Cluster, CLUSTER)
+    }
+
+    /// Whether the first use of a topic can create it.
+    pub(super) fn creates_on_first_use(&self) -> bool {
+        self.config.auto_create_topics_enable
     }
 
     /// Leaves those operations, one for each bit, that the client may do.

@@ -66,6 +66,10 @@ pub struct Budgets {
     pub other_arrivals: Arrivals,
     /// Bytes of all other requests that have arrived, until their response.
     pub other_requests: Budget,
+    /// Bytes of large requests before a login that are still arriving.
+    pub login_arrivals: Arrivals,
+    /// Bytes of such requests that have arrived, until their response.
+    pub login_requests: Budget,
     /// Bytes of fetch responses until they have been sent.
     pub fetch: Budget,
     /// Concurrent searches by timestamp.

@@ -20,8 +20,20 @@ impl Broker {
         if image.quotas().is_empty() {
             return Duration::ZERO;
         }
-        let limit = image.quotas().of_client(key, user.name(), client_id);
+        let limit = image.quotas().of_principal(key, user, client_id);
         limit.map_or(Duration::ZERO, |limit| self.parts.quota_meters.charge(limit, amount, Instant::now()))
+    }
+
+    /// The most bytes that a client may fetch now; `None` while it has used up its quota.
+    pub(crate) fn fetch_allowance(&self, user: &Principal, client_id: &str) -> Option<usize> {
+        let image = self.parts.image.load();
+        let quotas = Some(image.quotas()).filter(|quotas| !quotas.is_empty());
+        match quotas.and_then(|quotas| quotas.of_principal(QuotaKey::FetchedBytes, user, client_id)) {
+            Some(limit) => {
+                self.parts.quota_meters.allowance(limit, Instant::now()).map(|bytes| bytes as usize)
+            }
+            None => Some(usize::MAX),
+        }
     }
 
     /// Counts a new connection from an address. Returns how long it has to wait.

@@ -11,11 +11,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::scram::Exchange;
-use super::settings::{Login, Mechanism};
+use super::settings::Login;
+use crate::secrets;
 
 /// Logs in, or says why the broker refuses.
 pub(super) async fn log_in(connection: &mut Connection, login: &Login) -> Result<(), ClientError> {
-    let mechanism = login.mechanism.name();
+    let mechanism = login.mechanism().name();
     let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
     let answer = connection.call(&request, 1..=1).await?;
     if answer.error_code == ResponseError::UnsupportedSaslMechanism.code() {
@@ -27,16 +28,27 @@ pub(super) async fn log_in(connection: &mut Connection, login: &Login) -> Result
         )));
     }
     check("the login was refused", answer.error_code, None)?;
-    match login.mechanism {
-        Mechanism::Plain => {
-            let message = format!("\0{}\0{}", login.user, login.password);
-            send(connection, login, message).await.map(|_| ())
+    match login {
+        Login::Token { source, extensions } => {
+            let extensions: String = extensions.iter().map(|extension| format!("{extension}\x01")).collect();
+            let message = format!("n,,\x01auth=Bearer {}\x01{extensions}\x01", source.token().await?);
+            // By RFC 7628, any message in the answer is a refusal.
+            match send(connection, login, message).await? {
+                answer if answer.is_empty() => Ok(()),
+                answer => Err(ClientError::Usage(format!(
+                    "{} refuses the token: {}",
+                    connection.address(),
+                    answer.escape_ascii()
+                ))),
+            }
         }
-        Mechanism::Scram(hash) => {
+        Login::Password { hash: None, user, password } => {
+            send(connection, login, format!("\0{user}\0{password}")).await.map(|_| ())
+        }
+        Login::Password { hash: Some(hash), user, password } => {
             let mut random = [0; 24];
             rand::fill(&mut random).expect("the system has random numbers");
-            let (exchange, first) =
-                Exchange::begin(hash, &login.user, &login.password, BASE64.encode(random));
+            let (exchange, first) = Exchange::begin(*hash, user, password, BASE64.encode(random));
             let answer = send(connection, login, first).await?;
             let wrong = |reason: String| ClientError::Usage(format!("can't trust the broker: {reason}"));
             let (last, expected) = exchange.answer(&String::from_utf8_lossy(&answer)).map_err(wrong)?;
@@ -52,7 +64,12 @@ pub(super) async fn log_in(connection: &mut Connection, login: &Login) -> Result
 async fn send(connection: &mut Connection, login: &Login, message: String) -> Result<Bytes, ClientError> {
     let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
     let answer = connection.call(&request, 0..=2).await?;
-    let what = format!("{} refuses the login of {}", connection.address(), login.user);
+    let what = match login {
+        Login::Password { user, .. } => {
+            format!("{} refuses the login of {}", connection.address(), secrets::hidden_in(user))
+        }
+        Login::Token { .. } => format!("{} refuses the token", connection.address()),
+    };
     check(&what, answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.auth_bytes)
 }

@@ -5,10 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 
 use super::error::ClientError;
-use super::{jaas, tls};
+use super::tls;
+use super::token::TokenSource;
+use crate::config::jaas::Jaas;
 use crate::config::{HostPort, read_properties};
+use crate::secrets;
+use crate::security::login::Mechanism;
 use crate::security::scram::ScramHash;
 
 /// Where a cluster is looked for by default.
@@ -16,10 +21,18 @@ const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
 /// The variable with the password of the login, if the file has none.
 pub(crate) const PASSWORD_VARIABLE: &str = "HELIX_PASSWORD";
 
-/// Properties about access that need no support: they restate defaults, or belong to Java's own stores.
+/// Properties about access that need no support: they restate defaults, belong to Java's own stores, or are
+/// a broker's and mean nothing to a client.
 const IMPLIED: &[&str] = &[
     "sasl.client.callback.handler.class",
+    "sasl.enabled.mechanisms",
+    "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
+    "security.inter.broker.protocol",
+    "security.providers",
     "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.principal.mapping.rules",
     "ssl.enabled.protocols",
     "ssl.key.password",
     "ssl.keymanager.algorithm",
@@ -42,30 +55,30 @@ pub(crate) struct Settings {
     pub(super) login: Option<Login>,
 }
 
-/// A user who logs in.
+/// How a user logs in.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Login {
-    pub(super) mechanism: Mechanism,
-    pub(super) user: String,
-    pub(super) password: String,
+pub(super) enum Login {
+    /// With SCRAM, or with PLAIN if there is no hash.
+    Password { hash: Option<ScramHash>, user: String, password: String },
+    /// With OAUTHBEARER. The extensions are `NAME=VALUE`.
+    Token { source: TokenSource, extensions: Vec<String> },
 }
 
-/// How a user proves who he is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mechanism {
-    /// By sending the password.
-    Plain,
-    /// By knowing it.
-    Scram(ScramHash),
-}
-
-impl Mechanism {
-    pub(super) fn name(self) -> &'static str {
+impl Login {
+    pub(super) fn mechanism(&self) -> Mechanism {
         match self {
-            Self::Plain => "PLAIN",
-            Self::Scram(hash) => hash.mechanism(),
+            Self::Password { hash, .. } => hash.map_or(Mechanism::Plain, Mechanism::Scram),
+            Self::Token { .. } => Mechanism::OauthBearer,
         }
     }
+}
+
+/// Secrets from the environment.
+#[derive(Default)]
+pub(crate) struct Secrets {
+    /// Completes a login without a password.
+    pub(crate) password: Option<String>,
+    pub(crate) token: Option<String>,
 }
 
 /// The properties of a client. Those that are still there in the end are not supported.
@@ -83,6 +96,11 @@ impl Properties {
     /// The value of a property, unless it is empty.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
         self.take_set(name).filter(|value| !value.is_empty())
+    }
+
+    /// The value of the first of these synonyms that has one. Takes all of them.
+    pub(super) fn take_any<const N: usize>(&mut self, names: [&str; N]) -> Option<String> {
+        names.map(|name| self.take(name)).into_iter().flatten().next()
     }
 
     /// The value of a property, which may be empty.
@@ -109,12 +127,11 @@ impl Properties {
 }
 
 impl Settings {
-    /// Reads the properties in `file`. `bootstrap` overrides theirs, and `password` completes a login without
-    /// one.
+    /// Reads the properties in `file`. `bootstrap` overrides theirs.
     pub(crate) fn read(
         bootstrap: &[String],
         file: Option<&Path>,
-        password: Option<String>,
+        secrets: Secrets,
     ) -> Result<Self, ClientError> {
         let mut properties = Properties::read(file)?;
         let from_file = properties.take("bootstrap.servers");
@@ -131,11 +148,11 @@ impl Settings {
             "SASL_SSL" => (true, true),
             _ => {
                 let reason = "it must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL";
-                return Err(ClientError::Usage(format!("security.protocol={protocol}: {reason}")));
+                return Err(ClientError::Usage(format!("security.protocol: {reason}")));
             }
         };
-        let tls = tls::client_config(&mut properties, has_tls)?;
-        let login = login(&mut properties, password, has_login)?;
+        let (tls, authorities) = tls::client_config(&mut properties, has_tls)?.unzip();
+        let login = login(&mut properties, secrets, has_login, authorities.unwrap_or_default())?;
         properties.check_rest()?;
         Ok(Self { bootstrap: parse_addresses(&addresses)?, tls: tls.map(Arc::new), login })
     }
@@ -146,7 +163,9 @@ fn parse_addresses(text: &str) -> Result<Vec<HostPort>, ClientError> {
     let parsed = addresses.map(|address| {
         // Kafka's clients also accept an address with its protocol.
         let plain = address.split_once("://").map_or(address, |(_, plain)| plain);
-        plain.parse().map_err(|error| ClientError::Usage(format!("--bootstrap: {error}")))
+        plain
+            .parse()
+            .map_err(|error| ClientError::Usage(secrets::hidden_in(&format!("--bootstrap: {error}"))))
     });
     let parsed: Vec<HostPort> = parsed.collect::<Result<_, _>>()?;
     if parsed.is_empty() {
@@ -157,22 +176,39 @@ fn parse_addresses(text: &str) -> Result<Vec<HostPort>, ClientError> {
 
 fn login(
     properties: &mut Properties,
-    password: Option<String>,
+    secrets: Secrets,
     is_needed: bool,
+    authorities: Vec<CertificateDer<'static>>,
 ) -> Result<Option<Login>, ClientError> {
-    let mechanism = properties.take("sasl.mechanism").or_else(|| properties.take("sasl.mechanisms"));
-    let jaas = properties.take("sasl.jaas.config").map(|text| jaas::parse(&text)).unwrap_or_default();
+    let mechanism = properties.take_any(["sasl.mechanism", "sasl.mechanisms"]);
+    let jaas = properties.take("sasl.jaas.config").map(|text| Jaas::parse(&text)).unwrap_or_default();
     // The names of librdkafka.
-    let user = jaas.username.or_else(|| properties.take("sasl.username"));
-    let password = jaas.password.or_else(|| properties.take("sasl.password")).or(password);
+    let user = jaas.option("username").or(properties.take("sasl.username"));
+    let password = jaas.option("password").or(properties.take("sasl.password")).or(secrets.password);
     if !is_needed {
         return Ok(None);
     }
-    let known = [Mechanism::Plain].into_iter().chain(ScramHash::ALL.map(Mechanism::Scram));
-    let found = known.into_iter().find(|known| Some(known.name()) == mechanism.as_deref());
     let usage = |text: &str| ClientError::Usage(text.to_owned());
-    let mechanism =
-        found.ok_or_else(|| usage("sasl.mechanism: it must be SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN"))?;
+    let hash = match mechanism.as_deref().and_then(Mechanism::named) {
+        None => {
+            return Err(usage(
+                "sasl.mechanism: it must be SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER",
+            ));
+        }
+        Some(Mechanism::Plain) => None,
+        Some(Mechanism::Scram(hash)) => Some(hash),
+        Some(Mechanism::OauthBearer) => {
+            let extension = |(name, value): &(String, String)| {
+                Some(format!("{}={value}", name.strip_prefix("extension_")?))
+            };
+            let mut extensions: Vec<String> = jaas.options.iter().filter_map(extension).collect();
+            let listed = properties.take("sasl.oauthbearer.extensions").unwrap_or_default();
+            extensions
+                .extend(listed.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned));
+            let source = TokenSource::read(properties, &jaas, secrets.token, authorities)?;
+            return Ok(Some(Login::Token { source, extensions }));
+        }
+    };
     let user = user.ok_or_else(|| {
         usage("the login has no user: set sasl.jaas.config=... required username=\"NAME\" password=\"...\";")
     })?;
@@ -181,7 +217,7 @@ fn login(
             "the login has no password: add password=\"...\" to sasl.jaas.config, or set {PASSWORD_VARIABLE}"
         ))
     })?;
-    Ok(Some(Login { mechanism, user, password }))
+    Ok(Some(Login::Password { hash, user, password }))
 }
 
 #[cfg(test)]
@@ -191,18 +227,22 @@ mod tests {
     fn read(text: &str, password: Option<&str>) -> Result<Settings, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), text).unwrap();
-        Settings::read(&[], Some(file.path()), password.map(str::to_owned)).map_err(|error| error.to_string())
+        Settings::read(&[], Some(file.path()), Secrets { password: password.map(str::to_owned), token: None })
+            .map_err(|error| error.to_string())
     }
 
     #[test]
     fn addresses_come_from_the_flag_then_the_file() {
         let shown =
             |settings: Settings| settings.bootstrap.iter().map(HostPort::to_string).collect::<Vec<_>>();
-        assert_eq!(shown(Settings::read(&[], None, None).unwrap()), [DEFAULT_ADDRESS]);
+        assert_eq!(shown(Settings::read(&[], None, Secrets::default()).unwrap()), [DEFAULT_ADDRESS]);
         assert_eq!(shown(read("bootstrap.servers=a:1, SSL://b:2", None).unwrap()), ["a:1", "b:2"]);
         let given = ["c:3,d:4".to_owned(), "[::1]:5".to_owned()];
-        assert_eq!(shown(Settings::read(&given, None, None).unwrap()), ["c:3", "d:4", "[::1]:5"]);
-        assert!(Settings::read(&["c".to_owned()], None, None).is_err());
+        assert_eq!(
+            shown(Settings::read(&given, None, Secrets::default()).unwrap()),
+            ["c:3", "d:4", "[::1]:5"]
+        );
+        assert!(Settings::read(&["c".to_owned()], None, Secrets::default()).is_err());
     }
 
     #[test]
@@ -211,8 +251,11 @@ mod tests {
         let login =
             |more: &str, password| read(&format!("{protocol}{more}"), password).map(|read| read.login);
         let expected = |password: &str| {
-            let mechanism = Mechanism::Scram(ScramHash::Sha256);
-            Some(Login { mechanism, user: "alice".to_owned(), password: password.to_owned() })
+            Some(Login::Password {
+                hash: Some(ScramHash::Sha256),
+                user: "alice".to_owned(),
+                password: password.to_owned(),
+            })
         };
         let jaas = "sasl.jaas.config=M required username=\"alice\"";
         assert!(login(&format!("{jaas} password=\"p\";"), Some("other")) == Ok(expected("p")));

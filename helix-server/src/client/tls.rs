@@ -1,31 +1,43 @@
 //! TLS of clients: whom they trust, and the certificate that they show.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::error::ClientError;
 use super::settings::Properties;
+use crate::secrets;
+use crate::security::{certificate_advice, pem, tls};
 
-/// The configuration of encrypted connections, if they are needed.
+/// The configuration of encrypted connections and the authorities that the properties name, if TLS is needed.
 pub(super) fn client_config(
     properties: &mut Properties,
     is_needed: bool,
-) -> Result<Option<ClientConfig>, ClientError> {
-    let trust_store = pem(properties, "ssl.truststore.certificates", "ssl.truststore.location")?;
-    let chain = pem(properties, "ssl.keystore.certificate.chain", "ssl.keystore.location")?;
-    let key = properties.take("ssl.keystore.key").map(String::into_bytes);
+) -> Result<Option<(ClientConfig, Vec<CertificateDer<'static>>)>, ClientError> {
+    // Each part has Java's names, then those of librdkafka.
+    let trusted = Store::take(
+        properties,
+        ["ssl.truststore.certificates", "ssl.ca.pem"],
+        ["ssl.truststore.location", "ssl.ca.location"],
+    );
+    let chain = Store::take(
+        properties,
+        ["ssl.keystore.certificate.chain", "ssl.certificate.pem"],
+        ["ssl.keystore.location", "ssl.certificate.location"],
+    );
+    let key = Store::take(properties, ["ssl.keystore.key", "ssl.key.pem"], ["ssl.key.location"]);
     // Java checks the broker's name unless this is set to nothing.
     let checks_names = properties.take_set("ssl.endpoint.identification.algorithm") != Some(String::new());
     if !is_needed {
         return Ok(None);
     }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let roots = Arc::new(roots(trust_store.as_deref())?);
+    let provider = tls::provider(&[]);
+    let authorities = trusted.map(|store| store.certificates("ca.crt")).transpose()?;
+    let roots = Arc::new(roots(authorities.clone())?);
     let usage = |error: &dyn std::fmt::Display| ClientError::Usage(format!("TLS: {error}"));
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
         .build()
@@ -37,46 +49,66 @@ pub(super) fn client_config(
         .map_err(|error| usage(&error))?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
-    let Some(chain) = chain else { return Ok(Some(builder.with_no_client_auth())) };
-    let key = PrivateKeyDer::from_pem_slice(key.as_deref().unwrap_or(&chain)).map_err(|_| {
-        usage(
-            &"ssl.keystore.location has no private key in PEM without a password; \
-                openssl pkey converts an encrypted one",
-        )
-    })?;
-    let config = builder.with_client_auth_cert(certificates(&chain), key).map_err(|error| usage(&error))?;
-    Ok(Some(config))
-}
-
-/// The PEM in a property, or in the file that another one names.
-fn pem(properties: &mut Properties, inline: &str, location: &str) -> Result<Option<Vec<u8>>, ClientError> {
-    let file = properties.take(location);
-    if let Some(text) = properties.take(inline) {
-        return Ok(Some(text.into_bytes()));
-    }
-    let Some(file) = file else { return Ok(None) };
-    let text = std::fs::read(&file)
-        .map_err(|error| ClientError::Usage(format!("{location}: can't read {file}: {error}")))?;
-    if certificates(&text).is_empty() {
-        return Err(ClientError::Usage(format!(
-            "{location}: {file} has no certificate in PEM; `keytool -exportcert -rfc` converts a Java store"
-        )));
-    }
-    Ok(Some(text))
-}
-
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
-}
-
-/// The authorities in a trust store, or else those of this machine.
-fn roots(trust_store: Option<&[u8]>) -> Result<RootCertStore, ClientError> {
-    let mut roots = RootCertStore::empty();
-    let trusted = match trust_store {
-        Some(pem) => certificates(pem),
-        None => rustls_native_certs::load_native_certs().certs,
+    let config = match &chain {
+        None => builder.with_no_client_auth(),
+        Some(chain) => {
+            let (certificates, store) = (chain.certificates("tls.crt")?, key.as_ref().unwrap_or(chain));
+            let key = pem::private_key(&store.read("tls.key")?).map_err(|reason| store.error(reason))?;
+            let config = builder.with_client_auth_cert(certificates, key);
+            config.map_err(|error| chain.error(&certificate_advice::explained(&error)))?
+        }
     };
-    roots.add_parsable_certificates(trusted);
+    Ok(Some((config, authorities.unwrap_or_default())))
+}
+
+/// PEM in a property, or in the file or folder that a property names.
+struct Store {
+    property: &'static str,
+    value: String,
+    is_inline: bool,
+}
+
+impl Store {
+    fn take<const N: usize>(
+        properties: &mut Properties,
+        inline: [&'static str; 2],
+        locations: [&'static str; N],
+    ) -> Option<Self> {
+        let names = inline.map(|name| (name, true)).into_iter().chain(locations.map(|name| (name, false)));
+        let taken = names.filter_map(|(property, is_inline)| {
+            Some(Self { property, value: properties.take(property)?, is_inline })
+        });
+        // The later ones are taken too, so that they don't count as unknown.
+        taken.reduce(|first, _| first)
+    }
+
+    fn error(&self, reason: &str) -> ClientError {
+        ClientError::Usage(secrets::hidden_in(&format!("{}: {reason}", self.property)))
+    }
+
+    /// `name` is that of the file in a folder.
+    fn read(&self, name: &str) -> Result<Vec<u8>, ClientError> {
+        if self.is_inline {
+            return Ok(self.value.clone().into_bytes());
+        }
+        let file = tls::within(Path::new(&self.value), name);
+        std::fs::read(&file).map_err(|error| self.error(&format!("can't read {}: {error}", file.display())))
+    }
+
+    fn certificates(&self, name: &str) -> Result<Vec<CertificateDer<'static>>, ClientError> {
+        let found = Some(pem::certificates(&self.read(name)?)).filter(|found| !found.is_empty());
+        found.ok_or_else(|| {
+            self.error("it has no certificate in PEM; `keytool -exportcert -rfc` converts a Java store")
+        })
+    }
+}
+
+/// These authorities, or else those of this machine.
+fn roots(authorities: Option<Vec<CertificateDer<'static>>>) -> Result<RootCertStore, ClientError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(
+        authorities.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
+    );
     if roots.is_empty() {
         let text = "there is no authority to trust: set ssl.truststore.location to a file in PEM";
         return Err(ClientError::Usage(text.to_owned()));
@@ -136,6 +168,9 @@ pub(super) fn cause(error: &std::io::Error) -> Option<&Error> {
 
 /// What to do about a failed handshake.
 pub(super) fn explain(error: &std::io::Error) -> String {
+    if let Some(advice) = cause(error).and_then(certificate_advice::of) {
+        return advice;
+    }
     let hint = match cause(error) {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             "its authority is not trusted: set ssl.truststore.location to a PEM file with that authority"
@@ -144,7 +179,7 @@ pub(super) fn explain(error: &std::io::Error) -> String {
             "this port does not speak TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT"
         }
         Some(Error::AlertReceived(_)) => {
-            "it refuses the connection; it may want a client certificate (ssl.keystore.location)"
+            "it refuses the connection; it may want a client certificate (ssl.keystore.location), or its log says what is wrong with yours"
         }
         None if error.kind() == std::io::ErrorKind::UnexpectedEof => {
             "it closed the connection; does this port use TLS?"

@@ -11,6 +11,7 @@ use super::output::{Change, Output};
 use super::table::Table;
 use crate::client::cluster::Cluster;
 use crate::client::configs::Resource;
+use crate::secrets::is_secret;
 
 /// The arguments of `configs`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -112,7 +113,11 @@ impl ConfigsArgs {
         let resource = of.existing(&mut cluster).await?;
         cluster.alter_configs(&resource, &changes).await?;
         let changes = changes.into_iter().map(|(name, value)| {
-            let text = value.map_or("not set now".to_owned(), |value| format!("{value} now"));
+            let text = match value {
+                None => "not set now".to_owned(),
+                Some(_) if is_secret(&name) => "set now".to_owned(),
+                Some(value) => format!("{value} now"),
+            };
             Change { name: format!("{resource}, {name}"), text }
         });
         Ok(output.changes(&changes.collect::<Vec<_>>())?)

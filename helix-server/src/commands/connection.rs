@@ -6,7 +6,8 @@ use clap::Args;
 
 use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
-use crate::client::settings::{PASSWORD_VARIABLE, Settings};
+use crate::client::settings::{PASSWORD_VARIABLE, Secrets, Settings};
+use crate::client::token::TOKEN_VARIABLE;
 
 const BOOTSTRAP_VARIABLE: &str = "HELIX_BOOTSTRAP";
 const CONFIG_VARIABLE: &str = "HELIX_COMMAND_CONFIG";
@@ -14,7 +15,8 @@ const CONFIG_VARIABLE: &str = "HELIX_COMMAND_CONFIG";
 const HEADING: &str = "Cluster and output";
 
 /// The variables of commands for clusters. They mean nothing to a server.
-pub(crate) const VARIABLES: [&str; 3] = [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE];
+pub(crate) const VARIABLES: [&str; 4] =
+    [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE, TOKEN_VARIABLE];
 
 /// The cluster that a command is for, and the form of its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -41,7 +43,8 @@ impl ConnectionArgs {
             given => given.to_vec(),
         };
         let file = self.command_config.clone().or_else(|| variable(CONFIG_VARIABLE).map(PathBuf::from));
-        let settings = Settings::read(&bootstrap, file.as_deref(), variable(PASSWORD_VARIABLE))?;
+        let secrets = Secrets { password: variable(PASSWORD_VARIABLE), token: variable(TOKEN_VARIABLE) };
+        let settings = Settings::read(&bootstrap, file.as_deref(), secrets)?;
         Cluster::connect(settings).await
     }
 }

@@ -24,6 +24,16 @@ impl Table {
         self.rows.push(row.into());
     }
 
+    /// For a column of warnings, which most tables don't need.
+    pub(super) fn drop_last_column_if_empty(&mut self) {
+        if let Some((_, others)) = self.columns.split_last()
+            && self.rows.iter().all(|row| row.last().is_some_and(Value::is_null))
+        {
+            self.columns = others;
+            self.rows.iter_mut().for_each(|row| row.truncate(others.len()));
+        }
+    }
+
     /// Whether there are no rows.
     pub(super) fn is_empty(&self) -> bool {
         self.rows.is_empty()

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
+use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
@@ -21,6 +22,8 @@ use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::client::topics::unknown;
 use crate::security::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramHash};
+use crate::security::users::IN_USERS_FILE;
+use crate::text_file;
 
 /// The arguments of `users`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -73,8 +76,8 @@ impl UsersArgs {
                 // It is read first: a person may type it, and brokers close idle connections.
                 let password = read_password(user, password_file.as_deref())?;
                 let hashes = mechanism.map_or(ScramHash::ALL.to_vec(), |hash| vec![hash]);
-                set(&mut self.connection.connect().await?, user, &hashes, &password).await?;
-                Change { name: user.clone(), text: "password set".to_owned() }
+                let text = set(&mut self.connection.connect().await?, user, &hashes, &password).await?;
+                Change { name: user.clone(), text }
             }
             Action::Delete { user } => {
                 delete(&mut self.connection.connect().await?, user).await?;
@@ -85,21 +88,52 @@ impl UsersArgs {
     }
 }
 
-/// Kafka changes only one credential of a user at a time.
+/// Returns what has changed.
 async fn set(
     cluster: &mut Cluster,
     user: &str,
     hashes: &[ScramHash],
     password: &str,
-) -> Result<(), ClientError> {
+) -> Result<String, ClientError> {
+    check_users_files(cluster, user).await?;
+    let users = users(cluster).await?;
+    // Kafka changes only one credential of a user at a time.
     for hash in hashes {
         let upsertions = vec![credential(user, *hash, password)];
         alter(cluster, &AlterUserScramCredentialsRequest::default().with_upsertions(upsertions)).await?;
+    }
+    Ok(match users.iter().find(|(name, hash, _)| name == user && !hashes.contains(hash)) {
+        None => "password set".to_owned(),
+        Some((_, other, _)) => format!(
+            "password set, but {} keeps its own; without --mechanism, the command sets both",
+            other.mechanism()
+        ),
+    })
+}
+
+/// Fails if a node has the user in its users file. Each node knows only its own file.
+async fn check_users_files(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {
+    let named = vec![UserName::default().with_name(text(user))];
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));
+    for node in cluster.nodes().keys().copied().collect::<Vec<_>>() {
+        let response = match cluster.node(node, &request, 0..=0).await {
+            Ok(response) => response,
+            // A node that is down must not keep an administrator from withdrawing access.
+            Err(error) => {
+                eprintln!("helix-server: the users file of node {node} was not checked: {error}");
+                continue;
+            }
+        };
+        let mut reasons = response.results.iter().filter_map(|result| result.error_message.as_ref());
+        if let Some(reason) = reasons.find(|reason| reason.starts_with(IN_USERS_FILE)) {
+            return Err(ClientError::Usage(format!("user {user}: {}", reason.as_str())));
+        }
     }
     Ok(())
 }
 
 async fn delete(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {
+    check_users_files(cluster, user).await?;
     let users = users(cluster).await?;
     if users.iter().all(|(name, ..)| name != user) {
         return Err(unknown("user", user, users.iter().map(|(name, ..)| name.as_str())));
@@ -161,7 +195,7 @@ async fn alter(cluster: &mut Cluster, request: &AlterUserScramCredentialsRequest
 fn read_password(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     let read = match file {
         Some(file) => {
-            std::fs::read_to_string(file).map(|text| text.lines().next().unwrap_or_default().to_owned())
+            text_file::read_exact(file).map(|text| text.lines().next().unwrap_or_default().to_owned())
         }
         None => password::ask_new(user),
     };

@@ -14,36 +14,37 @@ enum Harmless {
 
 use Harmless::{Empty, NoZero, Words};
 
-const NO_SECURITY: &str = "it would protect nothing, because no listener uses it or Helix lacks it (listeners are set when a node starts)";
+pub(super) const UNUSED: &str = "it would protect nothing, because no listener uses it or Helix lacks it (listeners are set when a node starts)";
 const NO_POLICIES: &str = "Helix does not run policies, so every client may create and alter topics";
+const WHOLE_NODE: &str = "Helix has this setting only for the whole node, without the prefix of a listener";
 const NO_BLOCKING: &str = "Helix does not refuse single hosts";
 
 const RULES: &[(&str, Harmless, &str)] = &[
     ("alter.config.policy.class.name", Empty, NO_POLICIES),
     ("create.topic.policy.class.name", Empty, NO_POLICIES),
-    ("delegation.token.master.key", Empty, NO_SECURITY),
-    ("delegation.token.secret.key", Empty, NO_SECURITY),
+    ("delegation.token.master.key", Empty, UNUSED),
+    ("delegation.token.secret.key", Empty, UNUSED),
     ("max.connections.per.ip", NoZero, NO_BLOCKING),
     ("max.connections.per.ip.overrides", NoZero, NO_BLOCKING),
     (
         "principal.builder.class",
         Words(&["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]),
-        NO_SECURITY,
+        UNUSED,
     ),
-    ("security.inter.broker.protocol", Words(&["PLAINTEXT"]), NO_SECURITY),
+    ("security.inter.broker.protocol", Words(&["PLAINTEXT"]), UNUSED),
     // Kafka's defaults, which generated files contain.
-    ("sasl.enabled.mechanisms", Words(&["GSSAPI"]), NO_SECURITY),
-    ("sasl.mechanism.controller.protocol", Words(&["GSSAPI"]), NO_SECURITY),
-    ("sasl.mechanism.inter.broker.protocol", Words(&["GSSAPI"]), NO_SECURITY),
-    ("ssl.client.auth", Words(&["none"]), NO_SECURITY),
-    ("ssl.enabled.protocols", Words(&["TLSv1.2,TLSv1.3", "TLSv1.2", "TLSv1.3"]), NO_SECURITY),
-    ("ssl.endpoint.identification.algorithm", Words(&["https"]), NO_SECURITY),
-    ("ssl.keymanager.algorithm", Words(&["SunX509"]), NO_SECURITY),
-    ("ssl.keystore.type", Words(&["JKS", "PKCS12", "PEM"]), NO_SECURITY),
-    ("ssl.principal.mapping.rules", Words(&["DEFAULT"]), NO_SECURITY),
-    ("ssl.protocol", Words(&["TLSv1.3", "TLSv1.2"]), NO_SECURITY),
-    ("ssl.trustmanager.algorithm", Words(&["PKIX"]), NO_SECURITY),
-    ("ssl.truststore.type", Words(&["JKS", "PKCS12", "PEM"]), NO_SECURITY),
+    ("sasl.enabled.mechanisms", Words(&["GSSAPI"]), UNUSED),
+    ("sasl.mechanism.controller.protocol", Words(&["GSSAPI"]), UNUSED),
+    ("sasl.mechanism.inter.broker.protocol", Words(&["GSSAPI"]), UNUSED),
+    ("ssl.client.auth", Words(&["none"]), UNUSED),
+    ("ssl.enabled.protocols", Words(&["TLSv1.2,TLSv1.3", "TLSv1.2", "TLSv1.3"]), UNUSED),
+    ("ssl.endpoint.identification.algorithm", Words(&["https"]), UNUSED),
+    ("ssl.keymanager.algorithm", Words(&["SunX509"]), UNUSED),
+    ("ssl.keystore.type", Words(&["JKS", "PKCS12", "PEM"]), UNUSED),
+    ("ssl.principal.mapping.rules", Words(&["DEFAULT"]), UNUSED),
+    ("ssl.protocol", Words(&["TLSv1.3", "TLSv1.2"]), UNUSED),
+    ("ssl.trustmanager.algorithm", Words(&["PKIX"]), UNUSED),
+    ("ssl.truststore.type", Words(&["JKS", "PKCS12", "PEM"]), UNUSED),
 ];
 
 /// Settings that have no effect on their own, with Kafka's defaults.
@@ -93,11 +94,13 @@ pub(super) enum Access {
 
 /// Classifies a setting. `None` if its name has nothing to do with access.
 pub(super) fn of(name: &str, value: &str) -> Option<Access> {
-    let name = without_listener(name);
+    let of_listener = without_listener(name).and_then(|name| of_listener(name, value));
+    let name = without_listener(name).unwrap_or(name);
     let rule = RULES.iter().find(|(known, ..)| *known == name).map(|(_, harmless, why)| (*harmless, *why));
+    let rule = rule.or(of_listener);
     let of_security =
         ["ssl.", "sasl."].iter().any(|start| name.starts_with(start)) || name.contains(".sasl.");
-    let (harmless, why) = rule.or_else(|| of_security.then_some((Empty, NO_SECURITY)))?;
+    let (harmless, why) = rule.or_else(|| of_security.then_some((Empty, UNUSED)))?;
     let value = value.trim();
     let is_open = value.is_empty()
         || DEFAULTS.contains(&(name, value))
@@ -116,10 +119,53 @@ pub(super) fn is_about(name: &str) -> bool {
 }
 
 /// Removes the prefix of a single listener: `listener.name.internal.ssl.client.auth` becomes
-/// `ssl.client.auth`.
-fn without_listener(name: &str) -> &str {
-    let of_one = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
-    of_one.map_or(name, |(_, name)| name)
+/// `ssl.client.auth`. `None` if there is no such prefix.
+fn without_listener(name: &str) -> Option<&str> {
+    name.strip_prefix("listener.name.")?.split_once('.').map(|(_, name)| name)
+}
+
+/// The rule for a property that works for the whole node, but has the prefix of a listener.
+fn of_listener(name: &str, value: &str) -> Option<(Harmless, &'static str)> {
+    match name {
+        _ if name.ends_with("connections.max.reauth.ms") => Some((Words(&["0"]), UNUSED)),
+        "max.connections" if value.trim() == "0" => Some((Empty, WHOLE_NODE)),
+        "authorizer.class.name"
+        | "allow.everyone.if.no.acl.found"
+        | "helix.authorizer.mode"
+        | "helix.users.file" => Some((Empty, WHOLE_NODE)),
+        _ => None,
+    }
+}
+
+/// Whether a property only tunes what Kafka's brokers do in Java, or as each other's clients. It restricts no
+/// client of a listener that has TLS or logins.
+pub(super) fn is_of_java_brokers(name: &str) -> bool {
+    const NAMES: &[&str] = &[
+        "sasl.client.callback.handler.class",
+        "sasl.kerberos.",
+        "sasl.login.",
+        "sasl.mechanism.controller.protocol",
+        "sasl.mechanism.inter.broker.protocol",
+        "sasl.oauthbearer.client.",
+        "sasl.oauthbearer.jwks.endpoint.retry.",
+        "sasl.oauthbearer.scope",
+        "sasl.oauthbearer.scope.claim.name",
+        "sasl.oauthbearer.token.endpoint.url",
+        "ssl.allow.",
+        "ssl.endpoint.identification.algorithm",
+        "ssl.key.password",
+        "ssl.keymanager.algorithm",
+        "ssl.keystore.password",
+        "ssl.protocol",
+        "ssl.provider",
+        "ssl.secure.random.implementation",
+        "ssl.trustmanager.algorithm",
+        "ssl.truststore.password",
+    ];
+    let name = without_listener(name).unwrap_or(name);
+    // Without the prefix of a mechanism.
+    let name = name.find(".sasl.").map_or(name, |at| &name[at + 1..]);
+    NAMES.iter().any(|known| name == *known || known.ends_with('.') && name.starts_with(known))
 }
 
 /// The names with a rule of their own.

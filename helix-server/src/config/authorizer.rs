@@ -85,7 +85,7 @@ impl SuperUsers {
     /// Whether a user is among them.
     #[must_use]
     pub fn contains(&self, user: &Principal) -> bool {
-        self.0.contains(user)
+        user.spellings().any(|spelled| self.0.iter().any(|known| known.as_str() == spelled))
     }
 
     /// Whether there are none.

@@ -48,11 +48,10 @@ You can use a `server.properties` of Kafka as it is. Properties in the tables ab
 ";
 
 const ACCESS_HEAD: &str = "
-Listeners use `ssl.keystore.location`, `ssl.truststore.location`, `ssl.client.auth`, `ssl.enabled.protocols` and `sasl.enabled.mechanisms`, for all or for one
-(`listener.name.NAME.ssl.client.auth`). [Security](security.md) shows how.
+Listeners use Kafka's `ssl.*` and `sasl.*` properties, for all or for one (`listener.name.NAME.ssl.client.auth`). [Security](security.md) lists them.
 
 **Helix never ignores a setting that restricts access.** So a node refuses to start if `principal.builder.class` or a policy class has a value, or if an
-`ssl.*` or `sasl.*` property differs from Kafka's default and no listener uses it.
+`ssl.*` or `sasl.*` property could restrict clients and no listener uses it.
 Clients that try to alter such a property get `INVALID_CONFIG`.
 
 Helix accepts and shows these properties, but they have no effect. The log names them when a node starts:

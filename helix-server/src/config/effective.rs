@@ -2,6 +2,7 @@
 
 use super::topic::DefaultValue;
 use super::{BrokerConfig, PROPERTIES, SETTINGS, ServerConfig, topic_defaults};
+use crate::secrets;
 
 /// A value in force.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +21,8 @@ pub struct EffectiveValue {
 pub fn effective(config: &ServerConfig) -> Vec<EffectiveValue> {
     let entry = |name, value: Option<String>, default: Option<String>| {
         let place = config.provenance.places.get(name).cloned();
-        EffectiveValue { name, is_changed: place.is_some() && value != default, value, place }
+        let is_changed = place.is_some() && value != default;
+        EffectiveValue { name, is_changed, value: value.as_deref().map(secrets::hidden_in), place }
     };
     let untouched = super::resolve(Vec::new()).ok();
     let settings = SETTINGS.iter().map(|setting| {

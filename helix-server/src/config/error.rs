@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use thiserror::Error;
 
 use super::suggest;
+use crate::secrets;
 
 /// An error in the configuration.
 #[derive(Debug, Error)]
@@ -71,17 +72,17 @@ pub enum ConfigError {
     Contradiction(String),
 }
 
-/// All errors, so that the operator can correct them at once.
+/// All errors, so that the operator can correct them at once. Their text has no secrets.
 #[derive(Debug)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [one] = &self.0[..] {
-            return one.fmt(f);
+            return f.write_str(&secrets::hidden_in(&one.to_string()));
         }
         write!(f, "{} problems with the configuration:", self.0.len())?;
-        self.0.iter().try_for_each(|problem| write!(f, "\n  {problem}"))
+        self.0.iter().try_for_each(|problem| write!(f, "\n  {}", secrets::hidden_in(&problem.to_string())))
     }
 }
 

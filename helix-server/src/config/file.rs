@@ -1,13 +1,13 @@
 //! Reads the configuration file: TOML with flat (`"num.partitions" = 3`) or dotted keys (`num.partitions =
 //! 3`), or Kafka's `server.properties`.
 
-use std::fs;
 use std::path::Path;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::{ConfigError, Given, properties_file};
+use crate::text_file;
 
 /// The settings in a file, and its errors.
 #[derive(Debug, Default)]
@@ -17,41 +17,28 @@ pub(super) struct Contents {
 }
 
 pub(super) fn read(path: &Path) -> Contents {
-    let text = match fs::read(path) {
-        Ok(bytes) => decode(&bytes),
+    let text = match text_file::read(path) {
+        Ok(text) => text,
         Err(source) => {
             let problems = vec![ConfigError::FileUnreadable { path: path.to_owned(), source }];
             return Contents { given: Vec::new(), problems };
         }
     };
-    let mut contents = parse(path, &text);
-    for given in &contents.given {
-        // The encoding matters only in names and values, not in comments.
-        if given.name.contains(char::REPLACEMENT_CHARACTER)
-            || given.value.contains(char::REPLACEMENT_CHARACTER)
-        {
-            contents.problems.push(ConfigError::InFile {
-                place: given.place.clone(),
-                reason: "some characters are in another encoding: save the file as UTF-8".to_owned(),
-            });
-        }
-    }
-    contents
+    parse(path, &text).with_encoding_checked()
 }
 
-/// Decodes text as editors save it: UTF-8 or UTF-16, with or without a byte-order mark, with any line ends.
-fn decode(bytes: &[u8]) -> String {
-    let units = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match bytes {
-        // UTF-16 without a mark is recognized by the zero byte in every ASCII character.
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => units(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => units(bytes, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+impl Contents {
+    /// The encoding matters only in names and values, not in comments.
+    pub(super) fn with_encoding_checked(mut self) -> Self {
+        let is_misread = |given: &&Given| {
+            [&given.name, &given.value].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER))
+        };
+        self.problems.extend(self.given.iter().filter(is_misread).map(|given| ConfigError::InFile {
+            place: given.place.clone(),
+            reason: "some characters are in another encoding: save the file as UTF-8".to_owned(),
+        }));
+        self
+    }
 }
 
 /// Parses a file as TOML if possible: a file that is valid in both formats means the same in both.

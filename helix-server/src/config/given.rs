@@ -4,6 +4,12 @@ use std::path::Path;
 
 use super::ConfigError;
 
+const HIDDEN_NAME: &str = "(a line that is not name=value)";
+
+fn is_of_names(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '.' | '-' | '_')
+}
+
 /// The source of a value, in ascending order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
@@ -44,8 +50,19 @@ impl Given {
 
     /// A value on a line of a file.
     pub(super) fn in_file(path: &Path, line: usize, name: String, value: String) -> Self {
-        let place = format!("{}:{line}: {name}", path.display());
+        // A stray line of a key or a password is read as a name.
+        let has_value = !value.trim_matches('=').is_empty();
+        let is_name = name.chars().all(is_of_names) && (has_value || name.contains(['.', '-']));
+        let place = format!("{}:{line}: {}", path.display(), if is_name { &name } else { HIDDEN_NAME });
         Self { source: Source::File, name, value, place }
+    }
+
+    /// The same for a line without `=` or `:`, which may be a stray password.
+    pub(super) fn on_bare_line(path: &Path, line: usize, name: String, value: String) -> Self {
+        if name.contains('.') && !value.is_empty() {
+            return Self::in_file(path, line, name, value);
+        }
+        Self { source: Source::File, name, value, place: format!("{}:{line}: {HIDDEN_NAME}", path.display()) }
     }
 
     /// The same value under another name.
@@ -59,14 +76,10 @@ impl Given {
 /// # Errors
 /// If there is no `=`.
 pub fn parse_assignment(text: &str) -> Result<Given, ConfigError> {
+    // What follows the name may be a secret, even one with `=` in it.
+    let name_alone = text.trim().split(|character| !is_of_names(character)).next().unwrap_or_default();
+    let assignment = text.split_once('=').filter(|(name, _)| name.trim() == name_alone);
     let (name, value) =
-        text.split_once('=').ok_or_else(|| ConfigError::NotAnAssignment { text: text.to_owned() })?;
+        assignment.ok_or_else(|| ConfigError::NotAnAssignment { text: name_alone.to_owned() })?;
     Ok(Given::by_set(name, value))
-}
-
-/// Whether the value of this configuration must not be shown.
-pub(crate) fn is_secret(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    ["password", "secret", "jaas", "passphrase"].iter().any(|part| name.contains(part))
-        || name.ends_with(".key")
 }

@@ -44,7 +44,7 @@ const OTHERS: &[(&str, &str)] = &[
     ("cruise.control.", "Cruise Control"),
     ("client.quota.callback.static.", "a plugin for quotas"),
     ("kafka.", "a plugin of Kafka's"),
-    ("listener.name.", "a single listener, and Helix has one for clients"),
+    ("listener.name.", "a single listener, and Helix has it only for the whole node"),
     ("rlmm.config.", "tiered storage"),
     ("rsm.config.", "tiered storage"),
     ("strimzi.", "Strimzi's plugins of Kafka"),

@@ -1,5 +1,6 @@
 //! The listeners for clients, and what each asks of them.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -76,6 +77,43 @@ pub struct TlsFiles {
     pub client_auth: ClientAuth,
     /// Whether TLS 1.2 is refused.
     pub only_tls13: bool,
+    /// Whether TLS 1.3 is refused.
+    pub only_tls12: bool,
+    /// The cipher suites that may be used, by their standard names; all if it is empty.
+    pub cipher_suites: Vec<String>,
+    /// PEM that stands in the configuration itself. The path of its store then only names that place.
+    pub inline: InlinePem,
+}
+
+/// Keys and certificates in place of their files.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct InlinePem {
+    /// The key and its certificates.
+    pub key_store: Option<String>,
+    /// The authorities.
+    pub trust_store: Option<String>,
+}
+
+impl fmt::Debug for InlinePem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("InlinePem")
+    }
+}
+
+impl TlsFiles {
+    /// A certificate, without further restrictions.
+    #[must_use]
+    pub fn of(key_store: PathBuf) -> Self {
+        Self {
+            key_store,
+            trust_store: None,
+            client_auth: ClientAuth::None,
+            only_tls13: false,
+            only_tls12: false,
+            cipher_suites: Vec::new(),
+            inline: InlinePem::default(),
+        }
+    }
 }
 
 /// A listener for clients.
@@ -99,6 +137,10 @@ pub struct ListenerConfig {
     pub principal_rules: PrincipalRules,
     /// Which tokens are accepted, if clients may log in with one.
     pub oauth: Option<OauthConfig>,
+    /// A file with the bearer token that the identity provider asks for before it serves its keys.
+    pub keys_token_file: Option<PathBuf>,
+    /// The mechanisms with a `connections.max.reauth.ms` of their own.
+    pub reauth_limits_ms: Vec<(Mechanism, i64)>,
 }
 
 /// Which tokens of an identity provider are accepted.
@@ -142,6 +184,8 @@ impl ListenerConfig {
             also_plain: false,
             principal_rules: PrincipalRules::default(),
             oauth: None,
+            keys_token_file: None,
+            reauth_limits_ms: Vec::new(),
         }
     }
 }

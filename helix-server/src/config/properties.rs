@@ -323,9 +323,11 @@ properties! {
     /// and
     /// `tls.crt`.
     "helix.http.ssl.keystore.location" => http_keystore: Option<PathBuf> = None, "", None;
-    /// Whether the HTTP address serves the [console](console.md). Without a login, everyone who reaches the
-    /// address can read messages there.
+    /// Whether the HTTP address serves the [console](console.md). It needs a login, except on the addresses of
+    /// listeners that need none.
     "helix.console.enable" => console_enable: bool = true, "", None;
+    /// Whether everyone who reaches the HTTP address can read all messages in the console, without a login.
+    "helix.console.open" => console_open: bool = false, "", None;
     /// Whether users can change topics, messages and consumer groups in the console.
     "helix.console.changes" => console_changes: bool = false, "", None;
     /// Further host names under which browsers open the console, for example that of a proxy.
@@ -443,6 +445,9 @@ impl BrokerConfig {
                 return Err("helix.peer.security needs helix.peer.ssl.keystore.location and helix.peer.ssl.truststore.location".to_owned());
             }
             _ => {}
+        }
+        if self.console_open && self.authorizer.is_on() {
+            return Err("helix.console.open asks for no login, but authorizer.class.name needs to know each user: set only one of them".to_owned());
         }
         if !self.authorizer.is_on() && !self.super_users.is_empty() {
             return Err(

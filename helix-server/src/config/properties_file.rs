@@ -3,18 +3,19 @@
 use std::path::Path;
 
 use super::file::Contents;
-use super::given::is_secret;
 use super::{ConfigError, ConfigErrors, Given};
+use crate::secrets::is_secret;
+use crate::text_file;
 
 /// Reads a file of properties that is not a node's configuration, such as a client's.
 ///
 /// # Errors
 /// If the file can't be read, or Java would read a value that nobody can mean.
 pub(crate) fn read_properties(path: &Path) -> Result<Vec<Given>, ConfigErrors> {
-    let text = std::fs::read_to_string(path).map_err(|source| {
+    let text = text_file::read(path).map_err(|source| {
         ConfigErrors(vec![ConfigError::FileUnreadable { path: path.to_owned(), source }])
     })?;
-    let Contents { given, problems } = read(path, &text);
+    let Contents { given, problems } = read(path, &text).with_encoding_checked();
     if problems.is_empty() { Ok(given) } else { Err(ConfigErrors(problems)) }
 }
 
@@ -26,15 +27,23 @@ pub(super) fn read(path: &Path, text: &str) -> Contents {
         if first.is_empty() || first.starts_with(['#', '!']) {
             continue;
         }
-        let mut whole = first.to_owned();
+        let (mut whole, mut swallows_secret) = (first.to_owned(), false);
         while is_continued(&whole) {
             whole.pop();
             let Some((_, next)) = lines.next() else { break };
+            swallows_secret |= is_secret(&split(next.trim_start()).0) && next.contains(['=', ':']);
             whole.push_str(next.trim_start());
         }
         let (name, value) = split(&whole);
-        let given = Given::in_file(path, at + 1, name, unquoted(value.trim()).to_owned());
-        match misread(&given) {
+        let after_name = whole.trim_start_matches(|one: char| !one.is_whitespace() && !"=:".contains(one));
+        let is_assignment = after_name.trim_start().starts_with(['=', ':']);
+        let new = if is_assignment { Given::in_file } else { Given::on_bare_line };
+        let given = new(path, at + 1, name, unquoted(value.trim()).to_owned());
+        let swallowed = (swallows_secret && !is_secret(&given.name)).then(|| {
+            "a backslash at the end of the line makes the next property a part of this value: remove it"
+                .to_owned()
+        });
+        match swallowed.or_else(|| misread(&given)) {
             Some(reason) => contents.problems.push(ConfigError::InFile { place: given.place, reason }),
             None => contents.given.push(given),
         }
@@ -45,14 +54,15 @@ pub(super) fn read(path: &Path, text: &str) -> Contents {
 /// Explains why the operator cannot mean the value that Java would read here.
 fn misread(given: &Given) -> Option<String> {
     let value = &given.value;
+    // The value of an unknown name may be a secret, so the reasons quote nothing.
     if is_secret(&given.name) {
         None
     } else if value.contains([' ', '\t'])
         && value.split_whitespace().skip(1).any(|word| word.starts_with('#'))
     {
-        Some(format!("{value:?} contains a comment: put the comment on a line of its own"))
+        Some("the value contains a comment: put the comment on a line of its own".to_owned())
     } else if value.contains("${") {
-        Some(format!("{value:?} contains a variable, which Helix does not replace: write the value itself"))
+        Some("the value contains a variable, which Helix does not replace: write the value itself".to_owned())
     } else {
         None
     }
@@ -128,7 +138,7 @@ mod tests {
                 "server.properties:7: log.cleanup.policy log.cleanup.policy=delete,compact",
                 "server.properties:9: empty empty=",
                 "server.properties:10: quoted quoted=/y",
-                "server.properties:11: last=one last=one=1",
+                "server.properties:11: (a line that is not name=value) last=one=1",
             ]
         );
     }

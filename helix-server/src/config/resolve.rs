@@ -6,13 +6,14 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use super::error::{ConfigError, ConfigErrors};
-use super::given::{Given, is_secret};
+use super::given::Given;
 use super::note::Note;
 use super::properties::{self, BrokerConfig, PROPERTIES};
 use super::settings::{self, SETTINGS, ServerConfig};
 use super::topic::TopicConfigError;
 use super::units::Quantity;
 use super::{access, environment, file, inert, suggest, topic_defaults, translate};
+use crate::secrets::is_secret;
 
 /// The values from all sources, and the errors so far.
 #[derive(Debug, Default)]
@@ -59,8 +60,15 @@ impl Gathered {
         given.sort_by_key(|given| given.source);
         let lacks_settings = !translated.problems.is_empty();
         problems.extend(translated.problems);
-        let mut reader =
-            Reader { notes, problems, lacks_settings, used: translated.used, ..Reader::default() };
+        let lacks_listeners = !problems.is_empty();
+        let mut reader = Reader {
+            notes,
+            problems,
+            lacks_settings,
+            lacks_listeners,
+            used: translated.used,
+            ..Reader::default()
+        };
         reader.raw.listeners = translated.listeners;
         for given in &given {
             if let Err(problem) = reader.take(given) {
@@ -91,6 +99,8 @@ struct Reader {
     /// Whether a setting is missing because of an error. Then the settings cannot be checked against each
     /// other.
     lacks_settings: bool,
+    /// Whether a listener may be missing because of an error. Then its properties seem unused, but are valid.
+    lacks_listeners: bool,
     /// Properties that a listener has used.
     used: BTreeSet<String>,
 }
@@ -101,6 +111,9 @@ impl Reader {
             return Ok(());
         }
         if let Some(access::Access::Restricted(why)) = access::of(&given.name, &given.value) {
+            if self.lacks_listeners && why == access::UNUSED {
+                return Ok(());
+            }
             let reason =
                 format!("{why}. The node refuses to start with this setting: remove it to accept that");
             return Err(ConfigError::Refused { place: given.place.clone(), reason });
@@ -141,7 +154,12 @@ impl Reader {
     }
 
     fn finish(mut self) -> Result<ServerConfig, ConfigErrors> {
-        self.problems.extend(self.broker.check().err().map(ConfigError::Contradiction));
+        // After an error, a valid property can contradict the default that stands in for the invalid one.
+        let is_whole = !self
+            .problems
+            .iter()
+            .any(|problem| matches!(problem, ConfigError::BadValue { .. } | ConfigError::InFile { .. }));
+        self.problems.extend(self.broker.check().err().filter(|_| is_whole).map(ConfigError::Contradiction));
         self.notes.extend(self.broker.contradictions().into_iter().map(Note::warning));
         let provenance = settings::Provenance { places: self.places, inert: self.inert, notes: self.notes };
         match self.raw.resolve(self.broker, provenance) {

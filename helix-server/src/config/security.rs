@@ -2,15 +2,18 @@
 //! (`listener.name.NAME.*`) or for all.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::ConfigError;
 use super::given::Given;
-use super::listeners::{ClientAuth, OauthConfig, TlsFiles};
+use super::listeners::{ClientAuth, InlinePem, OauthConfig, TlsFiles};
+use super::note::Note;
+use super::units::Quantity;
 use super::value::read_word;
 use crate::security::login::Mechanism;
 use crate::security::principal_rules::PrincipalRules;
+use crate::security::{http_client, tls};
 
 const CONVERT: &str = "Helix reads PEM files. Convert the keystore with `openssl pkcs12 -in FILE.p12 -nodes -out FILE.pem`, a JKS file first with \
      `keytool -importkeystore -srckeystore FILE.jks -destkeystore FILE.p12 -deststoretype PKCS12`; then set its location, and PEM as its type";
@@ -30,16 +33,21 @@ impl<'a> ListenerProperties<'a> {
 
     /// The value for this listener, or else the one for all.
     fn find(&mut self, name: &str) -> Option<&'a Given> {
-        let own = format!("listener.name.{}.{name}", self.listener.to_ascii_lowercase());
-        let mut found = None;
-        for name in [own.as_str(), name] {
-            let given = self.given.iter().rfind(|given| given.name == name);
-            if given.is_some() {
-                self.used.insert(name.to_owned());
-            }
-            found = found.or(given.filter(|given| !given.value.trim().is_empty()));
-        }
-        found
+        let (own, common) = (self.find_own(name), self.find_named(name));
+        own.or(common)
+    }
+
+    /// The value for this listener alone.
+    fn find_own(&mut self, name: &str) -> Option<&'a Given> {
+        self.find_named(&format!("listener.name.{}.{name}", self.listener))
+    }
+
+    /// The value in force, unless it is empty. The names of listeners and mechanisms have no fixed case.
+    fn find_named(&mut self, name: &str) -> Option<&'a Given> {
+        let all: Vec<&Given> =
+            self.given.iter().filter(|given| given.name.eq_ignore_ascii_case(name)).collect();
+        self.used.extend(all.iter().map(|given| given.name.clone()));
+        all.last().copied().filter(|given| !given.value.trim().is_empty())
     }
 
     fn word<T: Copy + Default>(&mut self, name: &str, words: &[(&'static str, T)]) -> Result<T, ConfigError> {
@@ -47,22 +55,47 @@ impl<'a> ListenerProperties<'a> {
         read_word(given.value.trim(), words).map_err(|expected| bad_value(given, expected))
     }
 
-    /// The location of a keystore or truststore, which must be in PEM.
-    fn store(&mut self, kind: &str) -> Result<Option<&'a Given>, ConfigError> {
-        if let Some(given) = self.find(&format!("ssl.{kind}.type"))
-            && !given.value.trim().eq_ignore_ascii_case("PEM")
-        {
-            return Err(refused(given, CONVERT));
-        }
-        let location = self.find(&format!("ssl.{kind}.location"));
-        let is_binary = |given: &&Given| {
-            let extension = Path::new(given.value.trim()).extension().map(|it| it.to_ascii_lowercase());
-            extension.is_some_and(|it| ["jks", "p12", "pfx", "pkcs12"].iter().any(|known| it == *known))
+    /// A keystore or truststore, which must be in PEM: its path, or else the place and the text of the property
+    /// `inline`.
+    fn store(&mut self, kind: &str, inline: &str) -> Result<Option<(PathBuf, Option<String>)>, ConfigError> {
+        let format = self.find(&format!("ssl.{kind}.type"));
+        let location = format!("ssl.{kind}.location");
+        let own = (self.find_own(&location), self.find_own(inline));
+        let common = (self.find_named(&location), self.find_named(inline));
+        let location = match if own == (None, None) { common } else { own } {
+            (None, None) => return Ok(None),
+            (None, Some(inline)) => {
+                return Ok(Some((inline.place.clone().into(), Some(inline.value.clone()))));
+            }
+            (Some(location), Some(_)) => {
+                return Err(refused(location, &format!("set either this or {inline}")));
+            }
+            (Some(location), None) => location,
         };
-        match location.filter(is_binary) {
-            Some(given) => Err(refused(given, CONVERT)),
-            None => Ok(location),
+        if let Some(format) = format.filter(|format| !format.value.trim().eq_ignore_ascii_case("PEM")) {
+            return Err(refused(format, CONVERT));
         }
+        let path = Path::new(location.value.trim());
+        let extension = path.extension().map(|it| it.to_ascii_lowercase());
+        if extension.is_some_and(|it| ["jks", "p12", "pfx", "pkcs12"].iter().any(|known| it == *known)) {
+            return Err(refused(location, CONVERT));
+        }
+        Ok(Some((path.to_owned(), None)))
+    }
+
+    fn key_store(&mut self, place: &Given) -> Result<(PathBuf, Option<String>), ConfigError> {
+        let chain = self.find("ssl.keystore.certificate.chain");
+        let missing = match (self.store("keystore", "ssl.keystore.key")?, chain) {
+            (Some((path, None)), _) => return Ok((path, None)),
+            (Some((place, Some(key))), Some(chain)) => return Ok((place, Some(key + "\n" + &chain.value))),
+            (Some(_), None) => "the certificates of ssl.keystore.key: set ssl.keystore.certificate.chain",
+            (None, Some(_)) => "the key of ssl.keystore.certificate.chain: set ssl.keystore.key",
+            (None, None) => {
+                "a certificate: set ssl.keystore.location to a PEM file with the key and its certificates, or to a \
+                 folder with tls.key and tls.crt"
+            }
+        };
+        Err(refused(place, &format!("the listener {} needs {missing}", self.listener)))
     }
 
     pub(super) fn tls(&mut self, place: &Given) -> Result<TlsFiles, ConfigError> {
@@ -72,32 +105,63 @@ impl<'a> ListenerProperties<'a> {
             ("required", ClientAuth::Required),
         ];
         let client_auth = self.word("ssl.client.auth", &words)?;
-        let key_store = self.store("keystore")?.ok_or_else(|| {
-            refused(
-                place,
-                &format!(
-                    "the listener {} needs a certificate: set ssl.keystore.location to a PEM file with the key and its \
-                     certificates, or to a folder with tls.key and tls.crt",
-                    self.listener
-                ),
-            )
-        })?;
-        let trust_store = self.store("truststore")?;
-        if client_auth != ClientAuth::None && trust_store.is_none() {
+        let (key_store, inline_key) = self.key_store(place)?;
+        let (trust_store, inline_trust) = self.store("truststore", "ssl.truststore.certificates")?.unzip();
+        if let (None, Some(asks)) = (&trust_store, self.find("ssl.client.auth"))
+            && client_auth != ClientAuth::None
+        {
             let missing = "clients' certificates can only be checked with the authorities that sign them: set ssl.truststore.location";
-            return Err(refused(place, missing));
+            return Err(refused(asks, missing));
         }
-        let only_tls13 = match self.find("ssl.enabled.protocols") {
-            Some(given) => only_tls13(given)?,
-            None => false,
-        };
-        let path = |given: &Given| given.value.trim().into();
+        let [has_tls12, has_tls13] = self.find("ssl.enabled.protocols").map_or(Ok([true; 2]), versions)?;
         Ok(TlsFiles {
-            key_store: path(key_store),
-            trust_store: trust_store.map(path),
+            key_store,
+            trust_store,
             client_auth,
-            only_tls13,
+            only_tls13: !has_tls12,
+            only_tls12: !has_tls13,
+            cipher_suites: self.find("ssl.cipher.suites").map_or(Ok(Vec::new()), cipher_suites)?,
+            inline: InlinePem { key_store: inline_key, trust_store: inline_trust.flatten() },
         })
+    }
+
+    /// Warns if a listener with logins asks for certificates only because all listeners do.
+    pub(super) fn inherited_client_auth(&mut self) -> Option<Note> {
+        let common = self
+            .find_named("ssl.client.auth")
+            .filter(|given| given.value.trim().eq_ignore_ascii_case("required"))?;
+        self.find_own("ssl.client.auth").is_none().then(|| {
+            Note::warning(format!(
+                "{}: unlike in Kafka, clients of the listener {} need a certificate besides their login; set \
+                 listener.name.{}.ssl.client.auth to none, or to required if you want that",
+                common.place,
+                self.listener,
+                self.listener.to_ascii_lowercase()
+            ))
+        })
+    }
+
+    /// The mechanisms for which this listener has its own `connections.max.reauth.ms`.
+    pub(super) fn reauth_limits_ms(
+        &mut self,
+        mechanisms: &[Mechanism],
+    ) -> Result<Vec<(Mechanism, i64)>, ConfigError> {
+        const NAME: &str = "connections.max.reauth.ms";
+        let mut limits = Vec::new();
+        for mechanism in mechanisms {
+            let of_listener = self.find_own(NAME);
+            let Some(given) = self.find_own(&format!("{}.{NAME}", mechanism.name())).or(of_listener) else {
+                continue;
+            };
+            let plain =
+                Quantity::Time(1).plain(given.value.trim()).map_err(|expected| bad_value(given, expected))?;
+            let limit_ms = plain.parse().ok().filter(|limit_ms| *limit_ms >= 0);
+            limits.push((
+                *mechanism,
+                limit_ms.ok_or_else(|| bad_value(given, "a time of 0 or more".to_owned()))?,
+            ));
+        }
+        Ok(limits)
     }
 
     /// Whether clients may come without TLS too.
@@ -144,11 +208,25 @@ const VALIDATORS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
 ];
 
-impl ListenerProperties<'_> {
+impl<'a> ListenerProperties<'a> {
     /// Like [`Self::find`], but Kafka also lets each mechanism have properties of its own.
-    fn find_oauth(&mut self, name: &str) -> Option<&Given> {
-        let own = format!("oauthbearer.{name}");
-        if self.find(&own).is_some() { self.find(&own) } else { self.find(name) }
+    fn find_oauth(&mut self, name: &str) -> Option<&'a Given> {
+        let (own, common) = (self.find(&format!("oauthbearer.{name}")), self.find(name));
+        own.or(common)
+    }
+
+    /// The file with the bearer token for the keys of the identity provider.
+    pub(super) fn keys_token_file(&mut self, oauth: &OauthConfig) -> Result<Option<PathBuf>, ConfigError> {
+        let Some(given) = self.find_oauth("helix.sasl.oauthbearer.jwks.endpoint.token.file") else {
+            return Ok(None);
+        };
+        if http_client::is_exposed(&oauth.keys_url) {
+            return Err(refused(
+                given,
+                "others could read the token: sasl.oauthbearer.jwks.endpoint.url must begin with https://",
+            ));
+        }
+        Ok(Some(given.value.trim().into()))
     }
 
     fn number_or(&mut self, name: &str, default: u64) -> Result<u64, ConfigError> {
@@ -207,15 +285,24 @@ impl ListenerProperties<'_> {
     }
 }
 
-fn only_tls13(given: &Given) -> Result<bool, ConfigError> {
-    let versions: Vec<&str> = given.value.split(',').map(str::trim).collect();
-    if versions.iter().any(|version| !["TLSv1.2", "TLSv1.3"].contains(version)) {
-        return Err(bad_value(given, "Helix has TLSv1.2 and TLSv1.3".to_owned()));
+/// Whether TLS 1.2 and 1.3 are allowed. Helix has no older version, so naming one opens nothing.
+fn versions(given: &Given) -> Result<[bool; 2], ConfigError> {
+    const OWN: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
+    let named: Vec<&str> = given.value.split(',').map(str::trim).collect();
+    let is_known = |version: &&str| OWN.contains(version) || ["TLSv1", "TLSv1.1"].contains(version);
+    match OWN.map(|version| named.contains(&version)) {
+        allowed if allowed != [false; 2] && named.iter().all(is_known) => Ok(allowed),
+        _ => Err(bad_value(given, "Helix has TLSv1.2 and TLSv1.3".to_owned())),
     }
-    match versions.contains(&"TLSv1.3") {
-        true => Ok(!versions.contains(&"TLSv1.2")),
-        false => Err(bad_value(given, "TLSv1.3 can't be switched off".to_owned())),
+}
+
+fn cipher_suites(given: &Given) -> Result<Vec<String>, ConfigError> {
+    let named: Vec<String> = given.value.split(',').map(|name| name.trim().to_owned()).collect();
+    if tls::provider(&named).cipher_suites.is_empty() {
+        let expected = "Helix has none of these; it has the suites of TLS 1.3, and those of TLS 1.2 with ECDHE and GCM or ChaCha20";
+        return Err(bad_value(given, expected.to_owned()));
     }
+    Ok(named)
 }
 
 fn refused(given: &Given, reason: &str) -> ConfigError {

@@ -15,6 +15,7 @@ use super::value::{
 };
 use crate::ids::NodeId;
 use crate::levels::SupportedLevels;
+use crate::security::login::Mechanism;
 
 /// The configuration with which a server starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,10 +59,19 @@ impl ServerConfig {
         self.broker.authorizer.is_on() || !self.listeners.iter().all(is_open)
     }
 
-    /// Whether the HTTP address asks for a login. Where clients need none, it would protect nothing.
+    /// Whether metrics and console need a login on every address. Otherwise metrics need none, and the console
+    /// needs none on the addresses of open listeners.
     #[must_use]
     pub fn has_http_login(&self) -> bool {
         self.broker.authorizer.is_on() || !self.listeners.iter().any(ListenerConfig::is_open)
+    }
+
+    /// The shortest limit for a login with a password, on any listener; 0 if there is none.
+    pub(crate) fn shortest_password_login_ms(&self) -> i64 {
+        let own = self.listeners.iter().flat_map(|listener| &listener.reauth_limits_ms);
+        let own =
+            own.filter(|(mechanism, _)| *mechanism != Mechanism::OauthBearer).map(|(_, limit_ms)| *limit_ms);
+        own.chain([self.broker.connections_max_reauth_ms]).filter(|limit_ms| *limit_ms > 0).min().unwrap_or(0)
     }
 
     /// The ways in, and whether each is open to everyone. `broker` has the values in force.
@@ -211,7 +221,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "http-listen",
         value_name: "HOST:PORT",
         default: "127.0.0.1:9644",
-        doc: "Address for `/metrics` and `/health/...`. The node's own user can also reach them through `admin.sock` in the data directory.",
+        doc: "Address for `/metrics`, `/health/...` and the console. The node's own user can also reach the first two through `admin.sock` in the data directory.",
         set: |raw, text| {
             raw.http_listen = read_address(text)?;
             Ok(())

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::address::{HostPort, parse_peers};
+use super::java_security::{OPEN_PEERS, Protection};
 use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::security::ListenerProperties;
 use super::units::Quantity;
@@ -23,7 +24,7 @@ pub(super) const TRANSLATED: &[(&str, &str)] = &[
     ),
     ("controller.quorum.voters", "`--peers`, if it names several nodes"),
     ("inter.broker.listener.name", "none: nodes connect to each other on `--peer-listen`"),
-    ("listener.security.protocol.map", "the same; the controller listener must be `PLAINTEXT`"),
+    ("listener.security.protocol.map", "the same; a secured controller listener needs `helix.peer.security`"),
     (
         "listeners",
         "the same for clients: `--listen` is a single `PLAINTEXT` listener; the controller listener is `--peer-listen`",
@@ -43,7 +44,6 @@ pub(super) const TRANSLATED: &[(&str, &str)] = &[
 /// The host of an address without a host.
 const ALL_ADDRESSES: &str = "0.0.0.0";
 const KAFKA_PORT: u16 = 9092;
-const OPEN_PEERS: &str = "nodes can't encrypt the traffic between them yet: map the listener to PLAINTEXT, and keep its port within a trusted network";
 
 /// Kafka's settings under Helix's names.
 #[derive(Debug, Default)]
@@ -67,6 +67,7 @@ pub(super) fn translate(given: &[Given]) -> Translation {
     translator.identity();
     translator.directories();
     translator.listeners();
+    translator.java_security();
     translator.voters();
     translator.roles();
     translator.times();
@@ -150,8 +151,8 @@ impl<'a> Translator<'a> {
         let (peers, clients): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|listener| controllers.contains(&listener.name));
         let is_open = |listener: &Listener<'_>| listener.protocol == SecurityProtocol::Plaintext;
-        if !peers.iter().all(is_open) {
-            return self.refuse(given, OPEN_PEERS);
+        if !peers.iter().all(is_open) && self.has_open_peers() {
+            return self.refuse(given, format!("the controller listener is secured, but {OPEN_PEERS}"));
         }
         if let (Some(listener), Some(_)) = (peers.first(), self.several_voters()) {
             self.set(given, "peer-listen", listener.address(ALL_ADDRESSES));
@@ -230,6 +231,11 @@ impl<'a> Translator<'a> {
             if protocol.has_login() { properties.mechanisms(given, protocol.has_tls())? } else { Vec::new() };
         let has_tokens = mechanisms.contains(&Mechanism::OauthBearer);
         let oauth = if has_tokens { Some(properties.oauth(given)?) } else { None };
+        let keys_token_file = oauth.as_ref().map_or(Ok(None), |oauth| properties.keys_token_file(oauth))?;
+        let reauth_limits_ms = properties.reauth_limits_ms(&mechanisms)?;
+        if protocol == SecurityProtocol::SaslSsl {
+            self.out.notes.extend(properties.inherited_client_auth());
+        }
         let has_users = mechanisms.iter().any(|mechanism| *mechanism != Mechanism::OauthBearer);
         if has_users && self.find("helix.users.file").is_none() {
             let text = "without helix.users.file, only users that the cluster stores already can log in; \
@@ -248,7 +254,44 @@ impl<'a> Translator<'a> {
             also_plain,
             principal_rules,
             oauth,
+            keys_token_file,
+            reauth_limits_ms,
         })
+    }
+
+    /// Whether there are other nodes, and no TLS between them.
+    fn has_open_peers(&self) -> bool {
+        let peers = self.find("peers").or_else(|| self.several_voters());
+        let security = self.find("helix.peer.security").map(|given| given.value.trim());
+        peers.is_some_and(|peers| peers.value.contains(','))
+            && security.is_none_or(|security| security.eq_ignore_ascii_case("plain"))
+    }
+
+    /// Accepts what a secured Kafka needs besides its listeners.
+    fn java_security(&mut self) {
+        let (controllers, has_open_peers) = (self.controllers(), self.has_open_peers());
+        let protection =
+            Protection { listeners: &self.out.listeners, controllers: &controllers, has_open_peers };
+        let unused = self.given.iter().filter(|given| !self.out.used.contains(&given.name));
+        let judged: Vec<_> = unused.filter_map(|given| Some((given, protection.judge(given)?))).collect();
+        for (given, verdict) in judged {
+            self.out.used.insert(given.name.clone());
+            match verdict {
+                Ok(note) => self.out.notes.push(note),
+                Err(problem) => self.out.problems.push(problem),
+            }
+        }
+        let is_secured = |name: &Given| {
+            self.protocol(name.value.trim()).is_ok_and(|protocol| protocol != SecurityProtocol::Plaintext)
+        };
+        let between_brokers = self.find("inter.broker.listener.name").filter(|name| is_secured(name));
+        if let Some(given) = between_brokers.or_else(|| {
+            self.find("sasl.mechanism.inter.broker.protocol")
+                .filter(|given| self.out.used.contains(&given.name))
+        }) && has_open_peers
+        {
+            self.note(given, OPEN_PEERS);
+        }
     }
 
     /// Translates the address for clients: that of the listener `name`, or else of the first one that is not

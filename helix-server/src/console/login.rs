@@ -1,7 +1,7 @@
 //! Finds out who asks: by the cookie of a login, or by name and password in the request (HTTP Basic). Users
 //! are those who may log in over Kafka with a password.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::ops::http::MetricsAccess;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 use crate::security::login::{Login, Mechanism, Progress};
 use crate::security::principal::Principal;
-use crate::security::users::Users;
+use crate::security::users::{ProvenUser, Users};
 
 /// Wrong credentials are answered after this time, which slows down guessing.
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
@@ -48,27 +48,49 @@ impl Credentials {
 }
 
 impl Console {
-    /// The user who sends a request.
+    /// The user who sends a request; `None` if the caller needs no login.
     ///
     /// # Errors
-    /// If the node asks for logins, and the request has none that counts.
-    pub(super) async fn user(&self, headers: &HeaderMap, from: SocketAddr) -> Result<Principal, Refusal> {
-        if !self.config.has_http_login() {
-            return Ok(Principal::default());
+    /// If the caller needs a login, and the request has none that counts.
+    pub(super) async fn user(
+        &self,
+        headers: &HeaderMap,
+        from: SocketAddr,
+        arrived_on: Option<IpAddr>,
+    ) -> Result<Option<Principal>, Refusal> {
+        if self.open_addresses.contains(arrived_on) {
+            return Ok(None);
         }
-        let session = self.session_id(headers).and_then(|id| self.sessions.user(id));
-        if let Some(user) = session.filter(|user| self.users().contains(user.name())) {
-            return Ok(user);
+        if !self.config.has_http_login() && self.users().is_empty() {
+            return Err(Refusal::denied(
+                "no Kafka listener is open on this address, and there is no user who could log in: open the \
+                 console on the node's own machine, add a user to helix.users.file, or set helix.console.open=true",
+            ));
+        }
+        self.logged_in(headers, from).await.map(Some)
+    }
+
+    async fn logged_in(&self, headers: &HeaderMap, from: SocketAddr) -> Result<Principal, Refusal> {
+        if let Some(id) = self.session_id(headers) {
+            match self.sessions.user(id) {
+                Some(user) if self.users().has_unchanged(&user) => return Ok(user.principal),
+                _ => self.sessions.end(id),
+            }
         }
         match Credentials::of_basic(headers) {
-            Some(given) => self.check_password(given, from).await,
+            Some(given) => self.check_password(given, from).await.map(|user| user.principal),
             None => Err(Refusal::new(StatusCode::UNAUTHORIZED, "log in first")),
         }
     }
 
     /// Begins a session. Returns the cookie for the browser.
-    pub(super) async fn log_in(&self, given: Credentials, from: SocketAddr) -> Result<HeaderValue, Refusal> {
-        if !self.config.has_http_login() {
+    pub(super) async fn log_in(
+        &self,
+        given: Credentials,
+        from: SocketAddr,
+        arrived_on: Option<IpAddr>,
+    ) -> Result<HeaderValue, Refusal> {
+        if self.open_addresses.contains(arrived_on) {
             return Err(Refusal::invalid("this node asks for no login"));
         }
         let user = self.check_password(given, from).await?;
@@ -86,8 +108,11 @@ impl Console {
 
     /// Refuses a request for metrics from someone who may not read them: they name all topics and groups.
     pub(super) async fn refuse_metrics(&self, headers: &HeaderMap, from: SocketAddr) -> Option<Response> {
+        if !self.config.has_http_login() {
+            return None;
+        }
         let allowed = async {
-            let user = self.user(headers, from).await?;
+            let user = self.logged_in(headers, from).await?;
             let Some(services) = self.services.get().and_then(Weak::upgrade) else { return Ok(()) };
             match Viewer::new(services, user, from).may(Operation::Describe, ResourceKind::Cluster, CLUSTER) {
                 true => Ok(()),
@@ -105,32 +130,32 @@ impl Console {
 
     /// Everyone who may log in with a password at the moment.
     fn users(&self) -> Users {
-        let in_file = self.security.listeners().first().map(|listener| listener.users.users());
-        let in_file = in_file.as_deref().cloned().unwrap_or_default();
+        let in_file = Users::clone(&self.security.users().users());
         match self.services.get().and_then(Weak::upgrade) {
             Some(services) => in_file.and(&services.broker.image().access().users),
             None => in_file,
         }
     }
 
-    async fn check_password(&self, given: Credentials, from: SocketAddr) -> Result<Principal, Refusal> {
+    async fn check_password(&self, given: Credentials, from: SocketAddr) -> Result<ProvenUser, Refusal> {
         let Credentials { user, password } = given;
         let (users, message) = (self.users(), format!("\0{user}\0{password}"));
         let turn = self.password_checks.acquire(1).await;
         let checked = self.env.spawn_blocking(move || {
             // The thread continues if the client is gone, so it holds the permit.
             let _turn = turn;
-            Login::new(Mechanism::Plain).take(message.as_bytes(), &users)
+            Login::new(Mechanism::Plain).take(message.as_bytes(), &users).map(|progress| (progress, users))
         });
         let reason = match checked.await {
-            Ok(Ok(Progress::Done(_, user))) => return Ok(user),
-            Ok(Ok(Progress::Continue(_))) => "the login has ended too early".to_owned(),
+            Ok(Ok((Progress::Done(_, user), users))) => return Ok(users.proven(user)),
+            Ok(Ok((Progress::Continue(_), _))) => "the login has ended too early".to_owned(),
             Ok(Err(error)) => error.reason,
             Err(error) => error.to_string(),
         };
         self.metrics.login_failed();
         if let Some(suppressed) = self.refused_logins.admit() {
-            let (host, user) = (from.ip(), user.chars().take(MAX_LOGGED_NAME).collect::<String>());
+            let (host, user) =
+                (from.ip().to_canonical(), user.chars().take(MAX_LOGGED_NAME).collect::<String>());
             tracing::warn!(%host, user, listener = "HTTP", reason, suppressed, "login refused");
         }
         tokio::time::sleep(FAILURE_DELAY).await;

@@ -19,6 +19,7 @@ mod login;
 mod members;
 mod messages;
 mod offsets;
+mod open_addresses;
 mod overview;
 mod pages;
 mod refusal;
@@ -28,6 +29,7 @@ mod shown;
 mod topics;
 mod viewer;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use crate::api::Services;
@@ -39,6 +41,7 @@ use crate::ops::metrics::Metrics;
 use crate::ops::readiness::ReadinessCheck;
 use crate::security::listener::Security;
 use doorway::Doorway;
+pub(crate) use open_addresses::OpenAddresses;
 use sessions::Sessions;
 
 /// Passwords that are checked at the same time. Each check takes milliseconds of processor time.
@@ -53,6 +56,9 @@ pub(crate) struct Console {
     readiness: OnceLock<Arc<ReadinessCheck>>,
     /// Empty until the node has joined its cluster, and gone when it stops.
     services: OnceLock<Weak<Services>>,
+    /// The node has caught up with the metadata. Until then its users and ACLs may be old, or missing.
+    has_caught_up: AtomicBool,
+    open_addresses: OpenAddresses,
     doorway: Doorway,
     sessions: Sessions,
     password_checks: Budget,
@@ -65,6 +71,7 @@ impl Console {
         config: &Arc<ServerConfig>,
         security: &Arc<Security>,
         metrics: &Arc<Metrics>,
+        open_addresses: OpenAddresses,
     ) -> Arc<Self> {
         Arc::new(Self {
             env: env.clone(),
@@ -73,8 +80,10 @@ impl Console {
             metrics: Arc::clone(metrics),
             readiness: OnceLock::new(),
             services: OnceLock::new(),
+            has_caught_up: AtomicBool::new(false),
+            open_addresses,
             doorway: Doorway::of(config),
-            sessions: Sessions::new(config.broker.connections_max_reauth_ms),
+            sessions: Sessions::new(config.shortest_password_login_ms()),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),
         })
@@ -88,6 +97,24 @@ impl Console {
     /// Shows what this check says. There is one per node.
     pub(crate) fn watch(&self, readiness: &Arc<ReadinessCheck>) {
         let _set = self.readiness.set(Arc::clone(readiness));
+    }
+
+    /// Logs who can read what on the HTTP address.
+    pub(crate) fn announce(&self) {
+        let records = match self.config.broker.console_enable {
+            true => self.open_addresses.describe(),
+            false => "no one, because the console is off".to_owned(),
+        };
+        let metrics = if self.config.has_http_login() { "users who log in" } else { "everyone" };
+        let address = &self.config.http_listen;
+        tracing::info!(
+            "HTTP on {address}: health for everyone; metrics for {metrics}; records in the console for {records}"
+        );
+    }
+
+    /// The node has registered, so it knows the users and ACLs in force.
+    pub(crate) fn caught_up(&self) {
+        self.has_caught_up.store(true, Ordering::Release);
     }
 
     /// The node has joined its cluster. It does so only once.

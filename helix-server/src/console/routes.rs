@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, State};
@@ -16,7 +17,8 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use super::{Console, assets, changes, groups, messages, overview, topics};
 use crate::ids::NodeId;
-use crate::ops::http::Origin;
+use crate::ops::http::{Caller, Origin};
+use crate::security::principal::Principal;
 
 /// The longest question, which may hold a message to write.
 const MAX_QUESTION_BYTES: usize = 2 << 20;
@@ -55,7 +57,7 @@ impl Console {
 
 async fn answer(
     State(console): State<Arc<Console>>,
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(Caller { origin, arrived_on }): ConnectInfo<Caller>,
     Path(call): Path<String>,
     headers: HeaderMap,
     body: Bytes,
@@ -64,9 +66,9 @@ async fn answer(
     let answered = async {
         console.doorway.check_request(&headers)?;
         match &*call {
-            "login" => with_cookie(console.log_in(read(&body)?, from).await?),
+            "login" => with_cookie(console.log_in(read(&body)?, from, arrived_on).await?),
             "logout" => with_cookie(console.log_out(&headers)),
-            _ => console.answer(&call, &headers, &body, from).await,
+            _ => console.answer(&call, console.user(&headers, from, arrived_on).await?, &body, from).await,
         }
     };
     answered.await.unwrap_or_else(Refusal::into_response)
@@ -93,20 +95,26 @@ impl Console {
     async fn answer(
         &self,
         call: &str,
-        headers: &HeaderMap,
+        user: Option<Principal>,
         body: &[u8],
         from: SocketAddr,
     ) -> Result<Response, Refusal> {
-        let user = self.user(headers, from).await?;
         if call == "welcome" {
             return written(&Welcome {
                 node: self.config.node_id,
                 release: env!("CARGO_PKG_VERSION"),
-                user: self.config.has_http_login().then(|| user.name().to_owned()),
+                user: user.map(|user| user.name().to_owned()),
                 may_change: self.config.broker.console_changes,
             });
         }
-        let viewer = Arc::new(Viewer::new(self.services()?, user, from));
+        let services = self.services()?;
+        // The overview explains why a node does not catch up.
+        if user.is_some() && call != "overview" && !self.has_caught_up.load(Ordering::Acquire) {
+            return Err(Refusal::unavailable(
+                "this node can't check your rights before it has caught up with its cluster: use another node",
+            ));
+        }
+        let viewer = Arc::new(Viewer::new(services, user.unwrap_or_default(), from));
         match call {
             "overview" => written(&overview::show(self, &viewer).await?),
             "topics" => written(&topics::list(&viewer, &read(body)?)),

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::security::principal::Principal;
+use crate::security::users::ProvenUser;
 
 /// How long a login counts at most.
 const MAX_LIFETIME: Duration = Duration::from_secs(12 * 3600);
@@ -29,7 +29,7 @@ pub(super) struct Sessions {
 
 #[derive(Debug)]
 struct Login {
-    user: Principal,
+    user: ProvenUser,
     began: Instant,
     used: Instant,
 }
@@ -47,15 +47,15 @@ impl Sessions {
     }
 
     /// Begins a session of this user. Returns its id.
-    pub(super) fn begin(&self, user: Principal) -> String {
+    pub(super) fn begin(&self, user: ProvenUser) -> String {
         let mut bytes = [0; ID_BYTES];
         rand::fill(&mut bytes).expect("the system has random numbers");
         let id = URL_SAFE_NO_PAD.encode(bytes);
         let now = Instant::now();
         let mut open = self.open.lock();
         open.retain(|_, login| self.is_valid(login, now));
-        if open.values().filter(|login| login.user == user).count() >= MAX_PER_USER {
-            remove_oldest(&mut open, |login| login.user == user);
+        if open.values().filter(|login| login.user.principal == user.principal).count() >= MAX_PER_USER {
+            remove_oldest(&mut open, |login| login.user.principal == user.principal);
         } else if open.len() >= MAX_SESSIONS {
             remove_oldest(&mut open, |_| true);
         }
@@ -64,7 +64,7 @@ impl Sessions {
     }
 
     /// The user with this session, if it still counts.
-    pub(super) fn user(&self, id: &str) -> Option<Principal> {
+    pub(super) fn user(&self, id: &str) -> Option<ProvenUser> {
         let now = Instant::now();
         let mut open = self.open.lock();
         let login = open.get_mut(id).filter(|login| self.is_valid(login, now))?;
@@ -93,35 +93,41 @@ fn remove_oldest(open: &mut HashMap<String, Login>, is_meant: impl Fn(&Login) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::security::principal::Principal;
+    use crate::security::users::Users;
+
+    fn user(name: &str) -> ProvenUser {
+        Users::default().proven(Principal::user(name))
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_session_ends_by_itself_and_on_request() {
         let sessions = Sessions::new(0);
-        let alice = Principal::user("alice");
+        let alice = user("alice");
         let [ended, idle, busy] = [(); 3].map(|()| sessions.begin(alice.clone()));
         sessions.end(&ended);
-        assert_eq!((sessions.user(&ended), sessions.user("guessed")), (None, None));
+        assert!(sessions.user(&ended).is_none() && sessions.user("guessed").is_none());
         let mut passed = Duration::ZERO;
         while passed + MAX_IDLE / 2 < MAX_LIFETIME {
-            assert_eq!(sessions.user(&busy), Some(alice.clone()));
+            assert_eq!(sessions.user(&busy).unwrap().principal, alice.principal);
             tokio::time::advance(MAX_IDLE / 2).await;
             passed += MAX_IDLE / 2;
         }
-        assert_eq!(sessions.user(&idle), None);
+        assert!(sessions.user(&idle).is_none());
         assert!(sessions.user(&busy).is_some());
         tokio::time::advance(MAX_IDLE / 2).await;
-        assert_eq!(sessions.user(&busy), None, "the lifetime is over");
+        assert!(sessions.user(&busy).is_none(), "the lifetime is over");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_user_with_many_sessions_ends_only_their_own() {
         let sessions = Sessions::new(60_000);
         assert_eq!(sessions.lifetime(), Duration::from_secs(60));
-        let bob = sessions.begin(Principal::user("bob"));
+        let bob = sessions.begin(user("bob"));
         let mut ids = Vec::new();
         for _ in 0..=MAX_PER_USER {
             tokio::time::advance(Duration::from_millis(1)).await;
-            ids.push(sessions.begin(Principal::user("alice")));
+            ids.push(sessions.begin(user("alice")));
         }
         let valid: Vec<bool> = ids.iter().map(|id| sessions.user(id).is_some()).collect();
         assert!(!valid[0] && valid[1..].iter().all(|valid| *valid));

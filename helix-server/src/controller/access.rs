@@ -42,9 +42,10 @@ pub struct AclChange {
 
 impl Access {
     pub(super) fn alter_user(&mut self, change: UserChange) {
-        let UserChange { name, removed, set } = change;
+        let UserChange { name, removed, mut set } = change;
         let users = Arc::make_mut(&mut self.users);
         let known = users.entry(name.clone()).or_default();
+        set.iter_mut().for_each(|new| new.succeed(known));
         let is_replaced = |one: &ScramCredential| set.iter().any(|new| new.hash == one.hash);
         known.retain(|one| !removed.contains(&one.hash) && !is_replaced(one));
         known.extend(set);

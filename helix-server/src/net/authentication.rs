@@ -7,6 +7,10 @@ use tokio::time::Instant;
 
 use crate::security::login::{Login, Mechanism};
 use crate::security::principal::Principal;
+use crate::security::users::ProvenUser;
+
+/// A token can name an end that no clock can hold.
+const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The state of a connection.
 #[derive(Debug)]
@@ -25,7 +29,23 @@ pub(super) enum Authentication {
         before: Option<Principal>,
     },
     /// The client has logged in.
-    LoggedIn { mechanism: Mechanism, principal: Principal, ends: Option<Instant> },
+    LoggedIn { mechanism: Mechanism, proof: Proof, ends: Option<Instant> },
+}
+
+/// How a client has shown who it is.
+#[derive(Debug)]
+pub(super) enum Proof {
+    Password(ProvenUser),
+    Token(Principal),
+}
+
+impl Proof {
+    pub(super) const fn principal(&self) -> &Principal {
+        match self {
+            Self::Password(user) => &user.principal,
+            Self::Token(principal) => principal,
+        }
+    }
 }
 
 /// A client may not use another mechanism or become another user when it logs in again.
@@ -56,11 +76,9 @@ impl Authentication {
     }
 
     /// The user, if a password was the proof.
-    pub(super) fn user_with_password(&self) -> Option<&str> {
+    pub(super) fn user_with_password(&self) -> Option<&ProvenUser> {
         match self {
-            Self::LoggedIn { mechanism, principal, .. } if *mechanism != Mechanism::OauthBearer => {
-                Some(principal.name())
-            }
+            Self::LoggedIn { proof: Proof::Password(user), .. } => Some(user),
             _ => None,
         }
     }
@@ -83,7 +101,7 @@ impl Authentication {
     pub(super) fn begin(&mut self, chosen: Mechanism, raw: bool) -> Result<(), Changed> {
         let before = match self {
             Self::LoggedIn { mechanism, .. } if *mechanism != chosen => return Err(Changed),
-            Self::LoggedIn { principal, .. } => Some(principal.clone()),
+            Self::LoggedIn { proof, .. } => Some(proof.principal().clone()),
             _ => None,
         };
         *self = Self::LoggingIn { login: Login::new(chosen), raw, before };
@@ -96,16 +114,16 @@ impl Authentication {
     /// If the client was another user before.
     pub(super) fn complete(
         &mut self,
-        principal: Principal,
+        proof: Proof,
         now: Instant,
         lifetime: Option<Duration>,
     ) -> Result<(), Changed> {
         let Self::LoggingIn { login, before, .. } = self else { return Err(Changed) };
-        if before.as_ref().is_some_and(|before| *before != principal) {
+        if before.as_ref().is_some_and(|before| before != proof.principal()) {
             return Err(Changed);
         }
-        let (mechanism, ends) = (login.mechanism(), lifetime.map(|lifetime| now + lifetime));
-        *self = Self::LoggedIn { mechanism, principal, ends };
+        let (mechanism, ends) = (login.mechanism(), lifetime.map(|lifetime| now + lifetime.min(LONGEST)));
+        *self = Self::LoggedIn { mechanism, proof, ends };
         Ok(())
     }
 }
@@ -123,7 +141,7 @@ mod tests {
         assert!(!state.is_complete(now) && state.takes_mechanism());
         state.begin(SCRAM, false).unwrap();
         assert!(!state.is_complete(now) && !state.takes_mechanism());
-        state.complete(Principal::user("alice"), now, lifetime).unwrap();
+        state.complete(Proof::Token(Principal::user("alice")), now, lifetime).unwrap();
         state
     }
 
@@ -134,8 +152,8 @@ mod tests {
         assert!(state.is_complete(now) && !state.is_complete(now + HOUR));
         assert_eq!(state.begin(Mechanism::Plain, false), Err(Changed));
         state.begin(SCRAM, false).unwrap();
-        assert_eq!(state.complete(Principal::user("bob"), now, None), Err(Changed));
-        state.complete(Principal::user("alice"), now + HOUR, Some(HOUR)).unwrap();
+        assert_eq!(state.complete(Proof::Token(Principal::user("bob")), now, None), Err(Changed));
+        state.complete(Proof::Token(Principal::user("alice")), now + HOUR, Some(HOUR)).unwrap();
         assert!(state.is_complete(now + HOUR));
     }
 
@@ -145,5 +163,6 @@ mod tests {
         let state = logged_in(None, now);
         assert!(state.is_complete(now + 1000 * HOUR) && !state.takes_mechanism());
         assert!(Authentication::new(&[]).is_complete(now));
+        assert!(logged_in(Some(Duration::MAX), now).is_complete(now + 1000 * HOUR));
     }
 }

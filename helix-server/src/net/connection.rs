@@ -6,6 +6,7 @@
 //! If that takes too long, it skips the body and refuses the request with a code that every client retries.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,15 +15,14 @@ use kafka_protocol::messages::ApiKey;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tracing::debug;
 
 use super::authentication::Authentication;
 use super::body::{self, Hold};
 use super::connection_log::ConnectionLog;
+use super::handshake::{begins_with_tls, shake_hands};
 use super::measured::{Measured, charge_produced};
 use super::throttle::Throttle;
 use super::writer::{self, Patience};
@@ -32,9 +32,7 @@ use crate::api::{
 use crate::broker::{Broker, Budgets};
 use crate::budget::Permit;
 use crate::security::listener::ListenerSecurity;
-use crate::security::principal::Principal;
-use crate::security::principal_rules::PrincipalRules;
-use crate::security::tls::{self, TlsIdentity};
+use crate::security::quota::QuotaKey;
 use crate::security::users::Users;
 use crate::watch;
 use crate::wire::frame::{self, FrameError, LENGTH_BYTES, OtherProtocol, ProducePeek, RequestHead};
@@ -53,8 +51,6 @@ const DEFAULT_TIMEOUT_MS: i32 = 10_000;
 const MAX_OTHER_REQUEST_BYTES: usize = 8 << 20;
 /// Requests before a login are this small, as in Kafka.
 const MAX_LOGIN_BYTES: usize = 512 << 10;
-/// How long a TLS handshake may take.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// The first bytes of a produce body, which contain acks and timeout unless the transactional id is very
 /// long.
 const PRODUCE_PEEK_BYTES: usize = 64;
@@ -92,6 +88,7 @@ pub(crate) enum ConnectionError {
 /// those that it has read.
 pub(crate) async fn serve(
     socket: TcpStream,
+    peer: SocketAddr,
     services: Arc<Services>,
     security: &Arc<ListenerSecurity>,
     log: &Arc<ConnectionLog>,
@@ -99,11 +96,11 @@ pub(crate) async fn serve(
 ) {
     let broker = Arc::clone(&services.broker);
     let session = Session {
-        host: socket.peer_addr().map_or_else(|_| String::new(), |address| format!("/{}", address.ip())),
+        host: format!("/{}", peer.ip()),
         listener: Arc::clone(&security.name),
         ..Session::default()
     };
-    let peer = socket.peer_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string());
+    let peer = peer.to_string();
     if let Err(error) = socket.set_nodelay(true) {
         debug!(peer, %error, "cannot set TCP_NODELAY");
     }
@@ -123,7 +120,7 @@ pub(crate) async fn serve(
             let (incoming, outgoing) = socket.into_split();
             exchange(incoming, outgoing, parts, session).await
         }
-        Some(tls) => match shake_hands(socket, tls, &security.principal_rules, &security.handshakes).await {
+        Some(tls) => match shake_hands(socket, tls, &security.principal_rules).await {
             Ok((stream, principal)) => {
                 let (incoming, outgoing) = tokio::io::split(stream);
                 exchange(incoming, outgoing, parts, Session { principal, ..session }).await
@@ -139,41 +136,6 @@ pub(crate) async fn serve(
             log.closed(&peer, &error);
         }
     }
-}
-
-/// Whether a client begins with TLS. The first request of others is short, so its length begins with a zero.
-async fn begins_with_tls(socket: &TcpStream, idle_limit: Duration) -> bool {
-    const HANDSHAKE: u8 = 0x16;
-    let mut first = [0];
-    let peeked = tokio::time::timeout(idle_limit, socket.peek(&mut first)).await;
-    matches!(peeked, Ok(Ok(1))) && first[0] == HANDSHAKE
-}
-
-/// Begins TLS. The client is the subject of its certificate, if it shows one.
-async fn shake_hands(
-    socket: TcpStream,
-    tls: &TlsIdentity,
-    rules: &PrincipalRules,
-    handshakes: &Semaphore,
-) -> io::Result<(TlsStream<TcpStream>, Principal)> {
-    let handshake = async {
-        let _permit = handshakes.acquire().await;
-        TlsAcceptor::from(tls.config()).accept(socket).await
-    };
-    let stream = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await.map_err(io::Error::from)??;
-    let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let principal = match shown.and_then(tls::subject) {
-        None => Principal::default(),
-        Some(subject) => {
-            let name = rules.name(&subject).ok_or_else(|| {
-                let reason =
-                    format!("no rule of ssl.principal.mapping.rules fits the certificate of {subject}");
-                io::Error::other(reason)
-            })?;
-            Principal::user(&name)
-        }
-    };
-    Ok((stream, principal))
 }
 
 /// What a connection shares with others.
@@ -317,7 +279,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     fn check_login(&self, api: ApiKey, frame_bytes: usize) -> Result<(), ConnectionError> {
         if self.authentication.is_complete(Instant::now()) {
             return match self.authentication.user_with_password() {
-                Some(user) if !self.users().contains(user) => Err(ConnectionError::UserDeleted),
+                Some(user) if !self.users().still_has(user) => Err(ConnectionError::UserDeleted),
                 _ => Ok(()),
             };
         }
@@ -410,6 +372,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
         let started = (served.start)(Arc::clone(&self.services), request).await;
         let pending = started.map_err(|source| ConnectionError::Request { api, version, source })?;
+        if !self.authentication.is_complete(Instant::now()) {
+            // A small request before a login has no permit, so it must not wait in the queue of responses.
+            return Ok(ready(measured.outcome(pending).await));
+        }
         Ok(measured.outcome(pending))
     }
 
@@ -441,11 +407,18 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let budgets = broker.budgets();
         let mut hold = Hold::new(MAX_OTHER_HOLD, || ());
         let body_bytes = frame_bytes - head.body_at;
-        let arrived = body::arrive(&mut self.reader, body_bytes, &budgets.other_arrivals, &mut hold).await?;
+        // Strangers can send slowly on purpose, so they hold no memory that users wait for.
+        let is_stranger = !self.authentication.is_complete(Instant::now());
+        let arrivals = if is_stranger { &budgets.login_arrivals } else { &budgets.other_arrivals };
+        let arrived = body::arrive(&mut self.reader, body_bytes, arrivals, &mut hold).await?;
         let arrived = arrived.ok_or(ConnectionError::NoMemory { api: head.api_key, bytes: frame_bytes })?;
-        let permit = budgets.other_requests.acquire(frame_bytes).await;
+        let permits = match is_stranger {
+            false => vec![budgets.other_requests.acquire(frame_bytes).await],
+            true if body_bytes > BUFFER_BYTES => vec![budgets.login_requests.acquire(frame_bytes).await],
+            true => Vec::new(),
+        };
         let body = arrived.take(&mut self.reader);
-        Ok(Admitted { body, permits: vec![permit], hold_until: Instant::now() })
+        Ok(Admitted { body, permits, hold_until: Instant::now() })
     }
 
     /// Reads the body of a produce request, or refuses the request if there is no memory for it in time.
@@ -458,6 +431,10 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         self.reader.fill_frame(head.body_at + body_bytes.min(PRODUCE_PEEK_BYTES)).await?;
         let peeked = frame::peek_produce(head, &self.reader.buffered()[head.body_at..]);
         self.reader.consume(head.body_at);
+        if let Err(wait) = self.wait_for_turn(peeked).await {
+            self.broker().metrics().client_throttled();
+            return self.refuse_produce(head, body_bytes, peeked, wait).await.map(Err);
+        }
         let broker = Arc::clone(self.broker());
         let (budgets, metrics) = (broker.budgets(), broker.metrics());
         let mut hold = Hold::new(longest_hold(peeked), || metrics.produce_held());
@@ -470,17 +447,36 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             }
             arrived.put_back(&mut self.reader);
         }
-        self.refuse_produce(head, body_bytes, peeked).await.map(Err)
+        metrics.produce_refused();
+        self.refuse_produce(head, body_bytes, peeked, Duration::ZERO).await.map(Err)
     }
 
-    /// Skips a produce request for which there is no memory, and refuses all of it.
+    /// Waits until the quota of the client allows another produce request. The error is the wait to tell it.
+    async fn wait_for_turn(&mut self, peeked: Option<ProducePeek>) -> Result<(), Duration> {
+        let (broker, session) = (&self.services.broker, &self.session);
+        let debt = || broker.charge(QuotaKey::ProducedBytes, &session.principal, &session.client_id, 0.0);
+        if debt().is_zero() {
+            return Ok(());
+        }
+        // Without a response, a client would not send refused records again.
+        let can_be_refused = peeked.is_some_and(|peeked| peeked.acks != 0);
+        let waited = tokio::select! {
+            biased;
+            _ = self.stop.wait_for(|stop| *stop) => Ok(()),
+            waited = self.throttle.wait_for_turn(debt, can_be_refused) => waited,
+        };
+        self.reader.expect_more();
+        waited
+    }
+
+    /// Skips a produce request and refuses all of it: for lack of memory, or because the client is `throttled`.
     async fn refuse_produce(
         &mut self,
         head: &RequestHead,
         body_bytes: usize,
         peeked: Option<ProducePeek>,
+        throttled: Duration,
     ) -> Result<Outcome, ConnectionError> {
-        self.broker().metrics().produce_refused();
         self.reader.expect_more();
         let topics = produce_outline::read(&mut self.reader, body_bytes, head.api_version).await?;
         api::note_refused(self.broker(), head.api_version, &topics);
@@ -489,7 +485,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // were lost.
             Outcome::Close
         } else {
-            api::refused_produce(head.correlation_id, head.api_version, topics)
+            api::refused_produce_for(head.correlation_id, head.api_version, topics, throttled)
         })
     }
 }

@@ -88,7 +88,9 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
             _ = stop.wait_for(|stop| *stop) => break,
             Some(ended) = connections.join_next() => note_panic(ended, broker.metrics()),
             (security, accepted) = accept(&doors, &mut last) => match accepted {
-                Ok((socket, peer)) => {
+                Ok((socket, mut peer)) => {
+                    // An IPv6 socket shows its IPv4 clients as `::ffff:a.b.c.d`.
+                    peer.set_ip(peer.ip().to_canonical());
                     let limit = ConnectionLimit::of(broker.config().max_connections, open_files::limit());
                     if connections.len() >= limit.connections {
                         broker.metrics().connection_rejected();
@@ -101,7 +103,7 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
                         let _open = services.broker.metrics().connection_opened(&security.name);
                         let wait = services.broker.charge_connection(&peer.ip().to_string());
                         tokio::time::sleep(wait.min(MAX_CONNECT_HOLD)).await;
-                        connection::serve(socket, Arc::clone(&services), &security, &log, stop).await;
+                        connection::serve(socket, peer, Arc::clone(&services), &security, &log, stop).await;
                     });
                 }
                 Err(error) => {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
-use super::authentication::Authentication;
+use super::authentication::{Authentication, Proof};
 use super::connection::{Connection, ConnectionError};
 use crate::api::{Outcome, PendingOutcome, Request, Response, Session, sasl_authenticate, sasl_handshake};
 use crate::security::login::{LoginError, Mechanism, Progress};
@@ -74,17 +74,20 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     /// How long a login counts, if the configuration limits that.
-    fn session_lifetime(&self) -> Option<Duration> {
-        let limit_ms = self.broker().config().connections_max_reauth_ms;
+    fn session_lifetime(&self, mechanism: Mechanism) -> Option<Duration> {
+        let own = self.security.reauth_limits_ms.iter().find(|(limited, _)| *limited == mechanism);
+        let limit_ms =
+            own.map_or(self.broker().config().connections_max_reauth_ms, |(_, limit_ms)| *limit_ms);
         u64::try_from(limit_ms).ok().filter(|limit_ms| *limit_ms > 0).map(Duration::from_millis)
     }
 
     /// Returns the answer, or closes the connection after the next response.
     async fn take_message(&mut self, message: Bytes) -> Result<Vec<u8>, ()> {
-        let users = self.users();
-        let mut lifetime = self.session_lifetime();
-        let Authentication::LoggingIn { login, .. } = &mut self.authentication else { return Err(()) };
+        let users = self.users().with_secret(self.services.salt_secret);
+        let Authentication::LoggingIn { login, .. } = &self.authentication else { return Err(()) };
         let mechanism = login.mechanism();
+        let mut lifetime = self.session_lifetime(mechanism);
+        let Authentication::LoggingIn { login, .. } = &mut self.authentication else { return Err(()) };
         let taken = if let (Mechanism::OauthBearer, Some(tokens)) = (mechanism, &self.security.tokens) {
             let now_s = self.services.broker.env().unix_ms().max(0) as u64 / 1000;
             tokens.log_in(&message, now_s).await.map(|owner| {
@@ -94,7 +97,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             })
         } else if login.is_expensive() {
             let mut login = std::mem::replace(login, crate::security::login::Login::new(mechanism));
-            let env = self.services.broker.env().clone();
+            let (env, users) = (self.services.broker.env().clone(), users.clone());
             let taken = env.spawn_blocking(move || login.take(&message, &users)).await;
             taken.unwrap_or_else(|error| Err(LoginError { user: None, reason: error.to_string() }))
         } else {
@@ -103,7 +106,13 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let error = match taken {
             Ok(Progress::Continue(answer)) => return Ok(answer),
             Ok(Progress::Done(answer, principal)) => {
-                match self.authentication.complete(principal.clone(), Instant::now(), lifetime) {
+                let proof = match mechanism {
+                    Mechanism::OauthBearer => Proof::Token(principal.clone()),
+                    Mechanism::Plain | Mechanism::Scram(_) => {
+                        Proof::Password(users.proven(principal.clone()))
+                    }
+                };
+                match self.authentication.complete(proof, Instant::now(), lifetime) {
                     Ok(()) => {
                         self.session = Session { principal, ..(*self.session).clone() }.into();
                         return Ok(answer);

@@ -56,7 +56,7 @@ impl Measured {
     }
 }
 
-/// Counts the bytes of a produce request, and holds the client back before its next one. Returns for how long.
+/// Counts the bytes of a produce request, and sets the turn of the next one. Returns the wait to tell.
 pub(super) fn charge_produced(
     broker: &Broker,
     session: &Session,
@@ -72,7 +72,7 @@ pub(super) fn charge_produced(
     if !wait.is_zero() {
         broker.metrics().client_throttled();
     }
-    throttle.hold(wait)
+    throttle.next_turn(wait)
 }
 
 /// The outcome, and how long it has kept a processor busy.

@@ -5,6 +5,7 @@ mod body;
 pub(crate) mod connection;
 mod connection_log;
 pub mod direct;
+mod handshake;
 pub(crate) mod listener;
 mod login;
 mod measured;

@@ -12,17 +12,40 @@ use crate::broker::lookup::{MAX_INSPECTIONS, MAX_SEARCHES};
 use crate::broker::placing::ChosenReplicas;
 use crate::broker::producer_ids::ProducerIds;
 use crate::broker::user_calls::UserCalls;
-use crate::broker::{BrokerParts, Budgets};
+use crate::broker::{Broker, BrokerParts, Budgets};
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
+use crate::coordinator::GroupCoordinators;
 use crate::durable::founded::FoundedCluster;
 use crate::node::parts::Parts;
 use crate::node::survey::Surveyor;
 use crate::ops::metrics::{BudgetSample, NodeSample};
+use crate::security::listener::Security;
 use crate::security::quota_meters::QuotaMeters;
+use crate::security::stand_in::SaltSecret;
 
 /// The budget for requests that are still arriving is that for pending requests, divided by this.
 const ARRIVALS_SHARE: usize = 4;
+
+/// The budget for large requests before a login. Ordinary logins are too small to need it.
+const LOGIN_BYTES: usize = 1 << 20;
+
+/// What the node does for clients.
+pub(super) fn services(
+    broker: Arc<Broker>,
+    groups: &Arc<GroupCoordinators>,
+    security: &Security,
+) -> Arc<Services> {
+    let (users, salt_secret) = (Arc::clone(security.users()), salt_secret(&broker.parts.founded));
+    Arc::new(Services { broker, groups: Arc::clone(groups), users, salt_secret })
+}
+
+/// The secret for the salts of unknown names. The ids of the founding disks are random, never change, and are
+/// shown only to clients that may list the users anyway.
+fn salt_secret(founded: &FoundedCluster) -> SaltSecret {
+    let disks = founded.members.iter().flat_map(|member| member.replica.0.to_be_bytes());
+    SaltSecret::of(&founded.cluster.as_bytes().iter().copied().chain(disks).collect::<Vec<u8>>())
+}
 
 /// Gathers the parts of the broker.
 pub(super) fn gather(
@@ -61,6 +84,8 @@ pub(super) fn gather(
             produce_requests: Budget::new(broker.produce_max_pending_requests),
             other_arrivals: Arrivals::new(memory.request_bytes / ARRIVALS_SHARE),
             other_requests: Budget::new(memory.request_bytes),
+            login_arrivals: Arrivals::new(LOGIN_BYTES),
+            login_requests: Budget::new(LOGIN_BYTES),
             fetch: Budget::new(memory.fetch_bytes),
             searches: Budget::new(MAX_SEARCHES),
             inspections: Budget::new(MAX_INSPECTIONS),

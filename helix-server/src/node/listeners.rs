@@ -5,7 +5,7 @@
 //! accepted one waits for a response.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -43,6 +43,12 @@ pub trait Listeners: Send {
     /// # Errors
     /// If the system doesn't tell the port.
     fn kafka_port(&self, listener: usize) -> io::Result<u16>;
+
+    /// The addresses on which this listener accepts clients, as far as they are known. `0.0.0.0` and `::`
+    /// stand for their families.
+    fn kafka_addresses(&self, _listener: usize) -> Vec<IpAddr> {
+        Vec::new()
+    }
 
     /// Serves metrics and health until `stop` is true or its sender is dropped. The node has locked its data
     /// directory by now.
@@ -138,6 +144,14 @@ impl Listeners for TcpListeners {
     fn kafka_port(&self, listener: usize) -> io::Result<u16> {
         let port = self.kafka.get(listener).ok_or(io::ErrorKind::NotConnected)?;
         Ok(port.socket.local_addr()?.port())
+    }
+
+    fn kafka_addresses(&self, listener: usize) -> Vec<IpAddr> {
+        let Some(BoundPort { socket, .. }) = self.kafka.get(listener) else { return Vec::new() };
+        let bound = socket.local_addr().ok().map(|address| address.ip());
+        let is_dual_stack = bound.is_some_and(|ip| ip.is_ipv6() && ip.is_unspecified())
+            && socket2::SockRef::from(socket).only_v6().is_ok_and(|only_v6| !only_v6);
+        bound.into_iter().chain(is_dual_stack.then_some(Ipv4Addr::UNSPECIFIED.into())).collect()
     }
 
     fn serve_http(

@@ -35,7 +35,7 @@ use crate::broker::Broker;
 use crate::broker::producer_ids::ProducerIds;
 use crate::config::live::LiveConfig;
 use crate::config::{ServerConfig, WriteDurability};
-use crate::console::Console;
+use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::GroupCoordinators;
@@ -45,7 +45,7 @@ use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
 use crate::ops::metrics::Metrics;
 use crate::ops::readiness::{Readiness, ReadinessCheck};
-use crate::security::listener::Security;
+use crate::security::listener::{Security, SecurityError};
 use crate::shard::Shards;
 use crate::shard::mailbox::Mailboxes;
 use crate::watch;
@@ -121,7 +121,9 @@ pub async fn run_with(
     let phase = watch::Sender::new(Phase::Joining);
     let (lagging, obstacle) = (watch::Sender::new(None), watch::Sender::new(None));
     let progress = Progress { phase: &phase, lagging, obstacle };
-    let console = Console::new(&parts.env, &parts.config, &security, &parts.metrics);
+    let open = OpenAddresses::of(&parts.config, |listener| listeners.kafka_addresses(listener));
+    let console = Console::new(&parts.env, &parts.config, &security, &parts.metrics, open);
+    console.announce();
     let (health, stop_health) = serve_health(&parts, &mut *listeners, &console, &progress, &disk);
     let env = parts.env.clone();
     let files = parts.env.spawn(Arc::clone(&security).follow(move || unix_s(&env)));
@@ -193,6 +195,14 @@ fn with_bound_ports(mut config: ServerConfig, sockets: &Sockets) -> Result<Serve
         }
     }
     Ok(config)
+}
+
+/// Reads the certificates and the users file, as a start with this configuration does.
+///
+/// # Errors
+/// If the node would refuse to start with them.
+pub fn check_files(env: &Env, config: &ServerConfig) -> Result<(), SecurityError> {
+    Security::open(config, unix_s(env)).map(drop)
 }
 
 fn unix_s(env: &Env) -> u64 {
@@ -292,7 +302,7 @@ async fn serve(
         parts: broker_parts::gather(parts, &engine, producer_ids, &wal, Arc::clone(&founded)),
     });
     let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker)));
-    let services = Arc::new(Services { broker, groups: Arc::clone(&groups) });
+    let services = broker_parts::services(broker, &groups, &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
     broker_parts::watch_metrics(parts, &services, &engine.cluster);
     joined_cluster(parts, &console, &engine, &services);
@@ -309,6 +319,7 @@ async fn serve(
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }
+        console.caught_up();
         let (stop_clients, clients_stop) = watch::channel(false);
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);

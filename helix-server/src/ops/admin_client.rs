@@ -130,12 +130,13 @@ impl NodeAddress {
         };
         let mut stream = self.connect()?;
         // With HTTP/1.0, the response ends with the connection and is not chunked.
-        write!(
-            stream,
+        let request = format!(
             "POST {path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
             body.len()
-        )?;
+        );
+        // In one piece: a node that needs only the head may close the connection before a second write.
+        stream.write_all(request.as_bytes())?;
         let mut response = String::new();
         stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response)?;
         Ok(response)

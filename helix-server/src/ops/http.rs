@@ -3,7 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
 use axum::serve::{IncomingStream, Listener};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::oneshot;
 
 use super::metrics::Metrics;
-use super::missing_acls::MISSING_ACLS_PATH;
+use super::missing_acls::{LEFT_OUT_PATH, MISSING_ACLS_PATH};
 use super::readiness::{Readiness, ReadinessCheck};
 use crate::ops::force_election::{RECOVER_PATH, RecoverRequest, RecoverResponse};
 use crate::security::authorizer::DenialLog;
@@ -43,15 +43,30 @@ pub enum Origin {
     AdminSocket,
 }
 
-impl Connected<IncomingStream<'_, TcpListener>> for Origin {
-    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
-        Self::Network(*stream.remote_addr())
+/// Both ends of a connection.
+#[derive(Debug, Clone, Copy)]
+pub struct Caller {
+    /// The other end.
+    pub origin: Origin,
+    /// The address of this node that the connection has arrived on, if the system tells it.
+    pub arrived_on: Option<IpAddr>,
+}
+
+impl Caller {
+    pub(super) fn of_network(from: SocketAddr, to: Option<SocketAddr>) -> Self {
+        Self { origin: Origin::Network(from), arrived_on: to.map(|to| to.ip().to_canonical()) }
     }
 }
 
-impl Connected<IncomingStream<'_, UnixListener>> for Origin {
+impl Connected<IncomingStream<'_, TcpListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
+        Self::of_network(*stream.remote_addr(), stream.io().local_addr().ok())
+    }
+}
+
+impl Connected<IncomingStream<'_, UnixListener>> for Caller {
     fn connect_info(_: IncomingStream<'_, UnixListener>) -> Self {
-        Self::AdminSocket
+        Self { origin: Origin::AdminSocket, arrived_on: None }
     }
 }
 
@@ -137,7 +152,7 @@ pub async fn serve<L: Listener<Addr: fmt::Debug>>(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()>
 where
-    Origin: for<'a> Connected<IncomingStream<'a, L>>,
+    Caller: for<'a> Connected<IncomingStream<'a, L>>,
 {
     let console = state.console.clone();
     let router = Router::new()
@@ -146,10 +161,11 @@ where
         .route("/health/ready", get(ready))
         .route("/health/can-stop", get(can_stop))
         .route(RECOVER_PATH, post(recover).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES)))
-        .route(MISSING_ACLS_PATH, post(missing_acls).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES)))
+        .route(MISSING_ACLS_PATH, denials(DenialLog::missing))
+        .route(LEFT_OUT_PATH, denials(DenialLog::left_out))
         .with_state(state)
         .merge(console)
-        .into_make_service_with_connect_info::<Origin>();
+        .into_make_service_with_connect_info::<Caller>();
     let (stopping, stopped) = oneshot::channel();
     let stop = async move {
         stop.await;
@@ -170,7 +186,7 @@ where
 }
 
 async fn metrics(
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(Caller { origin, .. }): ConnectInfo<Caller>,
     State(state): State<HttpState>,
     headers: HeaderMap,
 ) -> Response {
@@ -212,20 +228,24 @@ fn check_admin(origin: Origin, state: &HttpState, headers: &HeaderMap) -> Result
 
 type Refusal = (StatusCode, &'static str);
 
-async fn missing_acls(
-    ConnectInfo(origin): ConnectInfo<Origin>,
-    State(state): State<HttpState>,
-    headers: HeaderMap,
-) -> Response {
-    if let Err(refusal) = check_admin(origin, &state, &headers) {
-        return refusal.into_response();
-    }
-    let missing = serde_json::to_string(&state.denials.missing()).expect("texts can be written as JSON");
-    ([(header::CONTENT_TYPE, JSON_TYPE)], missing).into_response()
+/// The route for a list of rights that clients have lacked.
+fn denials(list: fn(&DenialLog) -> Vec<String>) -> MethodRouter<HttpState> {
+    // The body is read although it is empty: closing a socket with unread bytes resets the connection.
+    let answer = move |ConnectInfo(caller): ConnectInfo<Caller>,
+                       State(state): State<HttpState>,
+                       headers: HeaderMap,
+                       _body: Bytes| async move {
+        if let Err(refusal) = check_admin(caller.origin, &state, &headers) {
+            return refusal.into_response();
+        }
+        let lines = serde_json::to_string(&list(&state.denials)).expect("texts can be written as JSON");
+        ([(header::CONTENT_TYPE, JSON_TYPE)], lines).into_response()
+    };
+    post(answer).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
 }
 
 async fn recover(
-    ConnectInfo(origin): ConnectInfo<Origin>,
+    ConnectInfo(Caller { origin, .. }): ConnectInfo<Caller>,
     State(state): State<HttpState>,
     headers: HeaderMap,
     body: Bytes,

@@ -14,8 +14,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, TlsAcceptor};
 
-use super::http::Origin;
-use super::http_places::{HttpPlace, HttpPlaces};
+use super::connection_slots::{ConnectionSlot, ConnectionSlots};
+use super::http::Caller;
 use crate::security::tls::TlsIdentity;
 
 /// Accepts HTTP connections, a limited number at a time.
@@ -23,7 +23,7 @@ use crate::security::tls::TlsIdentity;
 pub struct HttpListener {
     listener: TcpListener,
     tls: Option<Arc<TlsIdentity>>,
-    places: HttpPlaces,
+    slots: ConnectionSlots,
 }
 
 impl HttpListener {
@@ -31,7 +31,7 @@ impl HttpListener {
     /// begins.
     #[must_use]
     pub fn new(listener: TcpListener, tls: Option<Arc<TlsIdentity>>, max_connections: usize) -> Self {
-        Self { listener, tls, places: HttpPlaces::new(max_connections) }
+        Self { listener, tls, slots: ConnectionSlots::new(max_connections) }
     }
 }
 
@@ -41,11 +41,12 @@ impl Listener for HttpListener {
 
     async fn accept(&mut self) -> (HttpConnection, SocketAddr) {
         let (socket, from) = Listener::accept(&mut self.listener).await;
+        let local = socket.local_addr().ok();
         let stream = match &self.tls {
             None => HttpStream::Plain(socket),
             Some(tls) => HttpStream::Beginning(Box::new(TlsAcceptor::from(tls.config()).accept(socket))),
         };
-        (HttpConnection { stream, place: self.places.take() }, from)
+        (HttpConnection { stream, local, slot: self.slots.take() }, from)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -53,16 +54,17 @@ impl Listener for HttpListener {
     }
 }
 
-impl Connected<IncomingStream<'_, HttpListener>> for Origin {
+impl Connected<IncomingStream<'_, HttpListener>> for Caller {
     fn connect_info(stream: IncomingStream<'_, HttpListener>) -> Self {
-        Self::Network(*stream.remote_addr())
+        Self::of_network(*stream.remote_addr(), stream.io().local)
     }
 }
 
-/// A connection. It fails once a newer one has taken its place.
+/// A connection. It fails once a newer one has taken its slot.
 pub struct HttpConnection {
     stream: HttpStream,
-    place: HttpPlace,
+    local: Option<SocketAddr>,
+    slot: ConnectionSlot,
 }
 
 /// A stream with or without TLS. The handshake begins with the first read, so that a slow client keeps no other
@@ -92,7 +94,7 @@ impl HttpStream {
 
 impl HttpConnection {
     fn poll_stream(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Stream>>> {
-        if self.place.poll_lost(context).is_ready() {
+        if self.slot.poll_lost(context).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         self.stream.poll_begun(context)

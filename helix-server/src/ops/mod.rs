@@ -2,10 +2,10 @@
 
 pub mod admin_client;
 pub mod admin_socket;
+pub(crate) mod connection_slots;
 pub mod fatal;
 pub mod force_election;
 pub mod http;
-mod http_places;
 pub mod https;
 pub mod logging;
 pub mod metrics;

@@ -19,6 +19,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use super::hello::Lane;
 use crate::config::HostPort;
 use crate::env::{PeerConnection, PeerStream};
+use crate::security::certificate_advice;
 use crate::security::peer_tls::PeerTls;
 
 /// The first byte of a TLS connection. No frame between nodes begins with it.
@@ -101,7 +102,10 @@ pub(super) async fn connect(
     let address = stream.peer();
     let mut config = (*tls.client()).clone();
     config.alpn_protocols = vec![lane.protocol().to_vec()];
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    let stream = TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .map_err(certificate_advice::added)?;
     Ok(Box::new(TlsPeer { stream, address }))
 }
 

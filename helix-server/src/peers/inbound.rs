@@ -9,7 +9,6 @@ use bytes::{Buf, Bytes};
 use helix_raft::{GroupId, MessageBody};
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use super::bulk::{Ready, Reassembly};
@@ -27,11 +26,13 @@ use super::log_limits::PeerLogLimits;
 use super::reader::{PeerFrameReader, ReadFrameError};
 use crate::env::{PeerListener, PeerStream};
 use crate::log_limit::LogLimit;
+use crate::ops::connection_slots::{ConnectionSlot, ConnectionSlots};
+use crate::security::certificate_advice;
 use crate::watch;
 
 /// Timeout for the hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most connections without a hello.
+/// Most connections without a hello. The oldest one makes room for another.
 const MAX_UNIDENTIFIED: usize = 64;
 /// Pause after a failed accept (usually because the process is out of file descriptors).
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -87,7 +88,7 @@ pub(super) async fn accept(
     data_runtime: tokio::runtime::Handle,
     mut stop: watch::Receiver<bool>,
 ) {
-    let hellos = Arc::new(Semaphore::new(MAX_UNIDENTIFIED));
+    let mut unidentified = ConnectionSlots::new(MAX_UNIDENTIFIED);
     loop {
         let accepted = tokio::select! {
             biased;
@@ -104,19 +105,17 @@ pub(super) async fn accept(
                 continue;
             }
         };
-        let Ok(permit) = Arc::clone(&hellos).try_acquire_owned() else {
-            if let Some(suppressed) = context.log_limits.unidentified.admit() {
-                tracing::warn!(
-                    suppressed,
-                    "closing a connection: too many are waiting to identify themselves"
-                );
-            }
-            continue;
-        };
+        let slot = unidentified.take();
         let (context, data_runtime, stop) = (Arc::clone(&context), data_runtime.clone(), stop.clone());
         let env = context.env.clone();
-        env.spawn(serve(context, stream, data_runtime, stop, permit));
+        env.spawn(serve(context, stream, data_runtime, stop, slot));
     }
+}
+
+/// Waits for the other side of a connection that has not identified itself yet.
+async fn in_time<T>(slot: &mut ConnectionSlot, step: impl Future<Output = T>) -> io::Result<T> {
+    let done = timeout(HELLO_TIMEOUT, slot.during(step)).await?;
+    done.ok_or_else(|| io::Error::other("too many connections are waiting to identify themselves"))
 }
 
 /// Exchanges keys if the connection is encrypted, and then serves it.
@@ -125,26 +124,25 @@ async fn serve(
     stream: PeerStream,
     data_runtime: tokio::runtime::Handle,
     stop: watch::Receiver<bool>,
-    permit: OwnedSemaphorePermit,
+    mut slot: ConnectionSlot,
 ) {
     let Some(tls) = context.tls.clone() else {
-        return identify(context, stream, data_runtime, stop, permit).await;
+        return identify(context, stream, data_runtime, stop, slot).await;
     };
     let address = stream.peer();
-    let encrypted = match timeout(HELLO_TIMEOUT, encryption::accept(&tls, stream)).await {
+    let encrypted = match in_time(&mut slot, encryption::accept(&tls, stream)).await {
         Ok(Ok(Accepted::Plain(stream))) => {
-            return identify(context, stream, data_runtime, stop, permit).await;
+            return identify(context, stream, data_runtime, stop, slot).await;
         }
         Ok(Ok(Accepted::Encrypted(encrypted))) => encrypted,
-        Ok(Err(error)) => return context.log_limits.not_encrypted(&address, &error),
-        Err(timeout) => return context.log_limits.not_encrypted(&address, &timeout.into()),
+        Ok(Err(error)) | Err(error) => return context.log_limits.not_encrypted(&address, &error),
     };
     let env = context.env.clone();
     let (is_control, runtime) = (encrypted.is_control(), data_runtime.clone());
     let finish = |encrypted: Encrypted| async move {
-        match timeout(HELLO_TIMEOUT, encrypted.finish()).await.unwrap_or_else(|late| Err(late.into())) {
-            Ok(stream) => identify(context, stream, data_runtime, stop, permit).await,
-            Err(error) => context.log_limits.not_encrypted(&address, &error),
+        match in_time(&mut slot, encrypted.finish()).await.unwrap_or_else(Err) {
+            Ok(stream) => identify(context, stream, data_runtime, stop, slot).await,
+            Err(error) => context.log_limits.not_encrypted(&address, &certificate_advice::added(error)),
         }
     };
     if is_control {
@@ -162,15 +160,15 @@ async fn identify(
     stream: PeerStream,
     data_runtime: tokio::runtime::Handle,
     mut stop: watch::Receiver<bool>,
-    permit: OwnedSemaphorePermit,
+    mut slot: ConnectionSlot,
 ) {
     let address = stream.peer();
     let identified = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => return,
-        identified = timeout(HELLO_TIMEOUT, receive_hello(&context, stream)) => identified,
+        identified = in_time(&mut slot, receive_hello(&context, stream)) => identified,
     };
-    drop(permit);
+    drop(slot);
     let (stream, hello) = match identified {
         Ok(Ok(identified)) => identified,
         Ok(Err(InboundError::Refused(Refusal::NoCluster))) => return,

@@ -450,6 +450,22 @@ fn other_programs_on_the_peer_port_do_no_harm() {
 }
 
 #[test]
+fn silent_connections_make_room_for_those_of_nodes() {
+    use std::io::{Read, Write};
+
+    let mut net = Net::new();
+    let one = net.start(identity(1, 1));
+    let connect = || std::net::TcpStream::connect(&net.addresses[0].1).unwrap();
+    let _silent: Vec<_> = (0..100).map(|_| connect()).collect();
+    let mut stream = connect();
+    stream.write_all(&frame::encode(frame::FrameKind::Hello, b"HLXP\x63\x00something").unwrap()).unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    assert!(!response.is_empty(), "the first attempt is answered");
+    net.stop(&one);
+}
+
+#[test]
 fn repair_requests_and_responses_arrive() {
     let mut net = Net::new();
     let (mut one, mut two) = (net.start(identity(1, 1)), net.start(identity(2, 1)));

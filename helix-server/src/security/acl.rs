@@ -5,14 +5,18 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::host::{self, ANY_HOST};
 use super::principal::Principal;
 
-/// Stands for any user, any host, or any resource of a kind.
+/// Stands for any resource of a kind.
 const ANY: &str = "*";
 /// The principal of an ACL for every user.
 const ANY_USER: &str = "User:*";
 /// The only resource of the kind [`ResourceKind::Cluster`].
 pub const CLUSTER: &str = "kafka-cluster";
+
+/// The longest name in a command that grants a right.
+const MAX_GRANTED_BYTES: usize = 1024;
 
 /// An enumeration with Kafka's numbers, and the words of its command line.
 macro_rules! numbered {
@@ -136,8 +140,8 @@ pub struct Acl {
 
 impl Acl {
     fn is_about(&self, request: &AccessRequest<'_>) -> bool {
-        (self.principal == ANY_USER || self.principal == request.principal.as_str())
-            && (self.host == ANY || self.host == request.host)
+        (self.principal == ANY_USER || request.principal.spellings().any(|user| user == self.principal))
+            && (self.host == ANY_HOST || host::is_same(&self.host, request.host))
             && self.covers(request.operation)
     }
 
@@ -167,6 +171,27 @@ pub struct AccessRequest<'a> {
     pub name: &'a str,
 }
 
+impl AccessRequest<'_> {
+    /// Why no command can allow this request and nothing else. Clients choose the names of groups, and
+    /// sometimes their own.
+    #[must_use]
+    pub fn why_not_grantable(&self) -> Option<&'static str> {
+        let names = [self.principal.name(), self.name];
+        // Kafka's tool removes the blanks around names.
+        if names.iter().any(|name| name.trim() == ANY) {
+            Some("an ACL for the name * applies to all names")
+        } else if self.name.is_empty() {
+            Some("an ACL can't have an empty name")
+        } else if names.iter().any(|name| name.len() > MAX_GRANTED_BYTES) {
+            Some("a name is too long")
+        } else if names.iter().any(|name| name.contains(char::is_control)) {
+            Some("a name has control characters")
+        } else {
+            None
+        }
+    }
+}
+
 impl fmt::Display for AccessRequest<'_> {
     /// Writes the arguments of `kafka-acls` that allow it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -174,6 +199,8 @@ impl fmt::Display for AccessRequest<'_> {
         write!(f, "--add --allow-principal {principal} --operation {} ", self.operation.word())?;
         match self.kind {
             ResourceKind::Cluster => f.write_str(self.kind.word()),
+            // As an argument of its own, this name would be a flag.
+            _ if self.name.starts_with('-') => write!(f, "{}={}", self.kind.word(), quoted(self.name)),
             _ => write!(f, "{} {}", self.kind.word(), quoted(self.name)),
         }
     }
@@ -181,7 +208,8 @@ impl fmt::Display for AccessRequest<'_> {
 
 /// Quotes a text for a shell. Clients choose the names of groups.
 fn quoted(text: &str) -> String {
-    let printable = text.replace(char::is_control, "?");
+    let shortened = text.chars().take(MAX_GRANTED_BYTES + "User:".len());
+    let printable: String = shortened.map(|one| if one.is_control() { '?' } else { one }).collect();
     format!("'{}'", printable.replace('\'', r"'\''"))
 }
 

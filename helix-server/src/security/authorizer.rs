@@ -52,24 +52,33 @@ fn decided(config: &BrokerConfig, request: &AccessRequest<'_>, is_allowed: impl 
 
 /// The most missing rights that are remembered.
 const MAX_MISSING: usize = 10_000;
+/// The same for rights that no command grants, and the characters of their names.
+const MAX_LEFT_OUT: usize = 100;
+const MAX_SHOWN: usize = 100;
 
 /// Logs denials: the first in a while, with the number of those that are left out. Remembers which rights
 /// were missing.
 #[derive(Debug, Default)]
 pub struct DenialLog {
     limit: LogLimit,
-    missing: Mutex<BTreeSet<String>>,
+    missing: Mutex<Missing>,
+}
+
+#[derive(Debug, Default)]
+struct Missing {
+    /// The arguments that grant each right.
+    grants: BTreeSet<String>,
+    /// Rights that no command grants exactly, with the reasons.
+    left_out: BTreeSet<String>,
+    /// More rights were missing than are remembered.
+    is_partial: bool,
 }
 
 impl DenialLog {
     /// A request was denied, or would have been.
     pub fn note(&self, request: &AccessRequest<'_>, decision: Decision) {
-        {
-            let mut missing = self.missing.lock();
-            if missing.len() < MAX_MISSING {
-                missing.insert(request.to_string());
-            }
-        }
+        let obstacle = request.why_not_grantable();
+        self.remember(request, obstacle);
         let Some(suppressed) = self.limit.admit() else { return };
         let (user, host) = (request.principal.name(), request.host);
         let (operation, resource) = (request.operation.word(), request.name);
@@ -77,13 +86,40 @@ impl DenialLog {
             Decision::Denied => "denied",
             _ => "helix.authorizer.mode=enforce would deny this",
         };
-        warn!(user, host, operation, resource, suppressed, "{what}; to allow it: kafka-acls {request}");
+        let advice = obstacle.map_or_else(|| format!("to allow it: kafka-acls {request}"), str::to_owned);
+        warn!(user, host, operation, resource, suppressed, "{what}; {advice}");
+    }
+
+    fn remember(&self, request: &AccessRequest<'_>, obstacle: Option<&str>) {
+        let Missing { grants, left_out, is_partial } = &mut *self.missing.lock();
+        let (known, most, line) = match obstacle {
+            None => (grants, MAX_MISSING, request.to_string()),
+            Some(reason) => {
+                let AccessRequest { principal, operation, kind, name, .. } = request;
+                let short = |name: &str| name.chars().take(MAX_SHOWN).collect::<String>();
+                let (user, name, operation) = (short(principal.name()), short(name), operation.word());
+                (left_out, MAX_LEFT_OUT, format!("{operation} on {kind:?} {name:?} for {user:?}: {reason}"))
+            }
+        };
+        if known.len() < most {
+            known.insert(line);
+        } else {
+            *is_partial |= !known.contains(&line);
+        }
     }
 
     /// The arguments of `kafka-acls` for each missing right.
     #[must_use]
     pub fn missing(&self) -> Vec<String> {
-        self.missing.lock().iter().cloned().collect()
+        self.missing.lock().grants.iter().cloned().collect()
+    }
+
+    /// What [`Self::missing`] leaves out, and why.
+    #[must_use]
+    pub fn left_out(&self) -> Vec<String> {
+        let missing = self.missing.lock();
+        let more = missing.is_partial.then(|| "further rights, because the node's list is full".to_owned());
+        missing.left_out.iter().cloned().chain(more).collect()
     }
 }
 

@@ -1,52 +1,32 @@
 //! The keys of an identity provider, fetched from time to time, and when a token has an unknown one.
 
-use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::body::Bytes;
-use hyper::{Request, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::JwkSet;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
-use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tokio_rustls::TlsConnector;
 use tracing::{info, warn};
 
+use super::http_client::HttpCall;
 use super::login::LoginError;
 use super::oauth::{self, TokenError, TokenOwner};
 use crate::config::listeners::OauthConfig;
+use crate::{secrets, text_file};
 
 /// Unknown keys can't make the node ask the provider more often than this.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
-const FETCH_LIMIT: Duration = Duration::from_secs(10);
-const MAX_BYTES: usize = 1 << 20;
-
-#[derive(Debug, Error)]
-enum FetchError {
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("{0}")]
-    Http(#[from] hyper::Error),
-    #[error("the answer is {0}")]
-    Status(StatusCode),
-    #[error("the answer is not a set of keys: {0}")]
-    Keys(#[from] serde_json::Error),
-    #[error("{0}")]
-    Other(String),
-}
 
 /// Checks tokens with the keys of one provider.
 #[derive(Debug)]
 pub struct TokenLogins {
     config: OauthConfig,
+    token_file: Option<PathBuf>,
     keys: ArcSwap<JwkSet>,
     /// When the keys were last asked for.
     asked: Mutex<Option<Instant>>,
@@ -57,7 +37,13 @@ impl TokenLogins {
     #[must_use]
     pub fn new(config: OauthConfig) -> Self {
         let keys = ArcSwap::from_pointee(JwkSet { keys: Vec::new() });
-        Self { config, keys, asked: Mutex::new(None) }
+        Self { config, token_file: None, keys, asked: Mutex::new(None) }
+    }
+
+    /// Shows the provider the bearer token in this file. It is read for each fetch, because Kubernetes renews it.
+    #[must_use]
+    pub fn with_token_file(self, token_file: Option<PathBuf>) -> Self {
+        Self { token_file, ..self }
     }
 
     /// Checks the message of a client. `now_s` is the time in seconds since 1970.
@@ -68,13 +54,14 @@ impl TokenLogins {
         let refused = |error: TokenError| LoginError { user: None, reason: error.to_string() };
         let token = oauth::token(message).map_err(refused)?;
         let check = || oauth::check(token, &self.keys.load(), &self.config, now_s);
-        match check() {
+        let checked = match check() {
             Err(TokenError::UnknownKey(_)) => {
                 self.refresh(MIN_PAUSE).await;
-                check().map_err(refused)
+                check()
             }
-            other => other.map_err(refused),
-        }
+            other => other,
+        };
+        checked.and_then(|owner| oauth::check_identity(message, owner)).map_err(refused)
     }
 
     /// Fetches the keys if that is due.
@@ -89,10 +76,10 @@ impl TokenLogins {
         if asked.is_some_and(|at| at.elapsed() < pause) {
             return;
         }
-        let url = &self.config.keys_url;
-        let fetched = tokio::time::timeout(FETCH_LIMIT, fetch(url)).await;
+        let url = secrets::hidden_in(&self.config.keys_url);
+        let fetched = self.fetch().await;
         *asked = Some(Instant::now());
-        match fetched.unwrap_or_else(|_| Err(FetchError::Other("no answer in time".to_owned()))) {
+        match fetched {
             Ok(keys) if keys == **self.keys.load() => {}
             Ok(keys) => {
                 info!(url, keys = keys.keys.len(), "using the new keys of the identity provider");
@@ -104,93 +91,131 @@ impl TokenLogins {
             ),
         }
     }
-}
 
-async fn fetch(url: &str) -> Result<JwkSet, FetchError> {
-    if let Some(path) = url.strip_prefix("file:") {
-        let path = path.strip_prefix("//").unwrap_or(path);
-        return Ok(serde_json::from_slice(&std::fs::read(path)?)?);
-    }
-    let other = |error: &dyn std::fmt::Display| FetchError::Other(error.to_string());
-    let uri: Uri = url.parse().map_err(|error: hyper::http::uri::InvalidUri| other(&error))?;
-    let host = uri.host().ok_or_else(|| other(&"the address has no host"))?;
-    let has_tls = uri.scheme_str() == Some("https");
-    let port = uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 });
-    let name = host.trim_start_matches('[').trim_end_matches(']');
-    let stream = TcpStream::connect((name, port)).await?;
-    if !has_tls {
-        return get(stream, &uri).await;
-    }
-    let server = ServerName::try_from(name.to_owned()).map_err(|error| other(&error))?;
-    get(TlsConnector::from(Arc::new(client_config()?)).connect(server, stream).await?, &uri).await
-}
-
-/// Trusts the authorities that the system trusts.
-fn client_config() -> Result<ClientConfig, FetchError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() {
-        let reason = "the system trusts no authority: install ca-certificates, or set SSL_CERT_FILE";
-        return Err(FetchError::Other(reason.to_owned()));
-    }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| FetchError::Other(error.to_string()))?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
-}
-
-async fn get(stream: impl AsyncRead + AsyncWrite + Unpin, uri: &Uri) -> Result<JwkSet, FetchError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::get(path)
-        .header(header::HOST, uri.authority().map_or("", |authority| authority.as_str()))
-        .header(header::ACCEPT, "application/json")
-        .body(Empty::<Bytes>::new())
-        .map_err(|error| FetchError::Other(error.to_string()))?;
-    let answer = async move {
-        let response = sender.send_request(request).await?;
-        if response.status() != StatusCode::OK {
-            return Err(FetchError::Status(response.status()));
+    async fn fetch(&self) -> Result<JwkSet, String> {
+        let read = |path: &std::path::Path| {
+            text_file::read(path).map_err(|error| format!("can't read {}: {error}", path.display()))
+        };
+        let url = &self.config.keys_url;
+        if let Some(path) = url.strip_prefix("file:") {
+            return read_keys(read(path.strip_prefix("//").unwrap_or(path).as_ref())?.as_bytes());
         }
-        let body = Limited::new(response.into_body(), MAX_BYTES).collect().await;
-        let body = body.map_err(|error| FetchError::Other(error.to_string()))?;
-        Ok(serde_json::from_slice(&body.to_bytes())?)
+        let token = self.token_file.as_deref().map(read).transpose()?;
+        let authorization = token.map(|token| format!("Bearer {}", token.trim()));
+        let answer = HttpCall { url, authorization, ..HttpCall::default() }.send().await;
+        read_keys(&answer.map_err(|error| error.to_string())?)
+    }
+}
+
+/// Reads a set of keys. It leaves out those that it can't read (RFC 7517): otherwise one of them would keep
+/// withdrawn keys in force.
+///
+/// # Errors
+/// If it is no set of keys. The reason quotes nothing of it.
+pub fn read_keys(json: &[u8]) -> Result<JwkSet, String> {
+    let set: Value = serde_json::from_slice(json).map_err(|error| format!("not a set of keys: {error}"))?;
+    let listed = set["keys"].as_array().ok_or("not a set of keys: it has no list `keys`")?;
+    let key = |mut key: Value| {
+        for name in ["n", "e"] {
+            if let Some(number) = key[name].as_str().and_then(shortest) {
+                key[name] = number.into();
+            }
+        }
+        serde_json::from_value(key).ok()
     };
-    // The connection does the work of the request, and may end together with it.
-    let (answer, _ended) = tokio::join!(answer, connection);
-    answer
+    Ok(JwkSet { keys: listed.iter().cloned().filter_map(key).collect() })
+}
+
+/// A number of an RSA key as RFC 7518 writes it. Providers in Java put a zero byte in front, and some pad it.
+fn shortest(number: &str) -> Option<String> {
+    let bytes =
+        URL_SAFE_NO_PAD.decode(number.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()?;
+    let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+    Some(URL_SAFE_NO_PAD.encode(&bytes[zeros..]))
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use axum::Router;
+    use axum::http::{HeaderMap, StatusCode};
+    use axum::response::Redirect;
+    use axum::routing::get;
+    use serde_json::json;
     use tokio::net::TcpListener;
 
     use super::*;
 
-    /// A provider that gives one answer, and the address of its keys.
-    async fn provider(answer: &'static str) -> String {
+    const KEYS: &str = r#"{"keys":[{"kty":"RSA","n":"gAE","e":"AQAB"}]}"#;
+
+    async fn serve(router: Router) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        #[expect(clippy::disallowed_methods, reason = "it stands for another program")]
-        tokio::spawn(async move {
-            let (mut socket, _) = listener.accept().await.unwrap();
-            let mut request = [0; 1024];
-            let read = socket.read(&mut request).await.unwrap();
-            assert!(request[..read].starts_with(b"GET /keys?a=b HTTP/1.1\r\n"));
-            socket.write_all(answer.as_bytes()).await.unwrap();
-        });
-        format!("http://{address}/keys?a=b")
+        tokio::spawn(axum::serve(listener, router).into_future());
+        format!("http://{address}")
+    }
+
+    /// Serves the keys if this header has this text, or if both are missing.
+    fn keys_if(name: &'static str, part: Option<&'static str>) -> axum::routing::MethodRouter {
+        get(async move |headers: HeaderMap| match (headers.get(name), part) {
+            (None, None) => Ok(KEYS),
+            (Some(value), Some(part)) if value.to_str().unwrap().contains(part) => Ok(KEYS),
+            _ => Err(StatusCode::FORBIDDEN),
+        })
+    }
+
+    async fn fetch(keys_url: String, token_file: Option<&std::path::Path>) -> Result<usize, String> {
+        let (audiences, user_claim) = (Vec::new(), String::new());
+        let config = OauthConfig {
+            keys_url,
+            audiences,
+            issuer: None,
+            user_claim,
+            clock_skew_s: 0,
+            refresh: Duration::ZERO,
+        };
+        let logins = TokenLogins::new(config).with_token_file(token_file.map(PathBuf::from));
+        logins.fetch().await.map(|set| set.keys.len())
     }
 
     #[tokio::test]
-    async fn keys_are_fetched_over_http() {
-        let answer = "HTTP/1.1 200 OK\r\nContent-Length: 11\r\nConnection: close\r\n\r\n{\"keys\":[]}";
-        assert!(fetch(&provider(answer).await).await.unwrap().keys.is_empty());
-        let error =
-            fetch(&provider("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n").await).await.unwrap_err();
-        assert_eq!(error.to_string(), "the answer is 404 Not Found");
-        let wrong = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]";
-        assert!(fetch(&provider(wrong).await).await.unwrap_err().to_string().contains("not a set of keys"));
+    async fn keys_are_fetched_as_providers_serve_them() {
+        let url = serve(
+            Router::new()
+                .route("/typed", keys_if("accept", Some("application/jwk-set+json")))
+                .route("/moved", get(async || Redirect::permanent("typed")))
+                .route("/circle", get(async || Redirect::temporary("/circle")))
+                .route("/wrong", get(async || "[]")),
+        )
+        .await;
+        let fetch = async |path: &str| fetch(format!("{url}{path}"), None).await;
+        assert_eq!((fetch("/typed?a=b").await, fetch("/moved").await), (Ok(1), Ok(1)));
+        assert_eq!(fetch("/circle").await.unwrap_err(), "more than 5 redirects");
+        assert_eq!(fetch("/missing").await.unwrap_err(), "the answer is 404 Not Found");
+        assert!(fetch("/wrong").await.unwrap_err().starts_with("not a set of keys"));
+    }
+
+    #[tokio::test]
+    async fn the_bearer_token_goes_to_the_provider_alone() {
+        let elsewhere = serve(Router::new().route("/", keys_if("authorization", None))).await;
+        let url = serve(
+            Router::new()
+                .route("/keys", keys_if("authorization", Some("Bearer secret")))
+                .route("/here", get(async || Redirect::to("/keys")))
+                .route("/away", get(async move || Redirect::to(&elsewhere))),
+        )
+        .await;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "secret\r\n").unwrap();
+        for path in ["/keys", "/here", "/away"] {
+            assert_eq!(fetch(format!("{url}{path}"), Some(file.path())).await, Ok(1), "{path}");
+        }
+        assert!(fetch(format!("{url}/keys"), None).await.unwrap_err().contains("403"));
+    }
+
+    #[test]
+    fn a_leading_zero_and_an_unreadable_key_make_no_difference() {
+        let odd =
+            json!({"keys": [7, {"kty": "RSA", "kid": 5}, {"kty": "RSA", "n": "AIAB", "e": "AAEAAQ=="}]});
+        assert_eq!(read_keys(odd.to_string().as_bytes()), read_keys(KEYS.as_bytes()));
     }
 }

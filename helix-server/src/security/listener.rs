@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use thiserror::Error;
-use tokio::sync::Semaphore;
 use tracing::{info, warn};
 
 use super::jwks::TokenLogins;
@@ -15,12 +14,10 @@ use super::principal_rules::PrincipalRules;
 use super::tls::{TlsError, TlsIdentity};
 use super::users::{UserDirectory, UsersError};
 use crate::config::ServerConfig;
-use crate::config::listeners::{ClientAuth, TlsFiles};
+use crate::config::listeners::TlsFiles;
 
 /// How often the files are read again.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
-/// How many TLS handshakes may be in progress on a listener. Each takes milliseconds of processor time.
-const MAX_HANDSHAKES: usize = 64;
 
 /// The port for other nodes, in messages and metrics.
 const PEERS: &str = "PEERS";
@@ -69,8 +66,8 @@ pub struct ListenerSecurity {
     pub users: Arc<UserDirectory>,
     /// The identity provider whose tokens count, if there is one.
     pub tokens: Option<TokenLogins>,
-    /// Permits for TLS handshakes.
-    pub handshakes: Semaphore,
+    /// The mechanisms with a `connections.max.reauth.ms` of their own.
+    pub reauth_limits_ms: Vec<(Mechanism, i64)>,
 }
 
 /// All listeners, in the order of the configuration.
@@ -99,21 +96,30 @@ impl Security {
                 principal_rules: listener.principal_rules.clone(),
                 mechanisms: listener.mechanisms.clone(),
                 users: Arc::clone(&users),
-                tokens: listener.oauth.clone().map(TokenLogins::new),
-                handshakes: Semaphore::new(MAX_HANDSHAKES),
+                tokens: listener
+                    .oauth
+                    .clone()
+                    .map(|oauth| TokenLogins::new(oauth).with_token_file(listener.keys_token_file.clone())),
+                reauth_limits_ms: listener.reauth_limits_ms.clone(),
             }))
         });
         let listeners = listeners.collect::<Result<_, SecurityError>>()?;
-        let peers = PeerTls::open(&config.broker, now_s);
+        let own = config.peers.iter().find(|peer| peer.node == config.node_id).map(|peer| &peer.address);
+        let host =
+            own.filter(|own| config.peers.len() > 1 && !own.is_unspecified()).map(|own| own.host.as_str());
+        let peers = PeerTls::open_for(&config.broker, host, now_s);
         let peers = peers.map_err(|source| SecurityError::Tls { listener: PEERS.to_owned(), source })?;
-        let http = config.broker.http_keystore.clone().map(|key_store| {
-            let files =
-                TlsFiles { key_store, trust_store: None, client_auth: ClientAuth::None, only_tls13: false };
-            TlsIdentity::open(files, now_s)
-        });
+        let http =
+            config.broker.http_keystore.clone().map(|store| TlsIdentity::open(TlsFiles::of(store), now_s));
         let http = http.transpose();
         let http = http.map_err(|source| SecurityError::Tls { listener: HTTP.to_owned(), source })?;
         Ok(Self { listeners, users, peers: peers.map(Arc::new), http: http.map(Arc::new) })
+    }
+
+    /// The users of the users file.
+    #[must_use]
+    pub fn users(&self) -> &Arc<UserDirectory> {
+        &self.users
     }
 
     /// The certificate of the HTTP address, if it uses TLS.

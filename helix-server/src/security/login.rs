@@ -64,7 +64,14 @@ pub struct LoginError {
 #[derive(Debug)]
 enum Step {
     First,
-    Scram { user: String, exchange: ScramExchange },
+    Scram {
+        user: String,
+        exchange: ScramExchange,
+    },
+    /// The client has got the challenge of a stand-in. Whatever it answers is refused.
+    StandIn {
+        user: String,
+    },
     Ended,
 }
 
@@ -104,17 +111,45 @@ impl Login {
             (Step::First, Mechanism::OauthBearer) => Err(failed(None, &"tokens are checked elsewhere")),
             (Step::First, Mechanism::Scram(hash)) => {
                 let first = ClientFirst::read(message).map_err(|error| failed(None, &error))?;
-                let credential = users.credential(&first.user, hash);
-                let (exchange, answer) = ScramExchange::begin(&first, credential, &nonce());
-                self.step = Step::Scram { user: first.user, exchange };
+                let (step, answer) = challenge(first, hash, users);
+                self.step = step;
                 Ok(Progress::Continue(answer))
             }
-            (Step::Scram { user, exchange }, _) => match exchange.finish(message) {
-                Ok(answer) => Ok(Progress::Done(answer, Principal::user(&user))),
-                Err(error) if users.contains(&user) => Err(failed(Some(user), &error)),
-                Err(_) => Err(failed(Some(user), &"no such user")),
-            },
+            (Step::Scram { user, exchange }, _) => {
+                // The client chooses how long an exchange takes.
+                let challenged = exchange.credential();
+                match exchange.finish(message) {
+                    Err(error) => Err(failed(Some(user), &error)),
+                    Ok(_) if users.credential(&user, challenged.hash) != Some(challenged) => {
+                        Err(failed(Some(user), &"the user was changed or deleted during the login"))
+                    }
+                    Ok(answer) => Ok(Progress::Done(answer, Principal::user(&user))),
+                }
+            }
+            (Step::StandIn { user }, _) => {
+                let reason = match users.contains(&user) {
+                    true => "the user has no password for this mechanism",
+                    false => "no such user",
+                };
+                Err(failed(Some(user), &reason))
+            }
             (Step::Ended, _) => Err(failed(None, &"the login has ended")),
+        }
+    }
+}
+
+/// Answers the first message of SCRAM.
+fn challenge(first: ClientFirst, hash: ScramHash, users: &Users) -> (Step, Vec<u8>) {
+    // Made for known users too, so that both take the same time.
+    let stand_in = users.stand_in(&first.user, hash);
+    match users.credential(&first.user, hash) {
+        Some(credential) => {
+            let (exchange, answer) = ScramExchange::begin(&first, credential.clone(), &nonce());
+            (Step::Scram { user: first.user, exchange }, answer)
+        }
+        None => {
+            let answer = first.challenge(&nonce(), &stand_in.salt, stand_in.iterations);
+            (Step::StandIn { user: first.user }, answer.into_bytes())
         }
     }
 }
@@ -148,3 +183,7 @@ fn plain(message: &[u8], users: &Users) -> Result<Progress, LoginError> {
     }
     Err(of_user(if users.contains(user) { "wrong password" } else { "no such user" }))
 }
+
+#[cfg(test)]
+#[path = "login_tests.rs"]
+mod tests;

@@ -3,15 +3,21 @@
 
 pub mod acl;
 pub mod authorizer;
+pub(crate) mod certificate_advice;
+pub mod host;
+pub(crate) mod http_client;
 pub mod jwks;
 pub mod listener;
 pub mod login;
 pub mod oauth;
 pub mod peer_tls;
+pub mod pem;
 pub mod principal;
 pub mod principal_rules;
 pub mod quota;
 pub mod quota_meters;
 pub mod scram;
+pub mod stand_in;
+pub mod subject;
 pub mod tls;
 pub mod users;

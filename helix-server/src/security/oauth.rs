@@ -10,6 +10,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
+use super::scram::authorization_id;
 use crate::config::listeners::OauthConfig;
 
 /// What only one side can sign with. With others, everyone who can check a token could issue one.
@@ -87,6 +88,16 @@ pub fn token(message: &[u8]) -> Result<&str, TokenError> {
     fields.find_map(|field| field.get(bearer(field)?..)).map(str::trim).ok_or_else(malformed)
 }
 
+/// Refuses a client whose message asks to act as another user than the owner of its token.
+pub(super) fn check_identity(message: &[u8], owner: TokenOwner) -> Result<TokenOwner, TokenError> {
+    let text = String::from_utf8_lossy(message);
+    let field = text.split('\x01').next().and_then(|header| header.split(',').nth(1)).unwrap_or_default();
+    match authorization_id(field) {
+        Ok(asked) if asked.as_ref().is_none_or(|asked| *asked == owner.user) => Ok(owner),
+        _ => Err(TokenError::refused(&"the authorization id is not the user of the token")),
+    }
+}
+
 /// Checks a token.
 ///
 /// # Errors
@@ -113,22 +124,22 @@ pub fn check(token: &str, keys: &JwkSet, config: &OauthConfig, now_s: u64) -> Re
 
 /// The key that has signed the token. A set with a single key needs no names.
 fn find_key<'a>(keys: &'a JwkSet, id: Option<&str>, algorithm: Algorithm) -> Result<&'a Jwk, TokenError> {
-    let named = |key: &&Jwk| id.is_some() && key.common.key_id.as_deref() == id;
-    let found = match (&keys.keys[..], id) {
-        ([only], None) => Some(only),
-        _ => keys.keys.iter().find(named),
+    let is_meant = |key: &&Jwk| match id {
+        None => keys.keys.len() == 1,
+        Some(_) => key.common.key_id.as_deref() == id,
     };
-    let key = found.ok_or_else(|| TokenError::UnknownKey(id.unwrap_or_default().to_owned()))?;
-    let is_for_signatures =
-        key.common.public_key_use.as_ref().is_none_or(|it| *it == PublicKeyUse::Signature);
+    // Keys for different uses may have the same name.
+    let mut meant = keys.keys.iter().filter(is_meant).peekable();
+    meant.peek().ok_or_else(|| TokenError::UnknownKey(id.unwrap_or_default().to_owned()))?;
+    let found = meant.find(|key| signs_with(key, algorithm));
+    found.ok_or_else(|| TokenError::refused(&"signed with a key that is not for tokens"))
+}
+
+fn signs_with(key: &Jwk, algorithm: Algorithm) -> bool {
     let named = key.common.key_algorithm.map(|named| named.to_string());
-    let fits = named.is_none_or(|named| Algorithm::from_str(&named).is_ok_and(|named| named == algorithm))
-        && !matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
-    if is_for_signatures && fits {
-        Ok(key)
-    } else {
-        Err(TokenError::refused(&"signed with a key that is not for tokens"))
-    }
+    key.common.public_key_use.as_ref().is_none_or(|it| *it == PublicKeyUse::Signature)
+        && named.is_none_or(|named| Algorithm::from_str(&named).is_ok_and(|named| named == algorithm))
+        && !matches!(key.algorithm, AlgorithmParameters::OctetKey(_))
 }
 
 fn accept(claims: Claims, config: &OauthConfig, now_s: f64) -> Result<TokenOwner, TokenError> {

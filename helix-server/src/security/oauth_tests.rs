@@ -92,3 +92,12 @@ fn symmetric_signatures_are_refused() {
         check(&token, &keys(&provider), &config(), NOW_S).unwrap_err().to_string().contains("not accepted")
     );
 }
+
+#[test]
+fn a_client_can_act_only_as_the_owner_of_its_token() {
+    let is_accepted = |header: &str| {
+        let owner = TokenOwner { user: "a,b".to_owned(), expires_s: 0 };
+        check_identity(format!("{header}\x01auth=Bearer t\x01\x01").as_bytes(), owner).is_ok()
+    };
+    assert_eq!(["n,,", "n,a=a=2Cb,", "n,a=root,", "n,root,"].map(is_accepted), [true, true, false, false]);
+}

@@ -1,10 +1,16 @@
 //! The certificates that nodes show to each other. Their files are read again while the node runs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use rustls::{ClientConfig, ServerConfig};
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 
-use super::tls::{Contents, Followed, TlsError, client_config, server_config};
+use super::tls::{self, Contents, Followed, TlsError, client_config, server_config};
+use super::{certificate_advice, pem};
 use crate::config::BrokerConfig;
 use crate::config::authorizer::PeerSecurity;
 use crate::config::listeners::{ClientAuth, TlsFiles};
@@ -29,16 +35,28 @@ impl PeerTls {
     /// # Errors
     /// If a file can't be read or used.
     pub fn open(config: &BrokerConfig, now_s: u64) -> Result<Option<Self>, TlsError> {
+        Self::open_for(config, None, now_s)
+    }
+
+    /// The same for a node that others reach under this host, which its certificate has to name.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_for(config: &BrokerConfig, host: Option<&str>, now_s: u64) -> Result<Option<Self>, TlsError> {
         let (Some(key_store), Some(trust_store)) = (&config.peer_keystore, &config.peer_truststore) else {
             return Ok(None);
         };
         let files = TlsFiles {
-            key_store: key_store.clone(),
             trust_store: Some(trust_store.clone()),
             client_auth: ClientAuth::Required,
             only_tls13: true,
+            ..TlsFiles::of(key_store.clone())
         };
-        let configs = Followed::open(files, now_s, make)?;
+        let name = host.and_then(|host| ServerName::try_from(host.to_owned()).ok());
+        let configs = Followed::open(files, now_s, move |files, contents, now_s| {
+            let configs = make(files, contents, now_s)?;
+            check_as_others_do(files, contents, name.as_ref(), now_s).map(|()| configs)
+        })?;
         Ok(Some(Self { security: config.peer_security, configs }))
     }
 
@@ -78,4 +96,49 @@ fn make(files: &TlsFiles, contents: &Contents, now_s: u64) -> Result<Configs, Tl
         [&b"helix-control"[..], b"helix-data", b"helix-bulk"].map(<[u8]>::to_vec).to_vec();
     let client = client_config(files, contents)?;
     Ok(Configs { server: Arc::new(server), client: Arc::new(client), expires_s })
+}
+
+/// Checks the node's certificate as the other nodes will: as that of a client and of a server. Open connections
+/// hide a useless certificate until the next node restarts.
+fn check_as_others_do(
+    files: &TlsFiles,
+    contents: &Contents,
+    name: Option<&ServerName<'_>>,
+    now_s: u64,
+) -> Result<(), TlsError> {
+    let unusable = |reason: &dyn std::fmt::Display| tls::unusable(&files.key_store, reason);
+    let chain = pem::certificates(&contents.certificates);
+    let own = tls::check_own(&files.key_store, &chain, now_s)?;
+    let (certificate, issuers) = (&chain[0], &chain[1..]);
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s.max(own.valid_s.start)));
+    let mut roots = tls::authorities(files, contents)?;
+    if own.is_self_signed {
+        // Only the other nodes have to trust such a certificate.
+        roots.add(certificate.clone()).map_err(|error| unusable(&error))?;
+    }
+    let (roots, provider) = (Arc::new(roots), tls::provider(&[]));
+    let as_client =
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build();
+    let as_server = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
+    let (as_client, as_server) =
+        (as_client.map_err(|error| unusable(&error))?, as_server.map_err(|error| unusable(&error))?);
+    let verified = as_client.verify_client_cert(certificate, issuers, now).and_then(|_| match name {
+        Some(name) => as_server.verify_server_cert(certificate, issuers, name, &[], now).map(drop),
+        None => Ok(()),
+    });
+    verified.map_err(|error| unusable(&format!("other nodes would refuse it: {}", advice(&error))))
+}
+
+fn advice(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "no authority of helix.peer.ssl.truststore.location has signed it; add a new authority there first, on \
+             every node, and put intermediate certificates after the node's own"
+                .to_owned()
+        }
+        Error::InvalidCertificate(CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) => {
+            format!("{error}; its subjectAltName needs this node's host in --peers")
+        }
+        _ => certificate_advice::explained(error),
+    }
 }

@@ -2,6 +2,9 @@
 
 use regex::Regex;
 
+use super::principal::Principal;
+use super::subject::Subject;
+
 /// A rule.
 #[derive(Clone, Debug)]
 enum Rule {
@@ -9,7 +12,10 @@ enum Rule {
     Default,
     Replace {
         pattern: Regex,
+        /// As Java reads it.
         replacement: String,
+        /// As earlier releases read it, which kept backslashes.
+        alias_replacement: String,
         case: Option<Case>,
     },
 }
@@ -62,17 +68,41 @@ impl PrincipalRules {
     /// The name of the user, if a rule fits.
     #[must_use]
     pub fn name(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
-                let name =
-                    pattern.is_match(subject).then(|| pattern.replace(subject, replacement.as_str()))?;
-                Some(match case {
-                    None => name.into_owned(),
-                    Some(Case::Lower) => name.to_lowercase(),
-                    Some(Case::Upper) => name.to_uppercase(),
-                })
+        self.0.iter().find_map(|rule| rule.apply(subject, false))
+    }
+
+    /// The user of a certificate. The first rule that fits either spelling decides: otherwise the other
+    /// spelling could reach a later, more generous rule.
+    #[must_use]
+    pub fn principal(&self, subject: &Subject) -> Option<Principal> {
+        self.0.iter().find_map(|rule| {
+            match (rule.apply(&subject.name, false), rule.apply(&subject.alias, true)) {
+                (None, None) => None,
+                (None, Some(alias)) => Some(Principal::user(&alias)),
+                (Some(name), Some(alias)) => Some(Principal::user(&name).with_alias(&alias)),
+                // Where earlier releases fell through to DEFAULT, ACLs name the whole subject.
+                (Some(name), None) => {
+                    match self.0.iter().find(|rule| rule.apply(&subject.alias, true).is_some()) {
+                        Some(Rule::Default) => Some(Principal::user(&name).with_alias(&subject.alias)),
+                        _ => Some(Principal::user(&name)),
+                    }
+                }
             }
+        })
+    }
+}
+
+impl Rule {
+    fn apply(&self, subject: &str, is_alias: bool) -> Option<String> {
+        let Self::Replace { pattern, replacement, alias_replacement, case } = self else {
+            return Some(subject.to_owned());
+        };
+        let replacement = if is_alias { alias_replacement } else { replacement };
+        let name = pattern.is_match(subject).then(|| pattern.replace(subject, replacement.as_str()))?;
+        Some(match case {
+            None => name.into_owned(),
+            Some(Case::Lower) => name.to_lowercase(),
+            Some(Case::Upper) => name.to_uppercase(),
         })
     }
 }
@@ -91,7 +121,9 @@ fn replacing(text: &str) -> Result<(Rule, &str), String> {
     };
     // As in Kafka, the pattern has to fit the whole subject.
     let pattern = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| error.to_string())?;
-    Ok((Rule::Replace { pattern, replacement: with_braces(replacement), case }, after))
+    let alias_replacement = with_braces(replacement);
+    let replacement = as_in_java(replacement, pattern.captures_len() - 1);
+    Ok((Rule::Replace { pattern, replacement, alias_replacement, case }, after))
 }
 
 /// Splits at the first slash without a backslash before it.
@@ -123,6 +155,32 @@ fn with_braces(replacement: &str) -> String {
     out
 }
 
+/// The same by Kafka's rules: a backslash escapes, and a number names a group only as far as there is one.
+fn as_in_java(replacement: &str, groups: usize) -> String {
+    let mut out = String::new();
+    let mut rest = replacement;
+    while let Some(character) = rest.chars().next() {
+        rest = &rest[character.len_utf8()..];
+        let is_group = |digits: &usize| {
+            rest.get(..*digits)
+                .and_then(|number| number.parse().ok())
+                .is_some_and(|number: usize| number <= groups)
+        };
+        let (written, used) = match (character, rest.chars().next()) {
+            ('\\', Some(escaped)) => (escaped.to_string().replace('$', "$$"), escaped.len_utf8()),
+            ('$', Some('{')) => ("$".to_owned(), 0),
+            ('$', _) => match (1..).take_while(is_group).last() {
+                Some(digits) => (format!("${{{}}}", &rest[..digits]), digits),
+                None => ("$$".to_owned(), 0),
+            },
+            _ => (character.to_string(), 0),
+        };
+        out += &written;
+        rest = &rest[used..];
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -149,5 +207,30 @@ mod tests {
         for rules in ["CN=(.*)", "RULE:^CN=(.*)$", "RULE:(/x/", "DEFAULT DEFAULT", "RULE:a/b/X"] {
             assert!(PrincipalRules::parse(rules).is_err(), "{rules}");
         }
+    }
+
+    #[test]
+    fn replacements_are_read_as_in_java() {
+        let replaced = |replacement: &str| name(&format!(r"RULE:^CN=(?<cn>\w+),.*$/{replacement}/")).unwrap();
+        assert_eq!(
+            [r"shop\/$1", "$12", "$1@$4", r"\$1", "${cn}"].map(replaced),
+            ["shop/Alice", "Alice2", "Alice@$4", "$1", "Alice"]
+        );
+    }
+
+    #[test]
+    fn the_first_rule_that_fits_either_spelling_decides() {
+        let (name, alias) = ("1.2.840.113549.1.9.1=#1603614062,CN=carol", "EMAIL=a@b,CN=carol");
+        let subject = Subject { name: name.to_owned(), alias: alias.to_owned() };
+        let names = |rules: &str| -> Vec<String> {
+            let principal = PrincipalRules::parse(rules).unwrap().principal(&subject);
+            principal.iter().flat_map(Principal::names).map(str::to_owned).collect()
+        };
+        assert_eq!(names("DEFAULT"), [name, alias]);
+        assert_eq!(names("RULE:^.*CN=(.*)$/$1/"), ["carol"]);
+        assert_eq!(names("RULE:^EMAIL=(.*?),.*$/$1/,RULE:^.*$/admin/"), ["a@b"]);
+        assert_eq!(names("RULE:^1.2.840.*$/guest/,RULE:^.*$/admin/"), ["guest"]);
+        assert_eq!(names("RULE:^1.2.840.*$/guest/,DEFAULT"), ["guest", alias]);
+        assert!(names("RULE:^CN=bob$/bob/").is_empty());
     }
 }

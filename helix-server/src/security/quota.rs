@@ -1,8 +1,12 @@
 //! Quotas: what is limited, for whom, and which limit counts for a client. Kafka's rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+
+use super::host;
+use super::principal::Principal;
 
 /// What a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -114,27 +118,65 @@ pub struct Sharers {
     ip: Option<String>,
 }
 
+impl Sharers {
+    pub(super) const fn key(&self) -> QuotaKey {
+        self.key
+    }
+}
+
+impl QuotaEntity {
+    /// The address, if the entity is one.
+    fn address(&self) -> Option<IpAddr> {
+        match &self.ip {
+            Some(EntityName::Named(text)) => host::address(text),
+            _ => None,
+        }
+    }
+}
+
+type Quotas = BTreeMap<QuotaEntity, BTreeMap<QuotaKey, Rate>>;
+
 /// All quotas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct QuotaTable(BTreeMap<QuotaEntity, BTreeMap<QuotaKey, Rate>>);
+#[serde(from = "Quotas", into = "Quotas")]
+pub struct QuotaTable {
+    all: Quotas,
+    /// The entities that spell each address.
+    by_address: BTreeMap<IpAddr, BTreeSet<QuotaEntity>>,
+}
+
+impl From<Quotas> for QuotaTable {
+    fn from(all: Quotas) -> Self {
+        let mut by_address: BTreeMap<IpAddr, BTreeSet<QuotaEntity>> = BTreeMap::new();
+        for (address, entity) in all.keys().filter_map(|entity| Some((entity.address()?, entity))) {
+            by_address.entry(address).or_default().insert(entity.clone());
+        }
+        Self { all, by_address }
+    }
+}
+
+impl From<QuotaTable> for Quotas {
+    fn from(table: QuotaTable) -> Self {
+        table.all
+    }
+}
 
 impl QuotaTable {
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// All entities with their quotas.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, &BTreeMap<QuotaKey, Rate>)> {
-        self.0.iter()
+        self.all.iter()
     }
 
     /// Whether a sequence of changes leads to this table.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        self.0.iter().all(|(entity, values)| {
+        self.all.iter().all(|(entity, values)| {
             !values.is_empty()
                 && values.iter().all(|(key, rate)| entity.keys().contains(key) && rate.0.is_finite())
         })
@@ -142,56 +184,77 @@ impl QuotaTable {
 
     /// Changes the quotas of an entity.
     pub fn alter(&mut self, change: QuotaChange) {
-        let values = self.0.entry(change.entity.clone()).or_default();
+        let values = self.all.entry(change.entity.clone()).or_default();
         for (key, value) in change.values {
             match value {
                 Some(rate) => drop(values.insert(key, rate)),
                 None => drop(values.remove(&key)),
             }
         }
-        if values.is_empty() {
-            self.0.remove(&change.entity);
+        let is_gone = values.is_empty();
+        if is_gone {
+            self.all.remove(&change.entity);
+        }
+        let Some(address) = change.entity.address() else { return };
+        let spellings = self.by_address.entry(address).or_default();
+        if is_gone {
+            spellings.remove(&change.entity);
+        } else {
+            spellings.insert(change.entity);
+        }
+        if spellings.is_empty() {
+            self.by_address.remove(&address);
+        }
+    }
+
+    /// The changes that give a change its effect: one for each spelling under which its address has a quota.
+    #[must_use]
+    pub fn in_all_spellings(&self, change: QuotaChange) -> Vec<QuotaChange> {
+        match change.entity.address().and_then(|address| self.by_address.get(&address)) {
+            Some(known) => {
+                known.iter().map(|entity| QuotaChange { entity: entity.clone(), ..change.clone() }).collect()
+            }
+            None => vec![change],
         }
     }
 
     /// The limit that counts for a client, and who shares it: the most specific one, users before client ids.
     #[must_use]
     pub fn of_client(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<(Rate, Sharers)> {
-        let named = |name: &str| Some(EntityName::Named(name.to_owned()));
-        let default = Some(EntityName::Default);
-        let (user_name, client_name) = (named(user), named(client_id));
-        let candidates = [
-            (&user_name, &client_name),
-            (&user_name, &default),
-            (&user_name, &None),
-            (&default, &client_name),
-            (&default, &default),
-            (&default, &None),
-            (&None, &client_name),
-            (&None, &default),
-        ];
-        candidates.into_iter().find_map(|(of_user, of_client)| {
-            let entity = QuotaEntity { user: of_user.clone(), client_id: of_client.clone(), ip: None };
-            let rate = *self.0.get(&entity)?.get(&key)?;
-            let sharers = Sharers {
-                key,
-                user: of_user.is_some().then(|| user.to_owned()),
-                client_id: of_client.is_some().then(|| client_id.to_owned()),
-                ip: None,
-            };
-            Some((rate, sharers))
-        })
+        self.of_principal(key, &Principal::user(user), client_id)
     }
 
-    /// The limit for connections from an address, each of which has its own.
+    /// The same for a user with any of its names.
+    #[must_use]
+    pub fn of_principal(&self, key: QuotaKey, user: &Principal, client_id: &str) -> Option<(Rate, Sharers)> {
+        let named = |name: &str| Some(EntityName::Named(name.to_owned()));
+        let default = Some(EntityName::Default);
+        let clients = [named(client_id), default.clone(), None];
+        let find = |of_user: Option<EntityName>, name: &str, of_client: &Option<EntityName>| {
+            let entity = QuotaEntity { user: of_user, client_id: of_client.clone(), ip: None };
+            let rate = *self.all.get(&entity)?.get(&key)?;
+            let (user, client_id) =
+                (entity.user.map(|_| name.to_owned()), entity.client_id.map(|_| client_id.to_owned()));
+            Some((rate, Sharers { key, user, client_id, ip: None }))
+        };
+        let own = |client| user.names().find_map(|name| find(named(name), name, client));
+        (clients.iter().find_map(own))
+            .or_else(|| clients.iter().find_map(|client| find(default.clone(), user.name(), client)))
+            .or_else(|| clients.iter().find_map(|client| find(None, user.name(), client)))
+    }
+
+    /// The limit for connections from an address, each of which has its own. Of several spellings, the lowest
+    /// limit counts.
     #[must_use]
     pub fn of_address(&self, ip: &str) -> Option<(Rate, Sharers)> {
-        let key = QuotaKey::Connections;
-        let rate = [EntityName::Named(ip.to_owned()), EntityName::Default].into_iter().find_map(|name| {
-            let entity = QuotaEntity { ip: Some(name), ..QuotaEntity::default() };
-            self.0.get(&entity)?.get(&key).copied()
-        })?;
-        Some((rate, Sharers { key, user: None, client_id: None, ip: Some(ip.to_owned()) }))
+        let (key, address) = (QuotaKey::Connections, host::address(ip));
+        let rate_of = |entity: &QuotaEntity| self.all.get(entity)?.get(&key).copied();
+        let spellings = address.and_then(|address| self.by_address.get(&address)).into_iter().flatten();
+        let own = spellings.filter_map(rate_of).min_by(|one, other| one.0.total_cmp(&other.0));
+        let rate = own
+            .or_else(|| rate_of(&QuotaEntity { ip: Some(EntityName::Default), ..QuotaEntity::default() }))?;
+        let ip = address.map_or_else(|| ip.to_owned(), |address| address.to_string());
+        Some((rate, Sharers { key, user: None, client_id: None, ip: Some(ip) }))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Measures how much clients use of their quotas.
 //!
-//! Each limit has a credit, counted in seconds of the allowed rate. Use lowers it, time raises it. A client
-//! may use the credit at once, as in Kafka; below zero it has to wait.
+//! Each limit has a credit. Use lowers it, time raises it at the allowed rate. A client may use the credit at
+//! once, as in Kafka; below zero it has to wait.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,26 +10,32 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::quota::{Rate, Sharers};
+use super::quota::{QuotaKey, Rate, Sharers};
 
 /// The most credit that a client can save, in seconds: Kafka measures rates over this time.
 const MAX_CREDIT_S: f64 = 10.0;
-/// A client never waits for longer than this, whatever it has used.
+/// The most debt of a limit that only delays clients, in seconds. It would grow for as long as they insist.
 const MAX_DEBT_S: f64 = 60.0;
+/// The same for bytes. Clients get no further bytes while they are in debt, so it has to be paid in full.
+const MAX_BYTES_DEBT_S: f64 = 3600.0;
+/// Stands for a rate of zero or less.
+const MIN_RATE: f64 = 1e-9;
 /// Meters are looked through for idle ones when there are this many, and again whenever their number has
 /// doubled.
 const MIN_METERS: usize = 1000;
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Meter {
-    credit_s: f64,
+    /// In the unit of the quota, so that a higher rate pays a debt sooner.
+    credit: f64,
+    rate: f64,
     at: Instant,
 }
 
 impl Meter {
-    fn credit_s(&self, now: Instant) -> f64 {
-        let gained_s = now.saturating_duration_since(self.at).as_secs_f64();
-        (self.credit_s + gained_s).min(MAX_CREDIT_S)
+    fn credit(&self, now: Instant) -> f64 {
+        let gained = now.saturating_duration_since(self.at).as_secs_f64() * self.rate;
+        (self.credit + gained).min(MAX_CREDIT_S * self.rate)
     }
 }
 
@@ -48,24 +54,37 @@ struct Meters {
 impl QuotaMeters {
     /// Counts what a client has used. Returns how long it has to wait now.
     pub fn charge(&self, limit: (Rate, Sharers), amount: f64, now: Instant) -> Duration {
-        let (rate, sharers) = limit;
+        let Meter { credit, rate, .. } = self.update(limit, amount, now);
+        Duration::from_secs_f64((-credit / rate).max(0.0))
+    }
+
+    /// How much a client may use now: its credit, but at least a second's worth. `None` while it has to wait.
+    pub fn allowance(&self, limit: (Rate, Sharers), now: Instant) -> Option<f64> {
+        let Meter { credit, rate, .. } = self.update(limit, 0.0, now);
+        (credit >= 0.0).then(|| credit.max(rate))
+    }
+
+    fn update(&self, (rate, sharers): (Rate, Sharers), amount: f64, now: Instant) -> Meter {
+        let rate = rate.get().max(MIN_RATE);
+        let is_bytes = matches!(sharers.key(), QuotaKey::ProducedBytes | QuotaKey::FetchedBytes);
+        let max_debt = rate * if is_bytes { MAX_BYTES_DEBT_S } else { MAX_DEBT_S };
         let mut meters = self.meters.lock();
         if meters.by_sharers.len() >= meters.purge_at.max(MIN_METERS) {
-            meters.by_sharers.retain(|_, meter| meter.credit_s(now) < MAX_CREDIT_S);
+            meters.by_sharers.retain(|_, meter| meter.credit(now) < MAX_CREDIT_S * meter.rate);
             meters.purge_at = 2 * meters.by_sharers.len();
         }
-        let new = Meter { credit_s: MAX_CREDIT_S, at: now };
+        let new = Meter { credit: MAX_CREDIT_S * rate, rate, at: now };
         let meter = meters.by_sharers.entry(Arc::new(sharers)).or_insert(new);
-        let used_s = if amount > 0.0 { amount / rate.get().max(f64::MIN_POSITIVE) } else { 0.0 };
-        *meter = Meter { credit_s: (meter.credit_s(now) - used_s).max(-MAX_DEBT_S), at: now };
-        Duration::from_secs_f64((-meter.credit_s).max(0.0))
+        let credit = meter.credit(now).min(new.credit) - amount.max(0.0);
+        *meter = Meter { credit: credit.max(-max_debt), ..new };
+        *meter
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaKey, QuotaTable};
+    use crate::security::quota::{EntityName, QuotaChange, QuotaEntity, QuotaTable};
 
     fn limit(rate: f64, user: &str) -> (Rate, Sharers) {
         let mut table = QuotaTable::default();
@@ -82,9 +101,11 @@ mod tests {
         };
         assert_eq!((charge(1000.0, 0), charge(200.0, 0)), (0, 2));
         assert_eq!((charge(0.0, 1), charge(0.0, 2), charge(100.0, 2)), (1, 0, 1));
-        assert_eq!(charge(1e9, 2), 60);
+        assert_eq!(charge(20_000.0, 2), 201);
+        let raised = meters.charge(limit(10_000.0, "alice"), 0.0, start + Duration::from_secs(2));
+        assert_eq!(raised.as_secs(), 2, "a higher quota pays the debt sooner");
         assert_eq!(meters.charge(limit(100.0, "bob"), 500.0, start), Duration::ZERO, "each user has a limit");
-        assert_eq!(meters.charge(limit(0.0, "carol"), 1.0, start).as_secs(), 60);
+        assert_eq!(meters.charge(limit(0.0, "carol"), 1.0, start).as_secs_f64().round(), MAX_BYTES_DEBT_S);
     }
 
     #[test]

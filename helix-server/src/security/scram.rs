@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::{digest, hmac, pbkdf2, rand};
@@ -87,6 +88,19 @@ pub struct ScramCredential {
     pub salt: Vec<u8>,
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
+    #[serde(skip)]
+    account: Account,
+}
+
+/// Tells a user with a new password from a new user of the same name. It exists only in this process, and is
+/// no part of a credential's value.
+#[derive(Clone, Default, Eq)]
+struct Account(Arc<()>);
+
+impl PartialEq for Account {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for ScramCredential {
@@ -117,7 +131,7 @@ impl ScramCredential {
     pub fn of_salted(hash: ScramHash, salted: &[u8], salt: Vec<u8>, iterations: u32) -> Self {
         let stored_key = hash.digest(&hash.hmac(salted, b"Client Key"));
         let server_key = hash.hmac(salted, b"Server Key");
-        Self { hash, iterations, salt, stored_key, server_key }
+        Self { hash, iterations, salt, stored_key, server_key, account: Account::default() }
     }
 
     /// Whether this is the password. Takes some milliseconds.
@@ -127,9 +141,16 @@ impl ScramCredential {
         verify_slices_are_equal(&given.stored_key, &self.stored_key).is_ok()
     }
 
-    /// A secret that only brokers know.
-    pub(super) fn secret(&self) -> &[u8] {
-        &self.server_key
+    /// Marks this as a new password of the user who has the credentials `earlier`.
+    pub(crate) fn succeed(&mut self, earlier: &[Self]) {
+        if let Some(earlier) = earlier.iter().find(|one| one.hash == self.hash).or(earlier.first()) {
+            self.account = earlier.account.clone();
+        }
+    }
+
+    /// Whether both belong to the same user, who was not deleted in between.
+    pub(super) fn shares_account(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.account.0, &other.account.0)
     }
 }
 
@@ -167,6 +188,7 @@ impl FromStr for ScramCredential {
             salt: bytes("salt")?,
             stored_key: bytes("stored_key")?,
             server_key: bytes("server_key")?,
+            account: Account::default(),
         };
         let key_bytes = hash.digest(&[]).len();
         let is_whole = credential.stored_key.len() == key_bytes
@@ -183,7 +205,7 @@ pub enum ScramError {
     #[error("malformed SCRAM message")]
     Malformed,
     /// The client wants something that is not supported.
-    #[error("SCRAM extensions, channel binding and other authorization ids are not supported")]
+    #[error("delegation tokens, channel binding and other authorization ids are not supported")]
     Unsupported,
     /// The password is wrong.
     #[error("wrong password")]
@@ -196,6 +218,7 @@ pub struct ClientFirst {
     /// The user.
     pub user: String,
     nonce: String,
+    header: String,
     bare: String,
 }
 
@@ -212,14 +235,32 @@ impl ClientFirst {
         let user = fields.next().and_then(|field| field.strip_prefix("n=")).ok_or(ScramError::Malformed)?;
         let user = unescape(user)?;
         let nonce = fields.next().and_then(|field| field.strip_prefix("r=")).ok_or(ScramError::Malformed)?;
-        let is_other = authorization.strip_prefix("a=").is_some_and(|id| unescape(id).as_ref() != Ok(&user));
-        if binding.starts_with('p') || is_other || fields.next().is_some_and(|field| !field.is_empty()) {
+        let is_other = authorization_id(authorization)?.is_some_and(|id| id != user);
+        // The standard has servers ignore unknown extensions. This one would make the name a token's.
+        let is_token = fields.any(|field| field.eq_ignore_ascii_case("tokenauth=true"));
+        if binding.starts_with("p=") || is_other || is_token {
             return Err(ScramError::Unsupported);
         }
-        if user.is_empty() || nonce.is_empty() {
+        if !matches!(binding, "n" | "y") || user.is_empty() || nonce.is_empty() || text.contains('\0') {
             return Err(ScramError::Malformed);
         }
-        Ok(Self { user, nonce: nonce.to_owned(), bare: bare.to_owned() })
+        let header = format!("{binding},{authorization},");
+        Ok(Self { user, nonce: nonce.to_owned(), header, bare: bare.to_owned() })
+    }
+
+    /// The broker's first message. `nonce` is random and has no comma.
+    pub(super) fn challenge(&self, nonce: &str, salt: &[u8], iterations: u32) -> String {
+        format!("r={}{nonce},s={},i={iterations}", self.nonce, BASE64.encode(salt))
+    }
+}
+
+/// Reads the second field of a GS2 header (RFC 5801): the user that the client wants to act as, if any.
+pub(super) fn authorization_id(field: &str) -> Result<Option<String>, ScramError> {
+    match field.strip_prefix("a=") {
+        Some("") => Ok(None),
+        Some(name) => unescape(name).map(Some),
+        None if field.is_empty() => Ok(None),
+        None => Err(ScramError::Malformed),
     }
 }
 
@@ -235,6 +276,8 @@ fn unescape(name: &str) -> Result<String, ScramError> {
 pub struct ScramExchange {
     credential: ScramCredential,
     nonce: String,
+    /// The header of the client's first message.
+    header: String,
     /// The client's first message without its header, and the answer.
     so_far: String,
 }
@@ -243,11 +286,14 @@ impl ScramExchange {
     /// Answers the first message. `nonce` is random and has no comma.
     #[must_use]
     pub fn begin(first: &ClientFirst, credential: ScramCredential, nonce: &str) -> (Self, Vec<u8>) {
-        let nonce = format!("{}{nonce}", first.nonce);
-        let salt = BASE64.encode(&credential.salt);
-        let answer = format!("r={nonce},s={salt},i={}", credential.iterations);
-        let so_far = format!("{},{answer}", first.bare);
-        (Self { credential, nonce, so_far }, answer.into_bytes())
+        let answer = first.challenge(nonce, &credential.salt, credential.iterations);
+        let (nonce, so_far) = (format!("{}{nonce}", first.nonce), format!("{},{answer}", first.bare));
+        (Self { credential, nonce, header: first.header.clone(), so_far }, answer.into_bytes())
+    }
+
+    /// The credential that the client has to prove.
+    pub(super) const fn credential(&self) -> &ScramCredential {
+        &self.credential
     }
 
     /// Checks the last message. Returns the broker's own proof.
@@ -261,9 +307,11 @@ impl ScramExchange {
         let mut fields = without_proof.split(',');
         let binding =
             fields.next().and_then(|field| field.strip_prefix("c=")).ok_or(ScramError::Malformed)?;
-        if !BASE64.decode(binding).is_ok_and(|header| header.starts_with(b"n,") || header.starts_with(b"y,"))
-        {
-            return Err(ScramError::Unsupported);
+        // The proof covers the header only through this copy. Some clients leave out the authorization id
+        // here, which can only be the user's own name.
+        let copy = BASE64.decode(binding).map_err(|_| ScramError::Malformed)?;
+        if copy != self.header.as_bytes() && copy != format!("{},,", &self.header[..1]).as_bytes() {
+            return Err(ScramError::Malformed);
         }
         // librdkafka before 2.6.1 puts its own part in front once more. The broker's part is what stops
         // replays.
@@ -352,8 +400,32 @@ mod tests {
         assert_eq!(user("n,a=root,n=joe,r=x"), Err(ScramError::Unsupported));
         assert_eq!(user("p=tls-unique,,n=joe,r=x"), Err(ScramError::Unsupported));
         assert_eq!(user("n,,n=joe,r=x,tokenauth=true"), Err(ScramError::Unsupported));
-        for malformed in ["", "n,,", "n,,n=joe", "n,,n=,r=x", "n,,n=a=2c,r=x", "n,,r=x,n=joe"] {
+        assert_eq!(user("n,,n=joe,r=x,,tokenauth=true"), Err(ScramError::Unsupported));
+        assert_eq!(user("y,,n=joe,r=x,trace=1"), Ok("joe".to_owned()));
+        for malformed in [
+            "",
+            "n,,",
+            "x,,n=joe,r=x",
+            "n,root,n=joe,r=x",
+            "n,,n=a\0,r=x",
+            "n,,n=joe",
+            "n,,n=,r=x",
+            "n,,n=a=2c,r=x",
+            "n,,r=x,n=joe",
+        ] {
             assert_eq!(user(malformed), Err(ScramError::Malformed), "{malformed}");
         }
+    }
+
+    #[test]
+    fn the_last_message_repeats_the_header_of_the_first() {
+        let credential = ScramCredential::of_password(ScramHash::Sha256, "secret", vec![7; SALT_BYTES], 4096);
+        let finish = |header: &str| {
+            let first = ClientFirst::read(format!("{header}n=user,r=ours").as_bytes()).unwrap();
+            let (exchange, _) = ScramExchange::begin(&first, credential.clone(), "theirs");
+            exchange.finish(last(&exchange, "secret", "ourstheirs").as_bytes()).map(|_| ())
+        };
+        assert_eq!((finish("n,,"), finish("n,a=user,")), (Ok(()), Ok(())));
+        assert_eq!(finish("y,,"), Err(ScramError::Malformed));
     }
 }

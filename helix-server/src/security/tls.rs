@@ -5,21 +5,33 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use arc_swap::ArcSwap;
-use rustls::pki_types::pem::PemObject;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use thiserror::Error;
+use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::Decode;
+use x509_cert::der::asn1::ObjectIdentifier;
+use x509_cert::ext::pkix::ExtendedKeyUsage;
 
+use super::certificate_advice::{REISSUE, explained};
+use super::pem;
+use super::subject::Subject;
 use crate::config::listeners::{ClientAuth, TlsFiles};
+use crate::secrets;
+
+/// How much the clock of an authority may be ahead.
+const CLOCK_SKEW_S: u64 = 300;
+const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
+const ANY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 
 /// The files of a TLS listener can't be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// A file can't be read.
-    #[error("can't read {}: {source}", path.display())]
+    #[error("can't read {}: {source}", secrets::hidden_in(&path.display().to_string()))]
     Io {
         /// The file.
         path: PathBuf,
@@ -27,7 +39,7 @@ pub enum TlsError {
         source: io::Error,
     },
     /// A file lacks something.
-    #[error("{} has no {what}; it must be in PEM, and a key must not be encrypted", path.display())]
+    #[error("{} has no {what} in PEM", path.display())]
     Missing {
         /// The file.
         path: PathBuf,
@@ -53,16 +65,18 @@ pub enum TlsError {
 /// The contents of all files.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Contents {
-    certificates: Vec<u8>,
+    pub(super) certificates: Vec<u8>,
     key: Vec<u8>,
     authorities: Option<Vec<u8>>,
 }
 
+/// Makes configurations from the contents of files, at a time in seconds since 1970.
+type Make<T> = dyn Fn(&TlsFiles, &Contents, u64) -> Result<T, TlsError> + Send + Sync;
+
 /// Configurations of TLS that follow their files.
 pub(super) struct Followed<T> {
     files: TlsFiles,
-    /// Makes them from the contents, at a time in seconds since 1970.
-    make: fn(&TlsFiles, &Contents, u64) -> Result<T, TlsError>,
+    make: Box<Make<T>>,
     made: ArcSwap<(Contents, T)>,
 }
 
@@ -76,11 +90,11 @@ impl<T> Followed<T> {
     pub(super) fn open(
         files: TlsFiles,
         now_s: u64,
-        make: fn(&TlsFiles, &Contents, u64) -> Result<T, TlsError>,
+        make: impl Fn(&TlsFiles, &Contents, u64) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
         let contents = read(&files)?;
         let made = make(&files, &contents, now_s)?;
-        Ok(Self { files, make, made: ArcSwap::from_pointee((contents, made)) })
+        Ok(Self { files, make: Box::new(make), made: ArcSwap::from_pointee((contents, made)) })
     }
 
     /// Reads a part of what is in force.
@@ -139,31 +153,86 @@ impl TlsIdentity {
 }
 
 /// The file itself, or the one of that name if it is a folder.
-fn within(path: &Path, name: &str) -> PathBuf {
+pub(crate) fn within(path: &Path, name: &str) -> PathBuf {
     if path.is_dir() { path.join(name) } else { path.to_owned() }
 }
 
 fn read(files: &TlsFiles) -> Result<Contents, TlsError> {
-    let read = |path: PathBuf| std::fs::read(&path).map_err(|source| TlsError::Io { path, source });
+    let read = |inline: &Option<String>, store: &Path, name: &str| match inline {
+        Some(text) => Ok(text.clone().into_bytes()),
+        None => {
+            let path = within(store, name);
+            std::fs::read(&path).map_err(|source| TlsError::Io { path, source })
+        }
+    };
+    let authorities = files.trust_store.as_ref().map(|path| read(&files.inline.trust_store, path, "ca.crt"));
     Ok(Contents {
-        certificates: read(within(&files.key_store, "tls.crt"))?,
-        key: read(within(&files.key_store, "tls.key"))?,
-        authorities: files.trust_store.as_ref().map(|path| read(within(path, "ca.crt"))).transpose()?,
+        certificates: read(&files.inline.key_store, &files.key_store, "tls.crt")?,
+        key: read(&files.inline.key_store, &files.key_store, "tls.key")?,
+        authorities: authorities.transpose()?,
     })
 }
 
-fn unusable(path: &Path, error: &dyn fmt::Display) -> TlsError {
+pub(super) fn unusable(path: &Path, error: &dyn fmt::Display) -> TlsError {
     TlsError::Unusable { path: path.to_owned(), reason: error.to_string() }
 }
 
 fn private_key(path: &Path, contents: &Contents) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(&contents.key)
-        .map_err(|_| TlsError::Missing { path: within(path, "tls.key"), what: "private key" })
+    pem::private_key(&contents.key).map_err(|reason| unusable(&within(path, "tls.key"), &reason))
 }
 
-fn versions(files: &TlsFiles) -> &'static [&'static SupportedProtocolVersion] {
-    static ONLY_TLS13: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
-    if files.only_tls13 { ONLY_TLS13 } else { rustls::ALL_VERSIONS }
+fn versions(files: &TlsFiles) -> Vec<&'static SupportedProtocolVersion> {
+    let all = [(&rustls::version::TLS13, files.only_tls12), (&rustls::version::TLS12, files.only_tls13)];
+    all.into_iter().filter(|(_, is_refused)| !is_refused).map(|(version, _)| version).collect()
+}
+
+/// The algorithms with these cipher suites, as far as Helix has them; with all if none is named.
+pub(crate) fn provider(cipher_suites: &[String]) -> Arc<CryptoProvider> {
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.cipher_suites.retain(|suite| {
+        let name = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+        cipher_suites.is_empty() || cipher_suites.contains(&name)
+    });
+    Arc::new(provider)
+}
+
+/// What the node's own certificate says about itself.
+pub(super) struct OwnCertificate {
+    /// From when and until when it is valid, in seconds since 1970.
+    pub(super) valid_s: std::ops::Range<u64>,
+    pub(super) is_self_signed: bool,
+}
+
+/// Checks that clients can accept a certificate as that of a server.
+pub(super) fn check_own(
+    store: &Path,
+    chain: &[CertificateDer<'_>],
+    now_s: u64,
+) -> Result<OwnCertificate, TlsError> {
+    let path = within(store, "tls.crt");
+    let Some(own) = chain.first() else { return Err(TlsError::Missing { path, what: "certificate" }) };
+    let own = CertificateInner::<Raw>::from_der(own).map_err(|error| unusable(&path, &error))?;
+    let own = own.tbs_certificate();
+    let [from_s, until_s] =
+        [own.validity().not_before, own.validity().not_after].map(|time| time.to_unix_duration().as_secs());
+    let usages = own.get_extension::<ExtendedKeyUsage>().map_err(|error| unusable(&path, &error))?;
+    let fault = if until_s <= now_s {
+        return Err(TlsError::Expired { path });
+    } else if from_s > now_s + CLOCK_SKEW_S {
+        format!("it is valid only from {}: check the clocks", own.validity().not_before)
+    } else if own.version() != Version::V3 {
+        format!("it has X.509 version {}, and Helix needs version 3: {REISSUE}", own.version() as u8 + 1)
+    } else if usages
+        .is_some_and(|(_, usages)| !usages.0.iter().any(|usage| [SERVER_AUTH, ANY_USAGE].contains(usage)))
+    {
+        format!("its extended key usage lacks serverAuth: {REISSUE}")
+    } else {
+        return Ok(OwnCertificate {
+            valid_s: from_s..until_s,
+            is_self_signed: own.issuer() == own.subject(),
+        });
+    };
+    Err(unusable(&path, &fault))
 }
 
 /// The configuration of a server with these files, and when its certificate expires.
@@ -173,50 +242,37 @@ pub(super) fn server_config(
     now_s: u64,
 ) -> Result<(ServerConfig, u64), TlsError> {
     let path = &files.key_store;
-    let chain = certificates(&contents.certificates);
-    let Some(own) = chain.first() else {
-        return Err(TlsError::Missing { path: within(path, "tls.crt"), what: "certificate" });
-    };
-    let own = x509_cert::Certificate::from_der(own).map_err(|error| unusable(path, &error))?;
-    let expires_s = own.tbs_certificate().validity().not_after.to_unix_duration().as_secs();
-    if expires_s <= now_s {
-        return Err(TlsError::Expired { path: within(path, "tls.crt") });
-    }
+    let chain = pem::certificates(&contents.certificates);
+    let expires_s = check_own(path, &chain, now_s)?.valid_s.end;
     let key = private_key(path, contents)?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(versions(files))
-        .map_err(|error| unusable(path, &error))?;
+    let builder = ServerConfig::builder_with_provider(provider(&files.cipher_suites))
+        .with_protocol_versions(&versions(files))
+        .map_err(|_| unusable(path, &"no suite of ssl.cipher.suites fits ssl.enabled.protocols"))?;
     let builder = match verifier(files, contents)? {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
     };
     // Each configuration has its own session store, so no session outlives an authority that is removed.
-    let config = builder.with_single_cert(chain, key).map_err(|error| unusable(path, &error))?;
+    let config = builder.with_single_cert(chain, key).map_err(|error| unusable(path, &explained(&error)))?;
     Ok((config, expires_s))
 }
 
 /// The configuration of a client that shows the same certificate, and trusts the same authorities.
 pub(super) fn client_config(files: &TlsFiles, contents: &Contents) -> Result<ClientConfig, TlsError> {
     let path = &files.key_store;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(versions(files))
+    ClientConfig::builder_with_provider(provider(&files.cipher_suites))
+        .with_protocol_versions(&versions(files))
         .map_err(|error| unusable(path, &error))?
         .with_root_certificates(authorities(files, contents)?)
-        .with_client_auth_cert(certificates(&contents.certificates), private_key(path, contents)?)
+        .with_client_auth_cert(pem::certificates(&contents.certificates), private_key(path, contents)?)
         .map_err(|error| unusable(path, &error))
 }
 
-fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect()
-}
-
 /// The authorities that sign the certificates of the other side.
-fn authorities(files: &TlsFiles, contents: &Contents) -> Result<RootCertStore, TlsError> {
+pub(super) fn authorities(files: &TlsFiles, contents: &Contents) -> Result<RootCertStore, TlsError> {
     let path = files.trust_store.as_ref().unwrap_or(&files.key_store);
     let mut roots = RootCertStore::empty();
-    for authority in certificates(contents.authorities.as_deref().unwrap_or_default()) {
+    for authority in pem::certificates(contents.authorities.as_deref().unwrap_or_default()) {
         roots.add(authority).map_err(|error| unusable(path, &error))?;
     }
     if roots.is_empty() {
@@ -229,9 +285,8 @@ fn verifier(files: &TlsFiles, contents: &Contents) -> Result<Option<Arc<dyn Clie
     if files.client_auth == ClientAuth::None {
         return Ok(None);
     }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let roots = Arc::new(authorities(files, contents)?);
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, provider);
+    let builder = WebPkiClientVerifier::builder_with_provider(roots, provider(&[]));
     let builder = match files.client_auth {
         ClientAuth::Required => builder,
         _ => builder.allow_unauthenticated(),
@@ -242,6 +297,5 @@ fn verifier(files: &TlsFiles, contents: &Contents) -> Result<Option<Arc<dyn Clie
 /// The subject of a certificate, as Java writes it.
 #[must_use]
 pub fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    Some(certificate.tbs_certificate().subject().to_string())
+    Subject::of_certificate(certificate).ok().map(|subject| subject.name)
 }

@@ -9,7 +9,13 @@ use std::{fmt, io};
 use arc_swap::ArcSwap;
 use thiserror::Error;
 
-use super::scram::{CredentialError, DEFAULT_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
+use super::principal::Principal;
+use super::scram::{CredentialError, ScramCredential, ScramHash};
+use super::stand_in::{SaltSecret, StandIn};
+use crate::text_file;
+
+/// Begins the reason why the cluster can't change or delete a user. Commands recognize it.
+pub(crate) const IN_USERS_FILE: &str = "the users file has this user";
 
 /// The users file can't be used.
 #[derive(Debug, Error)]
@@ -42,10 +48,32 @@ type Credentials = BTreeMap<String, Vec<ScramCredential>>;
 
 /// All users: those of the users file, and those that the cluster stores. The file wins, so that an
 /// administrator who is locked out can add a line.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct Users {
     file: Arc<Credentials>,
     stored: Arc<Credentials>,
+    secret: SaltSecret,
+}
+
+impl Default for Users {
+    fn default() -> Self {
+        Self { file: Arc::default(), stored: Arc::default(), secret: SaltSecret::random() }
+    }
+}
+
+impl PartialEq for Users {
+    fn eq(&self, other: &Self) -> bool {
+        self.file == other.file && self.stored == other.stored
+    }
+}
+
+impl Eq for Users {}
+
+/// A user with the credentials that were in force at a login.
+#[derive(Clone, Debug)]
+pub(crate) struct ProvenUser {
+    pub(crate) principal: Principal,
+    credentials: Vec<ScramCredential>,
 }
 
 impl fmt::Debug for Users {
@@ -70,13 +98,19 @@ impl Users {
             known.retain(|one| one.hash != credential.hash);
             known.push(credential);
         }
-        Ok(Self { file: Arc::new(users), stored: Arc::default() })
+        Ok(Self { file: Arc::new(users), ..Self::default() })
     }
 
     /// These users and those that the cluster stores.
     #[must_use]
     pub fn and(&self, stored: &Arc<Credentials>) -> Self {
-        Self { file: Arc::clone(&self.file), stored: Arc::clone(stored) }
+        Self { file: Arc::clone(&self.file), stored: Arc::clone(stored), secret: self.secret }
+    }
+
+    /// The same users, with the cluster's secret for the salts of unknown names.
+    #[must_use]
+    pub fn with_secret(self, secret: SaltSecret) -> Self {
+        Self { secret, ..self }
     }
 
     /// Number of users in the file.
@@ -95,35 +129,65 @@ impl Users {
         self.credentials(name).is_some()
     }
 
-    /// A secret that is the same on all nodes with the same users.
-    fn secret(&self) -> &[u8] {
-        let first = self.file.values().chain(self.stored.values()).flatten().next();
-        first.map(ScramCredential::secret).unwrap_or_default()
+    /// Whether there is no user at all.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.file.is_empty() && self.stored.is_empty()
     }
 
-    /// The credential of a user. An unknown user gets one that no password fits, with a salt that is the same
-    /// at each attempt and on each node. Otherwise a login would tell who exists.
-    pub(super) fn credential(&self, name: &str, hash: ScramHash) -> ScramCredential {
-        let known = self.credentials(name).into_iter().flatten().find(|one| one.hash == hash);
-        known.cloned().unwrap_or_else(|| self.invented(name, hash))
+    /// Whether the users file has this user. Stored credentials of the name then have no effect.
+    pub(crate) fn is_in_file(&self, name: &str) -> bool {
+        self.file.contains_key(name)
     }
 
-    fn invented(&self, name: &str, hash: ScramHash) -> ScramCredential {
-        let derive = |what: &str| hash.hmac(self.secret(), format!("{what}:{name}").as_bytes());
-        let mut salt = derive("salt");
-        salt.truncate(SALT_BYTES);
-        // The keys of a random text, so that no password fits.
-        ScramCredential::of_salted(hash, &derive("password"), salt, DEFAULT_ITERATIONS)
+    /// The credential of a user for one mechanism.
+    pub(super) fn credential(&self, name: &str, hash: ScramHash) -> Option<&ScramCredential> {
+        self.credentials(name)?.iter().find(|one| one.hash == hash)
+    }
+
+    pub(super) fn stand_in(&self, name: &str, hash: ScramHash) -> StandIn {
+        StandIn::new(&self.secret, name, hash, self.file.values().chain(self.stored.values()).flatten())
     }
 
     /// Whether this is the password of the user. Takes some milliseconds, for unknown users too.
     pub(super) fn has_password(&self, name: &str, password: &str) -> bool {
+        let usual = self.file.values().chain(self.stored.values()).find_map(|known| known.last());
+        let hash = usual.map_or(ScramHash::Sha512, |credential| credential.hash);
+        let StandIn { salt, iterations } = self.stand_in(name, hash);
         match self.credentials(name).and_then(|known| known.last()) {
             Some(credential) => credential.is_of(password),
             None => {
-                let _never = self.invented(name, ScramHash::Sha512).is_of(password);
+                std::hint::black_box(hash.salted(password, &salt, iterations));
                 false
             }
+        }
+    }
+
+    /// Remembers a user whose password has just been checked against these users.
+    pub(crate) fn proven(&self, principal: Principal) -> ProvenUser {
+        let credentials = self.credentials(principal.name()).cloned().unwrap_or_default();
+        ProvenUser { principal, credentials }
+    }
+
+    /// Whether the user still exists, perhaps with another password. A new user of the name does not count.
+    pub(crate) fn still_has(&self, user: &ProvenUser) -> bool {
+        let mut now = self.credentials(user.principal.name()).into_iter().flatten();
+        // A node that loads its metadata from a snapshot can only compare the credentials.
+        now.any(|now| user.credentials.iter().any(|then| now.shares_account(then) || now == then))
+    }
+
+    /// Whether the user still exists, and no password has changed.
+    pub(crate) fn has_unchanged(&self, user: &ProvenUser) -> bool {
+        self.credentials(user.principal.name()).is_some_and(|now| {
+            *now == user.credentials
+                && now.iter().zip(&user.credentials).all(|(now, then)| now.shares_account(then))
+        })
+    }
+
+    /// Marks the users that `earlier` has too as the same ones.
+    fn succeed(&mut self, earlier: &Self) {
+        for (name, credentials) in Arc::make_mut(&mut self.file) {
+            let earlier = earlier.file.get(name).map_or(&[][..], Vec::as_slice);
+            credentials.iter_mut().for_each(|credential| credential.succeed(earlier));
         }
     }
 }
@@ -173,9 +237,10 @@ impl UserDirectory {
     /// As [`Self::open`].
     pub fn reload(&self) -> Result<bool, UsersError> {
         let Some(path) = &self.path else { return Ok(false) };
-        let users = read(path)?;
-        let changed = **self.users.load() != users;
+        let (mut users, earlier) = (read(path)?, self.users.load());
+        let changed = **earlier != users;
         if changed {
+            users.succeed(&earlier);
             self.users.store(users.into());
         }
         Ok(changed)
@@ -184,13 +249,14 @@ impl UserDirectory {
 
 fn read(path: &Path) -> Result<Users, UsersError> {
     let text =
-        std::fs::read_to_string(path).map_err(|source| UsersError::Io { path: path.to_owned(), source })?;
+        text_file::read_exact(path).map_err(|source| UsersError::Io { path: path.to_owned(), source })?;
     Users::parse(path, &text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::security::scram::SALT_BYTES;
 
     fn of(name: &str, password: &str, hash: ScramHash) -> String {
         line(name, &ScramCredential::of_password(hash, password, vec![1; SALT_BYTES], 4096))
@@ -213,7 +279,7 @@ mod tests {
         assert_eq!(users.in_file(), 1);
         assert!(users.has_password("a:b", "new") && !users.has_password("a:b", "old"));
         assert!(!users.has_password("a", "new"));
-        assert!(users.credential("a:b", ScramHash::Sha256).is_of("new"));
+        assert!(users.credential("a:b", ScramHash::Sha256).unwrap().is_of("new"));
     }
 
     #[test]
@@ -222,14 +288,24 @@ mod tests {
         assert!(parse(&text).unwrap_err().to_string().starts_with("users:2: not a user"));
     }
 
-    /// Otherwise the answers to a login would tell which users exist.
     #[test]
-    fn an_unknown_user_gets_the_same_salt_at_each_attempt() {
-        let users = parse(&of("alice", "x", ScramHash::Sha256)).unwrap();
-        let salt = |name: &str| users.credential(name, ScramHash::Sha256).salt;
-        assert_eq!(salt("bob"), salt("bob"));
-        assert_ne!(salt("bob"), salt("carol"));
-        assert_eq!(salt("bob").len(), SALT_BYTES);
+    fn a_login_outlives_a_new_password_but_not_its_user() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let directory = UserDirectory::open(Some(file.path())).unwrap();
+        let with = |users: &[(&str, &str)]| {
+            let lines: Vec<_> =
+                users.iter().map(|(name, password)| of(name, password, ScramHash::Sha256)).collect();
+            // As an editor of Windows or of an old Mac saves it.
+            std::fs::write(file.path(), format!("\u{feff}{}", lines.join("\r"))).unwrap();
+            directory.reload().unwrap();
+            directory.users()
+        };
+        let alice = with(&[("alice", "first")]).proven(Principal::user("alice"));
+        let counts = |users: Arc<Users>| (users.still_has(&alice), users.has_unchanged(&alice));
+        assert_eq!(counts(with(&[("alice", "first"), ("bob", "x")])), (true, true));
+        assert_eq!(counts(with(&[("alice", "second")])), (true, false));
+        assert_eq!(counts(with(&[("bob", "x")])), (false, false));
+        assert_eq!(counts(with(&[("alice", "third")])), (false, false));
     }
 
     #[test]

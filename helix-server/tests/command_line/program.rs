@@ -38,9 +38,10 @@ impl Ran {
     }
 }
 
-/// The program, which must not see the environment of the tests.
+/// The program, which must not see the environment of the tests. `HELIX_SERVER_BIN` names another build.
 pub(crate) fn program(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_helix-server"));
+    let built = || env!("CARGO_BIN_EXE_helix-server").into();
+    let mut command = Command::new(std::env::var_os("HELIX_SERVER_BIN").unwrap_or_else(built));
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("HELIX_") || name == "RUST_LOG" {
             command.env_remove(name);

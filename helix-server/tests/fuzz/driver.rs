@@ -20,6 +20,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::record_batches::TARGET,
         targets::peer_frames::TARGET,
         targets::logins::TARGET,
+        targets::credentials::TARGET,
         targets::node_files::TARGET,
     ])
 });

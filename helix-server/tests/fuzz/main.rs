@@ -42,3 +42,8 @@ fn node_files() {
 fn logins() {
     replay(&targets::logins::TARGET);
 }
+
+#[test]
+fn credentials() {
+    replay(&targets::credentials::TARGET);
+}

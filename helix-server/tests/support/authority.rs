@@ -25,9 +25,19 @@ impl Authority {
 
     /// A key and a certificate with this name, in PEM.
     pub(crate) fn sign(&self, name: &str) -> (String, String) {
+        self.sign_with(name, |_| ())
+    }
+
+    /// The same after a change of its fields.
+    pub(crate) fn sign_with(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> (String, String) {
         let mut params = CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap();
         params.distinguished_name.push(DnType::OrganizationName, "Example");
         params.distinguished_name.push(DnType::CommonName, name);
+        change(&mut params);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         (key.serialize_pem(), certificate.pem())

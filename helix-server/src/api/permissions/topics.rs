@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::ResponseError::{InvalidRequest, TopicAuthorizationFailed};
+use kafka_protocol::ResponseError::{InvalidRequest, TopicAuthorizationFailed, UnknownTopicId};
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::delete_records_response::{
@@ -31,6 +31,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::super::delete_topics;
 use super::super::rights::Rights;
 use super::{Checked, Restricted, message, take};
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
@@ -51,8 +52,12 @@ impl Restricted for MetadataRequest {
         // A topic that doesn't exist may be created, so it must not reach the handler.
         let mut missing = Vec::new();
         if let Some(topics) = &mut self.topics {
+            // A topic that is deleted after this check must not come back without the right to create it.
+            let is_missing = |name: &TopicName| rights.image.topic_named(name).is_none();
+            self.allow_auto_topic_creation &= rights.creates_on_first_use()
+                && topics.iter().filter_map(|topic| topic.name.as_ref()).any(is_missing);
             missing = take(topics, |topic| match &topic.name {
-                Some(name) if rights.image.topic_named(name).is_none() => {
+                Some(name) if is_missing(name) => {
                     rights.topic(Operation::Describe, name)
                         && (!self.allow_auto_topic_creation || rights.create_topic(name))
                 }
@@ -168,6 +173,9 @@ impl Restricted for OffsetForLeaderEpochRequest {
     type Response = OffsetForLeaderEpochResponse;
 
     fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
+        if rights.has_on_cluster(Operation::ClusterAction) {
+            return Checked::ALLOWED;
+        }
         let denied = take(&mut self.topics, |topic| rights.topic(Operation::Describe, &topic.topic));
         Checked::with(denied, |response: &mut Self::Response, denied| {
             response.topics.extend(denied.into_iter().map(|topic| {
@@ -246,12 +254,17 @@ impl Restricted for DeleteTopicsRequest {
     type Response = DeleteTopicsResponse;
 
     fn check(&mut self, rights: &Rights, version: i16) -> Checked<Self::Response> {
-        let names = take(&mut self.topic_names, |name| rights.topic(Operation::Delete, name));
+        let names = take(&mut self.topic_names, |name| rights.delete_topic(name));
         let name_of = |id: Uuid| rights.image.topic(id).map(|topic| topic.name.clone());
+        // The handler may see a newer image, in which an unknown id belongs to a topic.
+        let unknown = take(&mut self.topics, |topic| {
+            topic.name.is_some() || topic.topic_id.is_nil() || name_of(topic.topic_id).is_some()
+        });
+        let unknown: BTreeSet<Uuid> = unknown.into_iter().map(|topic| topic.topic_id).collect();
         let states = take(&mut self.topics, |topic| {
             let name =
                 topic.name.as_ref().map(|name| name.as_str().to_owned()).or_else(|| name_of(topic.topic_id));
-            name.is_none_or(|name| rights.topic(Operation::Delete, &name))
+            name.is_none_or(|name| rights.delete_topic(&name))
         });
         let by_state = states.into_iter().map(|topic| {
             // The name of an id is told only to those who may describe the topic.
@@ -264,7 +277,13 @@ impl Restricted for DeleteTopicsRequest {
         });
         let denied: BTreeSet<(Option<TopicName>, Uuid)> =
             names.into_iter().map(|name| (Some(name), Uuid::nil())).chain(by_state).collect();
-        Checked::with(denied.into_iter().collect(), move |response: &mut Self::Response, denied| {
+        Checked::amended(move |response: &mut Self::Response| {
+            response.responses.extend(unknown.into_iter().map(|topic_id| {
+                let unknown = DeletableTopicResult::default().with_name(None).with_topic_id(topic_id);
+                unknown
+                    .with_error_code(UnknownTopicId.code())
+                    .with_error_message(Some(delete_topics::NOT_HOSTED.into()))
+            }));
             response.responses.extend(denied.into_iter().map(|(name, topic_id)| {
                 let denied = DeletableTopicResult::default().with_name(name);
                 let denied = denied.with_error_code(TopicAuthorizationFailed.code());

@@ -10,6 +10,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::table::Table;
 use crate::security::acl::{Operation, PatternKind, Permission, ResourceKind};
+use crate::security::host;
 
 /// Matches every value of a filter.
 const ANY: i8 = 1;
@@ -34,8 +35,16 @@ impl ListArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let response = cluster.any(&self.request(), 1..=3).await?;
         check("the ACLs", response.error_code, response.error_message.as_ref())?;
-        let mut table =
-            Table::new(&["resource", "name", "pattern", "user", "host", "operation", "permission"]);
+        let mut table = Table::new(&[
+            "resource",
+            "name",
+            "pattern",
+            "user",
+            "host",
+            "operation",
+            "permission",
+            "warning",
+        ]);
         for resource in &response.resources {
             for acl in &resource.acls {
                 table.row([
@@ -46,9 +55,13 @@ impl ListArgs {
                     acl.host.as_str().into(),
                     Operation::of_code(acl.operation).map(Operation::word).into(),
                     Permission::of_code(acl.permission_type).map(permission_word).into(),
+                    host::never_matches(&acl.host)
+                        .map(|reason| format!("the host never matches: {reason}"))
+                        .into(),
                 ]);
             }
         }
+        table.drop_last_column_if_empty();
         Ok(output.table(&table)?)
     }
 

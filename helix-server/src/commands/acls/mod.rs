@@ -27,6 +27,7 @@ impl AclsAction {
         match self {
             Self::List(args) => args.run(&mut connection.connect().await?, &mut output).await,
             Self::Add(args) => {
+                args.check_host()?;
                 let rules = args.rules()?;
                 change::add(&rules, &mut connection.connect().await?, &mut output).await
             }

@@ -5,6 +5,7 @@ use clap::Args;
 use crate::commands::arguments::at_least_one;
 use crate::commands::failure::Failure;
 use crate::security::acl::{Acl, CLUSTER, Operation, PatternKind, Permission, ResourceKind};
+use crate::security::host;
 
 /// What `kafka-acls --producer` grants for each topic.
 const PRODUCER: [Operation; 3] = [Operation::Write, Operation::Describe, Operation::Create];
@@ -22,7 +23,7 @@ pub struct RulesArgs {
     /// Deny this user, whatever other ACLs allow; can be repeated
     #[arg(long, value_name = "USER")]
     deny_principal: Vec<String>,
-    /// The address of the client, or * for all
+    /// One IP address of the client, or * for all
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
     /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, IdempotentWrite,
@@ -68,6 +69,16 @@ pub(super) fn principal(text: &str) -> String {
 }
 
 impl RulesArgs {
+    /// Refuses a host with which new ACLs would have no effect.
+    pub(super) fn check_host(&self) -> Result<(), Failure> {
+        match host::never_matches(&self.host) {
+            Some(reason) => {
+                Err(Failure::new(format!("--host {:?} never matches a client: {reason}", self.host)))
+            }
+            None => Ok(()),
+        }
+    }
+
     /// All ACLs: each user with each operation on each resource.
     pub(super) fn rules(&self) -> Result<Vec<Acl>, Failure> {
         let of_kind = |kind, names: &[String]| names.iter().map(move |name| (kind, name.clone())).collect();

@@ -13,6 +13,8 @@ use serde_json::Value;
 use super::failure::Failure;
 use super::output::Output;
 use crate::config::ServerConfig;
+use crate::env::Env;
+use crate::node;
 
 /// Checks the machine for a node with this configuration. Returns whether the node can run well.
 ///
@@ -35,6 +37,13 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
     findings.extend(warnings.map(|note| Finding::warning("configuration", note.text.clone(), "change it")));
     if findings.is_empty() {
         findings.push(Finding::ok("configuration", "valid".to_owned()));
+    }
+    if let Err(error) = node::check_files(&Env::real(), config) {
+        findings.push(Finding::problem(
+            "security",
+            error.to_string(),
+            "the node does not start with this file",
+        ));
     }
     findings.push(machine::open_files(config.broker.max_connections as u64));
     findings.push(machine::memory(config.broker.memory_bytes as u64));

@@ -1,27 +1,30 @@
-//! Reads the login of Java clients: `sasl.jaas.config`.
+//! Reads `sasl.jaas.config`, in which Kafka's brokers and Java clients have their logins.
 
-/// User and password of a login, as far as they are given.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Jaas {
-    pub(super) username: Option<String>,
-    pub(super) password: Option<String>,
+/// `MODULE required name="value" ...;`
+#[derive(Default)]
+pub(crate) struct Jaas {
+    /// The class of the login module, without its package.
+    pub(crate) module: String,
+    pub(crate) options: Vec<(String, String)>,
 }
 
-/// Reads `MODULE required username="alice" password="...";`.
-pub(super) fn parse(text: &str) -> Jaas {
-    let mut jaas = Jaas::default();
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('=') {
-        let name = before.rsplit(|c: char| c.is_whitespace() || c == ';').find(|word| !word.is_empty());
-        let (value, after) = value(after.trim_start());
-        match name {
-            Some("username") => jaas.username = Some(value),
-            Some("password") => jaas.password = Some(value),
-            _ => {}
+impl Jaas {
+    pub(crate) fn parse(text: &str) -> Self {
+        let class = text.split_whitespace().next().unwrap_or_default();
+        let module = class.rsplit('.').next().unwrap_or_default().to_owned();
+        let (mut options, mut rest) = (Vec::new(), text);
+        while let Some((before, after)) = rest.split_once('=') {
+            let name = before.rsplit(|c: char| c.is_whitespace() || c == ';').find(|word| !word.is_empty());
+            let (value, after) = value(after.trim_start());
+            options.extend(name.map(|name| (name.to_owned(), value)));
+            rest = after;
         }
-        rest = after;
+        Self { module, options }
     }
-    jaas
+
+    pub(crate) fn option(&self, name: &str) -> Option<String> {
+        self.options.iter().rfind(|(known, _)| known == name).map(|(_, value)| value.clone())
+    }
 }
 
 /// The value at the start of `text`, and what follows it.
@@ -48,8 +51,8 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> (Option<String>, Option<String>) {
-        let Jaas { username, password } = parse(text);
-        (username, password)
+        let jaas = Jaas::parse(text);
+        (jaas.option("username"), jaas.option("password"))
     }
 
     #[test]

@@ -1,0 +1,73 @@
+//! Properties of a secured Kafka that Helix has no use for: those of Java, and of the brokers' logins to each
+//! other. They are accepted where ignoring them opens nothing.
+
+use super::access::{self, Access};
+use super::jaas::Jaas;
+use super::listeners::ListenerConfig;
+use super::{ConfigError, Given, Note};
+
+/// Login modules that check nothing but what Helix checks too.
+const MODULES: [&str; 3] = ["ScramLoginModule", "PlainLoginModule", "OAuthBearerLoginModule"];
+
+pub(super) const OPEN_PEERS: &str = "Helix's nodes connect to each other on --peer-listen, which is open to everyone who \
+     reaches it: set helix.peer.security=tls, with the certificates that it needs";
+
+/// What the node protects.
+pub(super) struct Protection<'a> {
+    pub(super) listeners: &'a [ListenerConfig],
+    /// The names of Kafka's controller listeners.
+    pub(super) controllers: &'a [&'a str],
+    /// Whether there are other nodes, and no TLS between them.
+    pub(super) has_open_peers: bool,
+}
+
+impl Protection<'_> {
+    /// What to say about a property that no listener has used. `None` if it is not one of these.
+    pub(super) fn judge(&self, given: &Given) -> Option<Result<Note, ConfigError>> {
+        let Some(Access::Restricted(access::UNUSED)) = access::of(&given.name, &given.value) else {
+            return None;
+        };
+        let refused = |reason: &str| {
+            Err(ConfigError::Refused { place: given.place.clone(), reason: reason.to_owned() })
+        };
+        let ignored = |why: &str| Ok(Note::info(format!("{}: it has no effect: {why}", given.place)));
+        let listener = given.name.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
+        let is_named = |name: &str| listener.is_some_and(|listener| listener.eq_ignore_ascii_case(name));
+        let is_secured = |one: &ListenerConfig| one.protocol.has_login() || one.protocol.has_tls();
+        let secured: Vec<_> = self.listeners.iter().filter(|one| is_secured(one)).collect();
+        if secured.is_empty() {
+            return None;
+        }
+        if given.name == "security.inter.broker.protocol"
+            || self.controllers.iter().any(|name| is_named(name))
+        {
+            let why = "helix.peer.security protects the connections between nodes";
+            return Some(if self.has_open_peers { refused(OPEN_PEERS) } else { ignored(why) });
+        }
+        let mut meant = secured.into_iter().filter(|one| listener.is_none() || is_named(&one.name));
+        if given.name.ends_with("sasl.jaas.config") {
+            return meant.any(|one| one.protocol.has_login()).then(|| jaas(given));
+        }
+        let is_harmless = meant.next().is_some() && access::is_of_java_brokers(&given.name);
+        is_harmless.then(|| ignored("only Kafka's brokers need it"))
+    }
+}
+
+fn jaas(given: &Given) -> Result<Note, ConfigError> {
+    let Jaas { module, options } = Jaas::parse(&given.value);
+    if !MODULES.contains(&module.as_str()) {
+        let reason = format!("Helix runs no login modules, and has the rules of {} only", MODULES.join(", "));
+        return Err(ConfigError::Refused { place: given.place.clone(), reason });
+    }
+    Ok(match options.iter().any(|(name, _)| name.starts_with("user_")) {
+        true => Note::warning(format!(
+            "{}: Helix takes no users from its options user_NAME: add each with `helix-server user NAME` to \
+             helix.users.file",
+            given.place
+        )),
+        false => Note::info(format!(
+            "{}: it has no effect: sasl.enabled.mechanisms chooses the logins",
+            given.place
+        )),
+    })
+}

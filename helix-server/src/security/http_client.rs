@@ -1,0 +1,201 @@
+//! Asks an identity provider over HTTP: for its keys, or for a token.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Bytes;
+use hyper::header::{self, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+use super::{certificate_advice, host, tls};
+
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+const MAX_BYTES: usize = 1 << 20;
+const MAX_REDIRECTS: usize = 5;
+
+#[derive(Debug, Error)]
+pub(crate) enum HttpError {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Http(#[from] hyper::Error),
+    #[error("the answer is {0}")]
+    Status(StatusCode),
+    #[error("{0}")]
+    Other(String),
+}
+
+fn other(reason: impl std::fmt::Display) -> HttpError {
+    HttpError::Other(reason.to_string())
+}
+
+/// A GET, or a POST if it has a form.
+#[derive(Default)]
+pub(crate) struct HttpCall<'a> {
+    pub(crate) url: &'a str,
+    /// The value of the header `Authorization`. It goes to the origin of `url` alone.
+    pub(crate) authorization: Option<String>,
+    pub(crate) form: Option<String>,
+    /// Trusted besides the authorities of the system.
+    pub(crate) authorities: &'a [CertificateDer<'static>],
+}
+
+impl HttpCall<'_> {
+    /// The body of the answer. A GET follows redirects.
+    pub(crate) async fn send(&self) -> Result<Bytes, HttpError> {
+        let sent = tokio::time::timeout(TIME_LIMIT, self.follow()).await;
+        sent.unwrap_or_else(|_| Err(other("no answer in time")))
+    }
+
+    async fn follow(&self) -> Result<Bytes, HttpError> {
+        let first: Uri = self.url.parse().map_err(other)?;
+        let mut uri = first.clone();
+        for _ in 0..=MAX_REDIRECTS {
+            let is_trusted = origin(&uri)? == origin(&first)?;
+            let response = self.ask(&uri, self.authorization.as_deref().filter(|_| is_trusted)).await?;
+            let location = response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
+            match (response.status(), location) {
+                (StatusCode::OK, _) => return Ok(response.into_body()),
+                (status, Some(location)) if status.is_redirection() && self.form.is_none() => {
+                    uri = redirected(&uri, location)?;
+                }
+                (status, _) => return Err(HttpError::Status(status)),
+            }
+        }
+        Err(other(format!("more than {MAX_REDIRECTS} redirects")))
+    }
+
+    async fn ask(&self, uri: &Uri, authorization: Option<&str>) -> Result<Response<Bytes>, HttpError> {
+        let (has_tls, host, port) = origin(uri)?;
+        let request = self.request(uri, authorization)?;
+        let stream = TcpStream::connect((host.as_str(), port)).await?;
+        if !has_tls {
+            return exchange(stream, request).await;
+        }
+        let connector = TlsConnector::from(Arc::new(self.client_config()?));
+        let stream = connector.connect(ServerName::try_from(host).map_err(other)?, stream).await;
+        exchange(stream.map_err(certificate_advice::added)?, request).await
+    }
+
+    fn request(&self, uri: &Uri, authorization: Option<&str>) -> Result<Request<Full<Bytes>>, HttpError> {
+        let authority = uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
+        let mut request = Request::builder()
+            .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
+            .header(header::HOST, authority.unwrap_or_default())
+            .header(header::USER_AGENT, "helix");
+        request = match self.form {
+            None => request.header(header::ACCEPT, "application/json, application/jwk-set+json"),
+            Some(_) => request
+                .method(Method::POST)
+                .header(header::ACCEPT, "application/json")
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded"),
+        };
+        if let Some(authorization) = authorization {
+            let value =
+                HeaderValue::from_str(authorization).map_err(|_| other("the token is not a single line"))?;
+            request = request.header(header::AUTHORIZATION, value);
+        }
+        request.body(self.form.clone().unwrap_or_default().into()).map_err(other)
+    }
+
+    fn client_config(&self) -> Result<ClientConfig, HttpError> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(self.authorities.iter().cloned());
+        if roots.is_empty() {
+            return Err(other(
+                "the system trusts no authority: install ca-certificates, or set SSL_CERT_FILE",
+            ));
+        }
+        let builder =
+            ClientConfig::builder_with_provider(tls::provider(&[])).with_safe_default_protocol_versions();
+        Ok(builder.map_err(other)?.with_root_certificates(roots).with_no_client_auth())
+    }
+}
+
+/// Whether an address has TLS, its host, and its port.
+fn origin(uri: &Uri) -> Result<(bool, String, u16), HttpError> {
+    let has_tls = match uri.scheme_str() {
+        Some("https") => true,
+        Some("http") => false,
+        _ => return Err(other("the address must begin with https:// or http://")),
+    };
+    let host = uri.host().ok_or_else(|| other("the address has no host"))?.trim_matches(['[', ']']);
+    Ok((has_tls, host.to_ascii_lowercase(), uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 })))
+}
+
+/// Whether others on the network could read what is sent to this address.
+pub(crate) fn is_exposed(url: &str) -> bool {
+    let is_own = |name: &str| name == "localhost" || host::address(name).is_some_and(|ip| ip.is_loopback());
+    let origin = url.parse().ok().and_then(|uri| origin(&uri).ok());
+    origin.is_some_and(|(has_tls, host, _)| !has_tls && !is_own(&host))
+}
+
+/// Where a redirect leads. It must not give up TLS.
+fn redirected(from: &Uri, location: &str) -> Result<Uri, HttpError> {
+    let location = location.split('#').next().unwrap_or_default();
+    let (scheme, path) = (from.scheme_str().unwrap_or_default(), from.path());
+    let base = format!("{scheme}://{}", from.authority().map_or("", |authority| authority.as_str()));
+    let has_scheme = location.split(['/', '?']).next().is_some_and(|first| first.contains(':'));
+    let to = match location.as_bytes() {
+        _ if has_scheme => location.to_owned(),
+        [b'/', b'/', ..] => format!("{scheme}:{location}"),
+        [b'/', ..] => format!("{base}{location}"),
+        [b'?', ..] => format!("{base}{path}{location}"),
+        _ => format!("{base}{}/{location}", path.rsplit_once('/').map_or("", |(folder, _)| folder)),
+    };
+    let to: Uri = to.parse().map_err(|error| other(format!("a redirect has no valid address: {error}")))?;
+    match (origin(from)?.0, origin(&to)?.0) {
+        (true, false) => {
+            Err(other("a redirect leads from https to http, where others could change the answer"))
+        }
+        _ => Ok(to),
+    }
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Bytes>, HttpError> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let answer = async move {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, MAX_BYTES).collect().await.map_err(other)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
+    };
+    // The connection does the work of the request, and may end together with it.
+    let (answer, _ended) = tokio::join!(answer, connection);
+    answer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirects_lead_anywhere_but_away_from_tls() {
+        let from: Uri = "https://login.example/realm/keys?a=b".parse().unwrap();
+        let to = |location| redirected(&from, location).map(|uri| uri.to_string()).ok();
+        for (location, expected) in [
+            ("https://other.example:8443/k#part", "https://other.example:8443/k"),
+            ("//other.example/k", "https://other.example/k"),
+            ("/k?at=12:00", "https://login.example/k?at=12:00"),
+            ("certs", "https://login.example/realm/certs"),
+            ("?v=2", "https://login.example/realm/keys?v=2"),
+        ] {
+            assert_eq!(to(location).as_deref(), Some(expected));
+        }
+        for refused in ["http://login.example/k", "HTTP://login.example/k", "file:///etc/keys", "ftp://a/b"] {
+            assert_eq!(to(refused), None, "{refused}");
+        }
+    }
+}

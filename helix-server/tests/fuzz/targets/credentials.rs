@@ -1,0 +1,47 @@
+//! What access control reads besides logins: subjects, PEM, mapping rules, hosts, keys of identity providers.
+
+use helix_server::security::principal_rules::PrincipalRules;
+use helix_server::security::subject::Subject;
+use helix_server::security::{host, jwks, pem};
+
+use crate::support::allocations::within;
+use crate::support::authority::Authority;
+use crate::support::provider::Provider;
+use crate::target::Target;
+
+pub(crate) const TARGET: Target = Target { name: "credentials", run, seeds };
+
+fn run(input: &[u8]) {
+    let Some((kind, rest)) = input.split_first() else { return };
+    let text = String::from_utf8_lossy(rest);
+    let most_bytes = 256 * input.len() + (64 << 10);
+    match kind {
+        0 => drop(within(most_bytes, || Subject::of_certificate(rest))),
+        1 => drop(within(most_bytes, || Subject::of_name(rest))),
+        2 => drop(within(most_bytes, || (pem::certificates(rest), pem::private_key(rest)))),
+        3 => drop(within(most_bytes, || jwks::read_keys(rest))),
+        4 => match host::address(&text) {
+            Some(address) => assert!(host::is_same(&text, &address.to_string())),
+            None => assert!(text == host::ANY_HOST || host::never_matches(&text).is_some()),
+        },
+        _ => {
+            let subject = Subject { name: r"CN=a\=b".to_owned(), alias: "CN=a=b".to_owned() };
+            if let Ok(rules) = PrincipalRules::parse(&format!("RULE:CN=(.*)/{text}/")) {
+                assert!(rules.principal(&subject).is_some());
+            }
+        }
+    }
+}
+
+fn seeds() -> Vec<Vec<u8>> {
+    let (key, certificate) = Authority::new().sign("alice");
+    let inputs = [
+        pem::certificates(certificate.as_bytes())[0].to_vec(),
+        b"\x30\x0c\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01a".to_vec(),
+        (key + &certificate).into_bytes(),
+        Provider::new("1").keys().to_string().into_bytes(),
+        b"fe80:0:0:0:0:0:0:1%eth0".to_vec(),
+        br"$12\/${x}".to_vec(),
+    ];
+    (0..).zip(inputs).map(|(kind, input)| [vec![kind], input].concat()).collect()
+}
