@@ -128,6 +128,7 @@ pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, 
     }
     let mut report = Report::new(pair.differences, explanations);
     report.responses = pair.responses;
+    report.without_rights = options.without_rights;
     // A client without rights does not get as far as most differences.
     report.whole = options.apis.is_empty() && !options.without_rights;
     let has_cases = |name: &String| script::APIS.iter().any(|api| api.name() == *name);

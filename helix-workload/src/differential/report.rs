@@ -9,9 +9,9 @@ use std::path::Path;
 use super::difference::Difference;
 use super::explain::{Explanation, Kind};
 
-/// The markers of the part of the page that is written here; the rest is left unchanged.
-const BEGIN: &str = "<!-- differential: begin -->";
-const END: &str = "<!-- differential: end -->";
+/// The names in the markers of the parts of the page that are written here; the rest is left unchanged.
+const WITH_RIGHTS: &str = "differential";
+const WITHOUT_RIGHTS: &str = "differential without rights";
 const NEW_PAGE: &str = "# Compatibility\n\n";
 /// The largest number of names in a cell of the table.
 const NAMES_SHOWN: usize = 3;
@@ -27,6 +27,8 @@ pub struct Report {
     pub(super) without_cases: Vec<String>,
     /// Whether the whole script was run, with all rights. Only then are unused explanations reported.
     pub(super) whole: bool,
+    /// Whether the client had no rights.
+    pub(super) without_rights: bool,
     explained: Vec<(Explanation, Vec<Difference>)>,
     unexplained: Vec<Difference>,
 }
@@ -41,7 +43,14 @@ impl Report {
                 None => unexplained.push(difference),
             }
         }
-        Self { responses: 0, without_cases: Vec::new(), whole: true, explained, unexplained }
+        Self {
+            responses: 0,
+            without_cases: Vec::new(),
+            whole: true,
+            without_rights: false,
+            explained,
+            unexplained,
+        }
     }
 
     /// The number of differences without an explanation.
@@ -60,17 +69,31 @@ impl Report {
             Err(error) if error.kind() == io::ErrorKind::NotFound => NEW_PAGE.to_owned(),
             Err(error) => return Err(error),
         };
-        fs::write(path, insert_table(&page, &self.table()))
+        let part = if self.without_rights { WITHOUT_RIGHTS } else { WITH_RIGHTS };
+        fs::write(path, insert_table(&page, part, &self.table()))
     }
 
-    fn table(&self) -> String {
-        let mut out = format!(
+    fn introduction(&self) -> String {
+        if self.without_rights {
+            return format!(
+                "## Differences for a client without rights\n\n\
+                 This section is written by `scripts/differential --without-rights`. Both nodes enforce ACLs, and the client has no right. \
+                 {} responses were compared, and {} fields differ without an explanation.\n",
+                self.responses,
+                self.unexplained.len()
+            );
+        }
+        format!(
             "## Differences from Apache Kafka\n\n\
              This section is written by `scripts/differential`, which sends the same requests to a Helix node and an Apache Kafka 4.1 node and \
              compares the responses field by field: {} responses, every version of every API below. It ignores addresses, times, random ids, \
              the wording of messages and the order of lists.\n",
             self.responses
-        );
+        )
+    }
+
+    fn table(&self) -> String {
+        let mut out = self.introduction();
         for (kind, title) in [(Kind::Gap, "To be closed"), (Kind::Deliberate, "Deliberate")] {
             let rows: Vec<String> = self
                 .explained
@@ -179,9 +202,10 @@ fn generalise(path: &str) -> String {
 }
 
 /// Inserts the table into the page, between its markers.
-fn insert_table(page: &str, table: &str) -> String {
-    let marked = format!("{BEGIN}\n{table}{END}");
-    let around = page.split_once(BEGIN).and_then(|(front, rest)| Some((front, rest.split_once(END)?.1)));
+fn insert_table(page: &str, part: &str, table: &str) -> String {
+    let (begin, end) = (format!("<!-- {part}: begin -->"), format!("<!-- {part}: end -->"));
+    let marked = format!("{begin}\n{table}{end}");
+    let around = page.split_once(&begin).and_then(|(front, rest)| Some((front, rest.split_once(&end)?.1)));
     match around {
         Some((front, back)) => format!("{front}{marked}{back}"),
         None => format!("{}\n\n{marked}\n", page.trim_end()),
@@ -200,10 +224,13 @@ mod tests {
 
     #[test]
     fn the_rest_of_a_page_is_unchanged() {
-        let once = insert_table("# Compatibility\n\nmine\n", "table\n");
+        const BEGIN: &str = "<!-- differential: begin -->";
+        const END: &str = "<!-- differential: end -->";
+        let once = insert_table("# Compatibility\n\nmine\n", WITH_RIGHTS, "table\n");
         assert_eq!(once, format!("# Compatibility\n\nmine\n\n{BEGIN}\ntable\n{END}\n"));
-        let twice = insert_table(&format!("{once}\nafter\n"), "other\n");
+        let twice = insert_table(&format!("{once}\nafter\n"), WITH_RIGHTS, "other\n");
         assert_eq!(twice, format!("# Compatibility\n\nmine\n\n{BEGIN}\nother\n{END}\n\nafter\n"));
+        assert!(insert_table(&twice, WITHOUT_RIGHTS, "denied\n").starts_with(&twice));
     }
 
     #[test]
