@@ -24,6 +24,7 @@ const ID_FROM: i16 = 6;
 const MESSAGE_FROM: i16 = 5;
 
 pub(super) const NOT_HOSTED: &str = "this server does not host this topic";
+pub(super) const NAMED_TWICE: &str = "the request names this topic more than once";
 
 /// How a client names a topic: by name, or by id.
 type TopicRef = (Option<TopicName>, Uuid);
@@ -79,7 +80,7 @@ fn check(topics: Vec<TopicRef>, image: &ClusterImage) -> Vec<(TopicRef, Option<&
         let refused = match name {
             None if id.is_nil() => Some("neither a topic name nor a topic id is given"),
             Some(_) if !id.is_nil() => Some("give either a topic name or a topic id, not both"),
-            _ if occurrence == Occurrence::First => Some("the request names this topic more than once"),
+            _ if occurrence == Occurrence::First => Some(NAMED_TWICE),
             Some(name) if by_id(name).is_some() => Some("the request names this topic by its id too"),
             _ => None,
         };

@@ -58,7 +58,7 @@ impl Connection {
                     None => {
                         "if this port uses TLS, set security.protocol=SSL or SASL_SSL in --command-config"
                     }
-                    Some(_) => "is this the port of Kafka's protocol?",
+                    Some(_) => "is this the port of Kafka's protocol? If so, the broker's log has the reason",
                 },
             };
             connection.about = connection.api_versions().await?;

@@ -68,7 +68,7 @@ async fn send(connection: &mut Connection, login: &Login, message: String) -> Re
         Login::Password { user, .. } => {
             format!("{} refuses the login of {}", connection.address(), secrets::hidden_in(user))
         }
-        Login::Token { .. } => format!("{} refuses the token", connection.address()),
+        Login::Token { .. } => format!("{} refuses the token (its log says why)", connection.address()),
     };
     check(&what, answer.error_code, answer.error_message.as_ref())?;
     Ok(answer.auth_bytes)

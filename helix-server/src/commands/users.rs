@@ -9,7 +9,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeClusterRequest,
+    DescribeUserScramCredentialsRequest,
 };
 
 use super::arguments::scram_hash;
@@ -24,6 +25,9 @@ use crate::client::topics::unknown;
 use crate::security::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramHash};
 use crate::security::users::IN_USERS_FILE;
 use crate::text_file;
+
+const FILE_WINS: &str =
+    "If that file has this user, remove the lines there, or the old password goes on working";
 
 /// The arguments of `users`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -115,12 +119,20 @@ async fn set(
 async fn check_users_files(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {
     let named = vec![UserName::default().with_name(text(user))];
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));
-    for node in cluster.nodes().keys().copied().collect::<Vec<_>>() {
+    let nodes: Vec<_> = cluster.nodes().keys().copied().collect();
+    for node in fenced_nodes(cluster).await.iter().filter(|node| !nodes.contains(node)) {
+        eprintln!(
+            "helix-server: the users file of node {node} was not checked: the node is down. {FILE_WINS}"
+        );
+    }
+    for node in nodes {
         let response = match cluster.node(node, &request, 0..=0).await {
             Ok(response) => response,
             // A node that is down must not keep an administrator from withdrawing access.
             Err(error) => {
-                eprintln!("helix-server: the users file of node {node} was not checked: {error}");
+                eprintln!(
+                    "helix-server: the users file of node {node} was not checked: {error}. {FILE_WINS}"
+                );
                 continue;
             }
         };
@@ -130,6 +142,13 @@ async fn check_users_files(cluster: &mut Cluster, user: &str) -> Result<(), Clie
         }
     }
     Ok(())
+}
+
+/// The nodes that are down, which metadata leaves out. Older brokers don't tell.
+async fn fenced_nodes(cluster: &mut Cluster) -> Vec<i32> {
+    let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
+    let brokers = cluster.any(&request, 2..=2).await.map(|response| response.brokers).unwrap_or_default();
+    brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0).collect()
 }
 
 async fn delete(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {

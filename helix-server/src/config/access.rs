@@ -168,6 +168,33 @@ pub(super) fn is_of_java_brokers(name: &str) -> bool {
     NAMES.iter().any(|known| name == *known || known.ends_with('.') && name.starts_with(known))
 }
 
+/// The setting of a listener that a mistyped name may mean.
+pub(super) fn meant_by(name: &str) -> Option<&'static str> {
+    const OF_LISTENERS: [&str; 16] = [
+        "sasl.jaas.config",
+        "sasl.oauthbearer.expected.audience",
+        "sasl.oauthbearer.expected.issuer",
+        "sasl.oauthbearer.jwks.endpoint.url",
+        "sasl.oauthbearer.sub.claim.name",
+        "ssl.cipher.suites",
+        "ssl.key.password",
+        "ssl.keystore.certificate.chain",
+        "ssl.keystore.key",
+        "ssl.keystore.location",
+        "ssl.keystore.password",
+        "ssl.provider",
+        "ssl.truststore.certificates",
+        "ssl.truststore.location",
+        "ssl.truststore.password",
+        "connections.max.reauth.ms",
+    ];
+    let name = without_listener(name).unwrap_or(name);
+    let known = || names().chain(OF_LISTENERS).chain(DEFAULTS.iter().map(|(name, _)| *name));
+    // A known name may have the prefix of a mechanism.
+    let is_known = known().any(|known| name.ends_with(known));
+    if is_known { None } else { super::suggest::nearest(name, known()) }
+}
+
 /// The names with a rule of their own.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     RULES.iter().map(|(name, ..)| *name)

@@ -138,7 +138,8 @@ mod tests {
                 "server.properties:7: log.cleanup.policy log.cleanup.policy=delete,compact",
                 "server.properties:9: empty empty=",
                 "server.properties:10: quoted quoted=/y",
-                "server.properties:11: (a line that is not name=value) last=one=1",
+                "server.properties:11: (a line that is not name=value; to continue a value, end the line \
+                 before with a backslash) last=one=1",
             ]
         );
     }

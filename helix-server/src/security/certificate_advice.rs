@@ -7,7 +7,8 @@ use rustls::{CertificateError, Error};
 /// Issues a certificate that is good for clients, listeners and nodes.
 pub(crate) const REISSUE: &str = "reissue it with `openssl req -x509 -days 365 -key tls.key -subj /CN=NAME \
     -CA ca.crt -CAkey ca.key -addext basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST \
-    -addext extendedKeyUsage=serverAuth,clientAuth -out tls.crt` (without -CA and -CAkey if it is self-signed)";
+    -addext extendedKeyUsage=serverAuth,clientAuth -out tls.crt` (without -CA and -CAkey if it is self-signed; \
+    IP:ADDRESS for an address; keep the whole subject, which is the name of a user)";
 
 /// What is wrong with a certificate and how to correct it, if a new certificate is the remedy.
 pub(crate) fn of(error: &Error) -> Option<String> {

@@ -137,7 +137,7 @@ fn advice(error: &Error) -> String {
                 .to_owned()
         }
         Error::InvalidCertificate(CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) => {
-            format!("{error}; its subjectAltName needs this node's host in --peers")
+            format!("{error}; its subjectAltName needs this node's host in --peers, as DNS:NAME or IP:ADDRESS")
         }
         _ => certificate_advice::explained(error),
     }

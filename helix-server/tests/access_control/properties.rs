@@ -102,3 +102,18 @@ fn no_message_shows_a_secret() {
     }
     assert!(!server.run(&format!("check --set ssl.key.password:{SECRET}=")).error().contains(SECRET));
 }
+
+#[test]
+fn a_mistyped_restriction_is_corrected_rather_than_removed() {
+    let tls = "listeners=SSL://127.0.0.1:{0}\nssl.keystore.location=tls\nssl.client.auht=required";
+    let error = Server::new().check(tls).error();
+    assert!(error.contains("did you mean ssl.client.auth"), "{error}");
+}
+
+#[test]
+fn a_mistyped_kind_of_principal_gets_no_rule() {
+    for principal in ["user:bob", "Group:ops"] {
+        let line = format!("acls add --deny-principal {principal} --operation Read --topic orders");
+        assert!(Server::new().run(&line).error().contains("write User:NAME"));
+    }
+}

@@ -32,6 +32,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::super::delete_topics;
+use super::super::duplicates::{Occurrence, occurrences};
 use super::super::rights::Rights;
 use super::{Checked, Restricted, message, take};
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
@@ -260,7 +261,6 @@ impl Restricted for DeleteTopicsRequest {
         let unknown = take(&mut self.topics, |topic| {
             topic.name.is_some() || topic.topic_id.is_nil() || name_of(topic.topic_id).is_some()
         });
-        let unknown: BTreeSet<Uuid> = unknown.into_iter().map(|topic| topic.topic_id).collect();
         let states = take(&mut self.topics, |topic| {
             let name =
                 topic.name.as_ref().map(|name| name.as_str().to_owned()).or_else(|| name_of(topic.topic_id));
@@ -278,11 +278,15 @@ impl Restricted for DeleteTopicsRequest {
         let denied: BTreeSet<(Option<TopicName>, Uuid)> =
             names.into_iter().map(|name| (Some(name), Uuid::nil())).chain(by_state).collect();
         Checked::amended(move |response: &mut Self::Response| {
-            response.responses.extend(unknown.into_iter().map(|topic_id| {
-                let unknown = DeletableTopicResult::default().with_name(None).with_topic_id(topic_id);
-                unknown
-                    .with_error_code(UnknownTopicId.code())
-                    .with_error_message(Some(delete_topics::NOT_HOSTED.into()))
+            let occurrences = occurrences(unknown.iter().map(|topic| topic.topic_id));
+            response.responses.extend(unknown.iter().zip(occurrences).filter_map(|(topic, occurrence)| {
+                let (error, reason) = match occurrence {
+                    Occurrence::Unique => (UnknownTopicId, delete_topics::NOT_HOSTED),
+                    Occurrence::First => (InvalidRequest, delete_topics::NAMED_TWICE),
+                    Occurrence::Repeated => return None,
+                };
+                let unknown = DeletableTopicResult::default().with_name(None).with_topic_id(topic.topic_id);
+                Some(unknown.with_error_code(error.code()).with_error_message(Some(reason.into())))
             }));
             response.responses.extend(denied.into_iter().map(|(name, topic_id)| {
                 let denied = DeletableTopicResult::default().with_name(name);

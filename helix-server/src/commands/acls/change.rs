@@ -17,7 +17,8 @@ use crate::security::acl::Acl;
 fn shown(acl: &Acl) -> String {
     let Acl { principal, operation, name, permission, .. } = acl;
     let (kind, permission) = (kind_word(acl.kind.code()), permission_word(*permission));
-    format!("{permission} {principal} {} {kind} {name}", operation.word())
+    let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
+    format!("{permission} {principal} {} {kind} {name}{from}", operation.word())
 }
 
 pub(super) async fn add(rules: &[Acl], cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {

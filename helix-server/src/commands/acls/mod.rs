@@ -28,6 +28,7 @@ impl AclsAction {
             Self::List(args) => args.run(&mut connection.connect().await?, &mut output).await,
             Self::Add(args) => {
                 args.check_host()?;
+                args.check_principals()?;
                 let rules = args.rules()?;
                 change::add(&rules, &mut connection.connect().await?, &mut output).await
             }

@@ -79,6 +79,21 @@ impl RulesArgs {
         }
     }
 
+    /// Refuses a mistyped kind of principal, which would become a part of the user's name.
+    pub(super) fn check_principals(&self) -> Result<(), Failure> {
+        let is_mistyped = |text: &&String| {
+            let is_kind =
+                |kind: &str| ["user", "group"].iter().any(|known| known.eq_ignore_ascii_case(kind.trim()));
+            text.split_once(':').is_some_and(|(kind, _)| kind != "User" && is_kind(kind))
+        };
+        match self.allow_principal.iter().chain(&self.deny_principal).find(is_mistyped) {
+            Some(text) => Err(Failure::new(format!(
+                "{text:?} is not a user: write User:NAME, with this spelling; there are no groups of users"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     /// All ACLs: each user with each operation on each resource.
     pub(super) fn rules(&self) -> Result<Vec<Acl>, Failure> {
         let of_kind = |kind, names: &[String]| names.iter().map(move |name| (kind, name.clone())).collect();
