@@ -588,22 +588,40 @@ pub(crate) fn index_written_since(
     )
 }
 
-/// The first entry of the oldest range needed to keep at least `bytes`. `None` if all are needed.
+/// The oldest entry needed to keep at least `bytes`. `None` if the log has fewer.
 pub(crate) fn index_keeping(
     shared: &WalShared,
     group: GroupId,
     bytes: u64,
 ) -> Result<Option<LogIndex>, ReadError> {
-    let index = shared.index.read();
-    let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-    let mut kept = 0;
-    for range in log.ranges.iter().rev() {
-        kept += range.live_bytes();
-        if kept >= bytes {
-            return Ok(Some(range.first));
+    until_not_cut(|| {
+        let (ranges, from): (Vec<Range>, LogIndex) = {
+            let index = shared.index.read();
+            let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
+            (log.ranges.iter().copied().collect(), log.start.index.next())
+        };
+        let mut kept = 0;
+        for range in ranges.iter().rev() {
+            // The size of the run is an upper bound, so the entries of most ranges need not be read.
+            if kept + range.run.bytes < bytes {
+                kept += range.live_bytes();
+                continue;
+            }
+            let mut sizes = Vec::new();
+            look_into(shared, range, from, |first, entries| {
+                let size = |entry: &EntryMeta| crate::frame::frame_bytes(entry.payload_len);
+                sizes.extend((first.0..).zip(entries.iter().map(size)));
+                None::<()>
+            })?;
+            for (index, size) in sizes.into_iter().rev() {
+                kept += size;
+                if kept >= bytes {
+                    return Ok(Some(LogIndex(index)));
+                }
+            }
         }
-    }
-    Ok(None)
+        Ok(None)
+    })
 }
 
 pub(crate) fn index_of_max_timestamp(

@@ -238,7 +238,7 @@ impl Wal {
     }
 
     /// The index at which the group's log could begin and still keep at least its newest `bytes`. `None` if
-    /// that is the whole log. Counts whole segments, so it reads nothing.
+    /// the log has fewer. May read the index of a segment.
     pub fn index_keeping(&self, group: GroupId, bytes: u64) -> Result<Option<LogIndex>, ReadError> {
         reader::index_keeping(self.shared(), group, bytes)
     }

@@ -149,12 +149,12 @@ fn an_entry_without_timestamps_is_as_old_as_its_append() {
 }
 
 #[test]
-fn whole_ranges_are_kept_for_a_number_of_bytes() {
+fn the_entries_kept_for_a_number_of_bytes_do_not_depend_on_segments() {
     let wal = timed(&FaultyDisk::new(1));
     let keeping = |bytes| wal.index_keeping(GROUP, bytes).unwrap().map(LogIndex::get);
     // Each entry takes 96 bytes plus 16 for its payload.
     let (last, all) = (2 * 112, 8 * 112);
-    assert_eq!([1, last, last + 1, all, all + 1].map(keeping), [Some(7), Some(7), Some(4), Some(1), None]);
+    assert_eq!([1, last, last + 1, all, all + 1].map(keeping), [Some(8), Some(7), Some(6), Some(1), None]);
 }
 
 /// The timestamps of ranges are upper bounds: the entries they come from may have been replaced.

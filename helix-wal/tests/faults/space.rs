@@ -52,10 +52,7 @@ fn trimming_a_log_frees_space() {
     }
     let before = wal.stats();
     let kept_from = wal.index_keeping(GROUP, 10_000).unwrap().unwrap();
-    assert!(
-        (LogIndex(10)..=LogIndex(21)).contains(&kept_from),
-        "ten entries and others in the same segment: {kept_from}"
-    );
+    assert_eq!(kept_from, LogIndex(21), "ten entries");
     assert_eq!(wal.index_keeping(GROUP, 1 << 30).unwrap(), None);
     let snapshot = Record { kind: RecordKind::Snapshot, base_offset: Offset(25), ..entry(GROUP, 25, 10) };
     append(&wal, vec![snapshot], Durability::PageCache).unwrap();
