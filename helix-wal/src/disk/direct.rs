@@ -8,6 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Once;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::open_files::OpenFile;
 
-/// Disks transfer whole blocks, from and to aligned memory. No common disk has larger ones.
+/// Disks transfer whole blocks, from and to aligned memory. Few disks have larger ones.
 const BLOCK_BYTES: u64 = 4096;
 /// A shorter read gains little.
 const MIN_BYTES: u64 = 64 << 10;
@@ -51,14 +52,26 @@ impl DirectReads {
         direct.filter(|direct| direct.left_bytes.load(Ordering::Relaxed) > 0)
     }
 
-    /// Reads `len` bytes into aligned memory; fewer only at the end of the file.
-    pub(super) fn read(&self, direct: &DirectFile, position: u64, len: usize) -> io::Result<Bytes> {
+    /// Reads `len` bytes into aligned memory; fewer only at the end of the file. `None` if the file has to be
+    /// read through the page cache from now on: a disk with larger blocks refuses such reads.
+    pub(super) fn read(&self, direct: &DirectFile, position: u64, len: usize) -> Option<Bytes> {
         let started = Instant::now();
-        let bytes = read_blocks(&direct.file, position, len)?;
+        let give_up = |error: &io::Error| {
+            direct.left_bytes.store(0, Ordering::Relaxed);
+            explain_once(error);
+        };
+        let bytes = read_blocks(&direct.file, position, len).inspect_err(give_up).ok()?;
         direct.left_bytes.fetch_sub(bytes.len() as i64, Ordering::Relaxed);
         self.pace.lock().note(bytes.len() as u64, started.elapsed(), Instant::now());
-        Ok(bytes)
+        Some(bytes)
     }
+}
+
+/// Tells the operator why old records cost more CPU time than they could.
+fn explain_once(reason: &dyn std::fmt::Display) {
+    static EXPLAINED: Once = Once::new();
+    EXPLAINED
+        .call_once(|| tracing::info!(%reason, "old records are read through the page cache, not directly"));
 }
 
 /// Whether the disk is fast enough.
@@ -98,9 +111,7 @@ impl DirectFile {
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         let opened = OpenOptions::new().read(true).custom_flags(DIRECT).open(path);
         let opened = opened.and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (len, file) = opened
-            .inspect_err(|error| tracing::debug!(%error, "all reads go through the page cache"))
-            .ok()?;
+        let (len, file) = opened.inspect_err(|error| explain_once(error)).ok()?;
         Some(Self { file, left_bytes: AtomicI64::new(len as i64) })
     }
 }
@@ -154,6 +165,12 @@ impl CachedPages {
         // SAFETY: the call reads an offset and a length, and writes five numbers.
         let outcome =
             unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), range.as_ptr(), &raw mut pages, 0) };
+        if outcome != 0 {
+            let error = io::Error::last_os_error();
+            explain_once(&format_args!(
+                "cachestat needs Linux 6.5, and no filter of system calls may block it: {error}"
+            ));
+        }
         (outcome == 0).then_some(pages)
     }
 
@@ -238,5 +255,14 @@ mod tests {
         assert!(suits(0, LEN));
         read(0);
         assert!(!suits(0, LEN), "it is read again and again");
+    }
+
+    #[test]
+    fn a_file_whose_direct_read_is_refused_is_not_read_directly_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = File::create(directory.path().join("only for writing")).unwrap();
+        let direct = DirectFile { file, left_bytes: AtomicI64::new(1 << 20) };
+        assert_eq!(DirectReads::default().read(&direct, 0, 1 << 16), None);
+        assert_eq!(direct.left_bytes.into_inner(), 0);
     }
 }

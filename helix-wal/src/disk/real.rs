@@ -175,8 +175,10 @@ impl DiskFile for RealFile {
 
     fn read_new(&self, len: usize, position: u64) -> io::Result<Bytes> {
         let file = self.handle.get()?;
-        if let Some(direct) = self.direct(&file, position, len as u64) {
-            return self.direct_reads.read(direct, position, len);
+        if let Some(direct) = self.direct(&file, position, len as u64)
+            && let Some(bytes) = self.direct_reads.read(direct, position, len)
+        {
+            return Ok(bytes);
         }
         let mut buffer = Vec::with_capacity(len);
         while buffer.len() < len {
