@@ -28,7 +28,8 @@ groups:
           description: Start the nodes that are down.
 
       - alert: HelixRecordsMayBeLost
-        expr: sum by (job) (increase(helix_unclean_recoveries_total[1h])) > 0
+        # Most losses are counted during a start, before the first scrape, so no rise is seen.
+        expr: sum by (job) (increase(helix_unclean_recoveries_total[1h]) > 0 or helix_unclean_recoveries_total and on (job, instance) time() - process_start_time_seconds < 3600) > 0
         labels: {severity: critical}
         annotations:
           summary: A partition continued although acknowledged records may be missing

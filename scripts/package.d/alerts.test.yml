@@ -39,6 +39,17 @@ tests:
           - {labels: '{alertname="HelixCertificateExpiresSoon"}', value: 1}
           - {labels: '{alertname="HelixPanic"}', value: 1}
 
+  - name: a loss that was counted before the first scrape is reported for an hour
+    interval: 1m
+    input_series:
+      - {series: 'helix_unclean_recoveries_total{job="helix", instance="a"}', values: 1x70}
+      - {series: 'process_start_time_seconds{job="helix", instance="a"}', values: 0x70}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="HelixRecordsMayBeLost"}', value: 1}]
+      - {expr: ALERTS, eval_time: 70m, exp_samples: []}
+
   - name: a sound cluster raises none, nor does another program
     interval: 1m
     input_series:
