@@ -2,13 +2,16 @@
 //! largest timestamp.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::context::Context;
@@ -26,19 +29,31 @@ const EARLIEST_LOCAL: i64 = -4;
 /// The latest offset in tiered storage, which does not exist.
 const LATEST_TIERED: i64 = -5;
 
+/// The most partitions of a request whose leadership is confirmed at the same time.
+const MAX_CONFIRMING: usize = 1000;
+/// How long that may take for all of them. Clients ask again for the rest.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
 const UNKNOWN_EPOCH: i32 = -1;
 const UNKNOWN: TimestampedOffset = TimestampedOffset { offset: -1, timestamp_ms: -1 };
 
 pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (broker, version) = (context.broker(), context.version);
     let mut named = named_partitions(&request).into_iter();
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
+    let confirming: Vec<_> =
+        all.map(|(topic, requested)| is_current(broker, &topic.name, requested, deadline)).collect();
+    let current: Vec<bool> = stream::iter(confirming).buffered(MAX_CONFIRMING).collect().await;
+    let mut current = current.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for requested in &topic.partitions {
+            let is_current = current.next().unwrap_or(false);
             match named.next().unwrap_or(Occurrence::Repeated) {
                 Occurrence::Unique => {
-                    partitions.push(one_partition(broker, &topic.name, requested, version).await);
+                    partitions.push(one_partition(broker, &topic.name, requested, version, is_current).await);
                 }
                 Occurrence::First => partitions.push(failed(requested, ResponseError::InvalidRequest)),
                 Occurrence::Repeated => {}
@@ -47,6 +62,26 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+/// Whether this node's log is recent enough for the request. A leader that was paused or cut off may not know
+/// of its successor, and would report an end below one that clients have seen.
+async fn is_current(
+    broker: &Broker,
+    topic: &str,
+    requested: &ListOffsetsPartition,
+    deadline: Instant,
+) -> bool {
+    if requested.timestamp != LATEST {
+        return true;
+    }
+    match broker.leading_view(topic, requested.partition_index, requested.current_leader_epoch) {
+        Ok(view) => {
+            timeout_at(deadline, broker.confirm_leadership(view.group, view.leadership().epoch)).await
+                == Ok(true)
+        }
+        Err(_) => false,
+    }
 }
 
 /// How each partition occurs in the request. A partition that occurs more than once gets one error.
@@ -71,8 +106,10 @@ async fn one_partition(
     topic: &str,
     requested: &ListOffsetsPartition,
     version: i16,
+    is_current: bool,
 ) -> ListOffsetsPartitionResponse {
-    match find(broker, topic, requested, version).await {
+    let if_current = |found| is_current.then_some(found).ok_or(ResponseError::NotLeaderOrFollower);
+    match find(broker, topic, requested, version).await.and_then(if_current) {
         Err(error) => {
             broker.metrics().request_error(ApiKey::ListOffsets, error.code());
             failed(requested, error)
