@@ -51,6 +51,10 @@ impl NewPartitions {
     }
 }
 
+/// What users must know of a topic with two replicas.
+const NEEDS_BOTH: &str =
+    "a partition with two replicas needs both, unlike in Kafka: use three to survive the loss of a node";
+
 /// Whether to skip the rest of a request because its time is up. The first part is always tried, because
 /// clients may send a timeout of zero and check later.
 fn is_too_late(outcomes: &[Result<CommandOutcome, SubmitError>], deadline: Instant) -> bool {
@@ -88,6 +92,12 @@ impl Broker {
             Ok(CommandOutcome::TopicCreated { topic_id, .. }) => Some(*topic_id),
             _ => None,
         });
+        let image = self.image();
+        for topic in created.clone().filter_map(|topic_id| image.topic(topic_id)) {
+            if topic.partitions.first().is_some_and(|partition| partition.replicas.len() == 2) {
+                tracing::warn!(topic = topic.name, "{NEEDS_BOTH}");
+            }
+        }
         self.wait_for_leaders(created, deadline).await;
         outcomes
     }

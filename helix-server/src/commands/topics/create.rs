@@ -73,6 +73,10 @@ impl CreateArgs {
 /// Old brokers don't say how many partitions the topic got.
 fn created(topic: &CreatableTopicResult) -> String {
     match (topic.num_partitions, topic.replication_factor) {
+        (partitions @ 1.., 2) => format!(
+            "created; partitions: {partitions}, replicas: 2; Helix needs both, unlike Kafka: use three to survive \
+             the loss of a node"
+        ),
         (partitions @ 1.., replicas) => format!("created; partitions: {partitions}, replicas: {replicas}"),
         _ => "created".to_owned(),
     }
