@@ -14,10 +14,12 @@ RUN apt-get update \
 COPY --from=build /out/bin/helix-server /usr/local/bin/
 RUN ln -s helix-server /usr/local/bin/helix
 
-ENV HELIX_DATA_DIR=/data HELIX_LISTEN=0.0.0.0:9092 HELIX_HTTP_LISTEN=0.0.0.0:9644
+# Defaults, which a configuration file, variables and flags override
+ENV HELIX_IMAGE_DATA_DIR=/data HELIX_IMAGE_LISTEN=0.0.0.0:9092 HELIX_IMAGE_HTTP_LISTEN=0.0.0.0:9644
 VOLUME /data
 # Kafka clients, health and metrics, other nodes
 EXPOSE 9092 9644 19092
 USER 10001
-HEALTHCHECK --start-period=30s CMD ["curl", "-fsS", "http://127.0.0.1:9644/health/ready"]
+# The address may use TLS, with a certificate for another name.
+HEALTHCHECK --start-period=30s CMD curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready
 ENTRYPOINT ["helix-server"]

@@ -91,13 +91,16 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: peers, containerPort: 19092}
             - {name: http, containerPort: 9644}
+          # The HTTP address may use TLS, with a certificate for another name.
           livenessProbe:
-            httpGet: {path: /health/live, port: http}
+            exec:
+              command: [sh, -c, "curl -fsk https://127.0.0.1:9644/health/live || curl -fsS http://127.0.0.1:9644/health/live"]
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /health/ready, port: http}
+            exec:
+              command: [sh, -c, "curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready"]
             periodSeconds: 5
             timeoutSeconds: 5
           lifecycle:
@@ -109,7 +112,9 @@ spec:
                   - "240"
                   - sh
                   - -c
-                  - until curl -fsS http://127.0.0.1:9644/health/can-stop; do sleep 1; done
+                  - >-
+                    until curl -fsk https://127.0.0.1:9644/health/can-stop ||
+                    curl -fsS http://127.0.0.1:9644/health/can-stop; do sleep 1; done
           resources:
             requests: {cpu: "1", memory: 1Gi}
             limits: {memory: 2Gi}

@@ -77,6 +77,20 @@ impl Budget {
         None
     }
 
+    /// Takes a quarter of what is free, within these bounds, so that the first holders leave some for many more.
+    /// `None` if not even `least` is free.
+    pub(crate) fn try_share(&self, least: usize, most: usize) -> Option<Permit> {
+        let share = {
+            let mut usage = self.inner.usage.lock();
+            let free = self.inner.limit.saturating_sub(usage.used);
+            if free < self.inner.limit / 4 {
+                usage.request_release();
+            }
+            free / 4
+        };
+        self.try_acquire(share.max(least).min(most))
+    }
+
     /// Takes `amount`, waiting in the queue if necessary. Dropping the future leaves the queue.
     pub async fn acquire(&self, amount: usize) -> Permit {
         let granted = {

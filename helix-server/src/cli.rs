@@ -1,6 +1,7 @@
 //! The command line.
 
-use std::ffi::OsString;
+use std::collections::HashMap;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,9 @@ use thiserror::Error;
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
 use crate::commands::{ClusterCommand, Request, acls};
-use crate::config::{ConfigErrors, Gathered, Given, HostPort, ServerConfig, parse_assignment};
+use crate::config::{
+    ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
+};
 use crate::ops::admin_client::NodeAddress;
 use crate::ops::force_election::{RecoverRequest, Selection};
 use crate::security::scram::ScramHash;
@@ -379,8 +382,9 @@ pub fn write_manual(directory: &Path) -> io::Result<()> {
 
 /// The data directory of a server without `--data-dir` and without a configuration file.
 fn default_data_dir(environment: impl IntoIterator<Item = (OsString, OsString)>) -> PathBuf {
-    let set = environment.into_iter().find(|(name, value)| name == "HELIX_DATA_DIR" && !value.is_empty());
-    set.map_or_else(|| "./helix-data".into(), |(_, directory)| directory.into())
+    let mut set: HashMap<_, _> = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+    let found = ["HELIX_DATA_DIR", IMAGE_DATA_DIR].into_iter().find_map(|name| set.remove(OsStr::new(name)));
+    found.map_or_else(|| "./helix-data".into(), PathBuf::from)
 }
 
 impl RunArgs {

@@ -26,7 +26,10 @@ fn main() -> ExitCode {
     allocator::avoid_huge_pages();
     match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
-        Ok(Command::Check(config)) => match node::check_files(&Env::real(), &config) {
+        Ok(Command::Check(config)) => match node::check_files(&Env::real(), &config)
+            .map_err(node::NodeError::from)
+            .and_then(|()| node::check_directory(&config))
+        {
             Ok(()) => print_config(&config),
             Err(error) => fail(&error),
         },

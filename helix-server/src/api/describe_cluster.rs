@@ -30,7 +30,7 @@ pub(super) async fn handle(
     let brokers = image
         .brokers()
         .filter_map(|registered| {
-            let fenced = !broker.is_alive(registered.node);
+            let fenced = !broker.is_running(registered.node);
             let (host, port) = broker.endpoint(&image, registered.node, &context.session.listener)?;
             (!fenced || request.include_fenced_brokers).then(|| {
                 let out = DescribeClusterBroker::default()

@@ -12,7 +12,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::{names, operations, partition_state};
-use crate::broker::Broker;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics;
 
@@ -52,7 +51,7 @@ pub(super) async fn handle(
         image.topic_named(name).map(|topic| topic.partitions.len())
     });
     let topics = page.topics.iter().map(|part| match image.topic_named(part.name) {
-        Some(topic) => describe(broker, &image, topic, part),
+        Some(topic) => describe(context, &image, topic, part),
         None if names::check(part.name).is_err() => refused(part.name, ResponseError::InvalidTopicException),
         None => refused(part.name, ResponseError::UnknownTopicOrPartition),
     });
@@ -75,13 +74,18 @@ fn refused(name: &str, error: ResponseError) -> DescribeTopicPartitionsResponseT
 }
 
 fn describe(
-    broker: &Broker,
+    context: &Context,
     image: &ClusterImage,
     topic: &TopicImage,
     part: &Part<'_>,
 ) -> DescribeTopicPartitionsResponseTopic {
     let partitions = part.partitions.clone().filter_map(|number| {
-        let state = partition_state::of(broker, image, topic.partitions.get(number)?);
+        let state = partition_state::of(
+            context.broker(),
+            image,
+            topic.partitions.get(number)?,
+            &context.session.listener,
+        );
         let none = || Some(Vec::new());
         Some(
             DescribeTopicPartitionsResponsePartition::default()

@@ -16,10 +16,11 @@ use super::context::{Services, Session};
 use super::fetch_encode::{FetchReply, FetchedPartition, FetchedTopic};
 use super::fetch_plan::{self, PlannedPartition, SessionPart};
 use super::leader_endpoints::leader_endpoints;
+use super::reading_pace::ReadingPace;
 use super::request::{PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
 use crate::broker::fetch_sessions::{PartitionSummary, RequestedPartition, TopicKey};
-use crate::broker::{self, Broker};
+use crate::broker::{self, Broker, Budgets};
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
@@ -28,9 +29,14 @@ use crate::partition::slices::Slice;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
 use crate::watch;
 
-/// A response takes at most this fraction of the fetch budget (one eighth), so that a few slow readers do not
-/// starve the rest.
+/// A response takes at most this fraction of the memory for fetches (one eighth).
 const BUDGET_SHARE: usize = 8;
+/// So many bytes of new records need no permit: a connection has one such response at a time.
+const SMALL_BYTES: usize = 64 << 10;
+/// What a fetch that waits for memory asks for: a batch of the usual largest size.
+const BATCH_BYTES: usize = 1 << 20;
+/// How long a fetch waits for memory. Clients give a connection up after 30 s without a response.
+const MAX_QUEUED: Duration = Duration::from_secs(10);
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 
@@ -45,10 +51,12 @@ struct FetchOptions {
     max_bytes: usize,
     /// The client has used up its quota, and gets no records.
     is_throttled: bool,
+    /// The client has taken long to read a response.
+    is_slow: bool,
 }
 
 impl FetchOptions {
-    fn of(request: &FetchRequest, version: i16, config: &BrokerConfig) -> Self {
+    fn of(request: &FetchRequest, version: i16, config: &BrokerConfig, pace: &ReadingPace) -> Self {
         Self {
             read_committed: request.isolation_level == 1,
             rack: (!request.rack_id.is_empty()).then(|| request.rack_id.to_string()),
@@ -57,6 +65,7 @@ impl FetchOptions {
             min_bytes: request.min_bytes.max(0) as usize,
             max_bytes: (request.max_bytes.max(0) as usize).min(config.fetch_max_bytes),
             is_throttled: false,
+            is_slow: pace.is_slow(),
         }
     }
 
@@ -70,9 +79,9 @@ impl FetchOptions {
 pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     let started = decode(&request).map(|decoded| {
         let (reply, version) = (Reply::to(&request), request.version);
-        let Request { session, reading, .. } = request;
+        let Request { session, reading, pace, .. } = request;
         let outcome: PendingOutcome = Box::pin(async move {
-            let answer = fetch(&services.broker, &session, decoded, version, reading).await;
+            let answer = fetch(&services.broker, &session, decoded, version, reading, &pace).await;
             let (chunks, permit) = answer.encode(version);
             reply.chunks(chunks, permit)
         });
@@ -89,8 +98,9 @@ async fn fetch(
     request: FetchRequest,
     version: i16,
     reading: watch::Receiver<()>,
+    pace: &ReadingPace,
 ) -> FetchReply {
-    let mut options = FetchOptions::of(&request, version, &broker.config());
+    let mut options = FetchOptions::of(&request, version, &broker.config(), pace);
     match broker.fetch_allowance(&session.principal, &session.client_id) {
         Some(bytes) => options.max_bytes = options.max_bytes.min(bytes.max(1)),
         None => options = options.throttled(),
@@ -128,7 +138,7 @@ async fn fetch(
     let topics = by_topic(included);
     let leaders = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.current_leader);
     let endpoints = leader_endpoints(broker, &session.listener, leaders);
-    FetchReply { error_code: 0, session_id: answer.session_id, topics, endpoints, permit: Some(permit) }
+    FetchReply { error_code: 0, session_id: answer.session_id, topics, endpoints, permit }
 }
 
 /// Groups consecutive partitions of the same topic.
@@ -160,29 +170,19 @@ async fn wait_and_read(
     options: &FetchOptions,
     mut reading: watch::Receiver<()>,
     idle: &mut Duration,
-) -> (Vec<FetchedPartition>, Permit) {
+) -> (Vec<FetchedPartition>, Option<Permit>) {
     let deadline = Instant::now() + options.max_wait;
     let notify = Arc::new(Notify::new());
     let _watches: Vec<WatchGuard> = views(planned).map(|view| view.watch(&notify)).collect();
-    let budget = &broker.budgets().fetch;
-    let permit = budget.acquire(options.max_bytes.min(budget.limit() / BUDGET_SHARE)).await;
-    let limit = options.max_bytes.min(permit.amount());
-    // The response cannot hold more than this, so there is no point in waiting for more.
-    let min_bytes = options.min_bytes.min(limit);
     // Partitions that do not exist never get data. As in Kafka, they do not end the wait for the others
     // either.
     let mut waited = options.max_wait.is_zero() || !planned.iter().any(PlannedPartition::exists);
-    let mut held = Some(permit);
     loop {
-        let mut permit = match held.take() {
-            Some(permit) => permit,
-            None => budget.acquire(limit).await,
-        };
         let baseline = Baseline::of(planned);
-        let round = read_all(broker, planned, limit, options).await;
+        let (round, permit) = read_within_budget(broker, planned, options).await;
+        // The response cannot hold more than its limit, so there is no point in waiting for more.
+        let min_bytes = options.min_bytes.min(round.limit);
         if round.countable_bytes >= min_bytes || round.failed || round.redirected || waited {
-            // Return what this response does not need.
-            permit.resize(round.bytes);
             return (round.partitions, permit);
         }
         let missing_bytes = min_bytes - round.countable_bytes;
@@ -202,6 +202,34 @@ async fn wait_and_read(
         };
         *idle += since.elapsed();
     }
+}
+
+/// Reads as much as the memory for fetches allows now. The less is free, the smaller the response, so that
+/// clients that don't take theirs can't keep new records from the others.
+async fn read_within_budget(
+    broker: &Broker,
+    planned: &[PlannedPartition],
+    options: &FetchOptions,
+) -> (Round, Option<Permit>) {
+    let Budgets { fetch, slow_fetch, .. } = broker.budgets();
+    let budget = if options.is_slow { slow_fetch } else { fetch };
+    let share = (fetch.limit() + slow_fetch.limit()) / BUDGET_SHARE;
+    let (small, most) = (options.max_bytes.min(SMALL_BYTES), options.max_bytes.min(share));
+    let (limit, mut permit) = if let Some(permit) = budget.try_share(small, most) {
+        (permit.amount(), permit)
+    } else {
+        let round = read_all(broker, planned, small, options, Reach::Tail).await;
+        if round.bytes > 0 || !round.cut || round.failed || round.redirected {
+            return (round, None);
+        }
+        match tokio::time::timeout(MAX_QUEUED, budget.acquire(share.min(BATCH_BYTES))).await {
+            Ok(permit) => (small, permit),
+            Err(_) => return (Round { countable_bytes: small, ..round }, None),
+        }
+    };
+    let round = read_all(broker, planned, limit, options, Reach::Log).await;
+    permit.resize(round.bytes);
+    (round, Some(permit))
 }
 
 /// The state of each partition before it was read.
@@ -228,8 +256,13 @@ fn views(planned: &[PlannedPartition]) -> impl Iterator<Item = &Arc<PartitionVie
 }
 
 /// The result of reading all partitions once.
+#[derive(Default)]
 struct Round {
     partitions: Vec<FetchedPartition>,
+    /// The most bytes that were asked for.
+    limit: usize,
+    /// A partition has more records than were read.
+    cut: bool,
     bytes: usize,
     /// The bytes that count towards `min_bytes`. If the next batch does not fit into a partition's limit, the
     /// whole limit counts, since waiting would not help (as in Kafka).
@@ -239,21 +272,34 @@ struct Round {
     redirected: bool,
 }
 
+/// Where a read may take its records from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    /// From memory, and only what fits into the limit.
+    Tail,
+    /// From the disk too.
+    Log,
+    /// The same, and the first batch even if it exceeds the limit (KIP-74).
+    AnyBatch,
+}
+
 async fn read_all(
     broker: &Broker,
     planned: &[PlannedPartition],
     limit: usize,
     options: &FetchOptions,
+    reach: Reach,
 ) -> Round {
     let partitions = Vec::with_capacity(planned.len());
-    let mut round = Round { partitions, bytes: 0, countable_bytes: 0, failed: false, redirected: false };
+    let mut round = Round { partitions, limit, ..Round::default() };
     for one in planned {
         let mut partition = FetchedPartition::new(one.requested.key.partition, options.read_committed);
         let remaining = limit - round.bytes.min(limit);
         let max_bytes = remaining.min(one.requested.max_bytes.max(0) as usize);
+        let reach = if reach == Reach::Log && round.bytes == 0 { Reach::AnyBatch } else { reach };
         let outcome = match &one.view {
             Err(error) => Err(*error),
-            Ok(view) => read_one(broker, view, &one.requested, options, max_bytes, round.bytes == 0).await,
+            Ok(view) => read_one(broker, view, &one.requested, options, max_bytes, reach).await,
         };
         if let Ok(view) = &one.view {
             partition.high_watermark = view.high_watermark();
@@ -262,6 +308,7 @@ async fn read_all(
         match outcome {
             Ok(Found::Records(slice)) => {
                 round.bytes += slice.bytes;
+                round.cut |= slice.cut;
                 round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
                 partition.records = slice;
             }
@@ -307,7 +354,7 @@ async fn read_one(
     requested: &RequestedPartition,
     options: &FetchOptions,
     max_bytes: usize,
-    first: bool,
+    reach: Reach,
 ) -> Result<Found, ResponseError> {
     // This node may have lost the leadership while the request waited.
     let leads = view.leadership().serving;
@@ -330,7 +377,11 @@ async fn read_one(
     if options.is_throttled {
         return Ok(Found::Records(Slice::default()));
     }
-    let slice = broker::fetch::read(broker, view, offset, max_bytes, first).await.map_err(|error| {
+    let read = match reach {
+        Reach::Tail => Ok(broker::fetch::read_tail(view, offset, max_bytes)),
+        _ => broker::fetch::read(broker, view, offset, max_bytes, reach == Reach::AnyBatch).await,
+    };
+    let slice = read.map_err(|error| {
         warn!(group = view.group.0, offset, %error, "fetch failed");
         ResponseError::KafkaStorageError
     })?;

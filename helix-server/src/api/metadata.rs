@@ -23,6 +23,8 @@ use crate::controller::internal_topics;
 
 /// First version with topic ids in the request (KIP-516).
 const BY_ID_FROM: i16 = 12;
+/// First version whose clients know the error `LISTENER_NOT_FOUND`.
+const LISTENER_NOT_FOUND_FROM: i16 = 6;
 /// First version with authorized operations (KIP-430).
 const OPERATIONS_FROM: i16 = 8;
 /// Last version with authorized operations of the cluster; DescribeCluster replaces it.
@@ -42,15 +44,15 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     broker.wait_for_failover(&requested).await;
     let topics = match request.topics {
         // Version 0 has no null: an empty list means all topics.
-        None => all_topics(broker, version),
-        Some(requested) if version == 0 && requested.is_empty() => all_topics(broker, version),
+        None => all_topics(context),
+        Some(requested) if version == 0 && requested.is_empty() => all_topics(context),
         Some(requested) => {
             let mut missing =
                 if auto_create { create_missing(broker, &requested).await } else { HashMap::new() };
             let image = broker.image();
             let answer = |topic: MetadataRequestTopic| {
                 let error = topic.name.as_ref().and_then(|name| missing.remove(name));
-                one_topic(broker, &image, topic, error, version)
+                one_topic(context, &image, topic, error)
             };
             requested.into_iter().map(answer).collect()
         }
@@ -115,13 +117,11 @@ fn distinct(mut requested: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopi
         .collect()
 }
 
-/// The brokers in the response: those that this node can reach. If it cannot reach half of them or more, this
-/// node is probably the one that is cut off. Then it lists all, since its clients may still reach the others
-/// and need them to find the current leaders.
+/// The brokers in the response: those that run. A node that is cut off lists all, since its clients may still
+/// reach the others and need them to find the current leaders.
 fn visible_brokers<'a>(broker: &Broker, image: &'a ClusterImage) -> Vec<&'a BrokerRegistration> {
-    let all: Vec<_> = image.brokers().collect();
-    let alive: Vec<_> = all.iter().copied().filter(|registered| broker.is_alive(registered.node)).collect();
-    if 2 * alive.len() > all.len() { alive } else { all }
+    let is_cut_off = broker.is_cut_off();
+    image.brokers().filter(|registered| is_cut_off || broker.is_running(registered.node)).collect()
 }
 
 /// The requested topics that exist.
@@ -143,9 +143,9 @@ fn requested_topics(
     }
 }
 
-fn all_topics(broker: &Broker, version: i16) -> Vec<MetadataResponseTopic> {
-    let image = broker.image();
-    let mut topics: Vec<_> = image.topics().map(|topic| describe(broker, &image, topic, version)).collect();
+fn all_topics(context: &Context) -> Vec<MetadataResponseTopic> {
+    let image = context.broker().image();
+    let mut topics: Vec<_> = image.topics().map(|topic| describe(context, &image, topic)).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     topics
 }
@@ -180,20 +180,20 @@ async fn create_missing(
 
 /// Describes a topic or returns an error: `refused` if creating it failed.
 fn one_topic(
-    broker: &Broker,
+    context: &Context,
     image: &ClusterImage,
     requested: MetadataRequestTopic,
     refused: Option<ResponseError>,
-    version: i16,
 ) -> MetadataResponseTopic {
+    let version = context.version;
     let Some(name) = requested.name else {
         return match image.topic(requested.topic_id) {
-            Some(topic) => describe(broker, image, topic, version),
+            Some(topic) => describe(context, image, topic),
             None => failed(None, requested.topic_id, ResponseError::UnknownTopicId, version),
         };
     };
     if let Some(topic) = image.topic_named(&name) {
-        return describe(broker, image, topic, version);
+        return describe(context, image, topic);
     }
     let error = match names::check(&name) {
         Ok(()) => refused.unwrap_or(ResponseError::UnknownTopicOrPartition),
@@ -214,17 +214,13 @@ fn failed(
     if version >= 10 { out.with_topic_id(topic_id) } else { out }
 }
 
-fn describe(
-    broker: &Broker,
-    image: &ClusterImage,
-    topic: &TopicImage,
-    version: i16,
-) -> MetadataResponseTopic {
+fn describe(context: &Context, image: &ClusterImage, topic: &TopicImage) -> MetadataResponseTopic {
+    let version = context.version;
     let partitions = topic
         .partitions
         .iter()
         .enumerate()
-        .map(|(number, partition)| describe_partition(broker, image, number as i32, partition, version))
+        .map(|(number, partition)| describe_partition(context, image, number as i32, partition))
         .collect();
     let out = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
@@ -234,13 +230,16 @@ fn describe(
 }
 
 fn describe_partition(
-    broker: &Broker,
+    context: &Context,
     image: &ClusterImage,
     number: i32,
     partition: &PartitionImage,
-    version: i16,
 ) -> MetadataResponsePartition {
-    let state = partition_state::of(broker, image, partition);
+    let version = context.version;
+    let mut state = partition_state::of(context.broker(), image, partition, &context.session.listener);
+    if state.error_code == ResponseError::ListenerNotFound.code() && version < LISTENER_NOT_FOUND_FROM {
+        state.error_code = ResponseError::LeaderNotAvailable.code();
+    }
     let out = MetadataResponsePartition::default()
         .with_error_code(state.error_code)
         .with_partition_index(number)

@@ -11,7 +11,7 @@ use crate::controller::image::{ClusterImage, PartitionImage};
 #[derive(Debug)]
 pub(super) struct PartitionState {
     pub(super) error_code: i16,
-    /// -1 if there is no leader that this node can reach.
+    /// -1 if there is no leader that the client can reach.
     pub(super) leader: BrokerId,
     /// -1 if this node has never heard of a leader.
     pub(super) leader_epoch: i32,
@@ -20,21 +20,32 @@ pub(super) struct PartitionState {
     pub(super) offline: Vec<BrokerId>,
 }
 
-/// The state of a partition as far as this node knows.
-pub(super) fn of(broker: &Broker, image: &ClusterImage, partition: &PartitionImage) -> PartitionState {
+/// The state of a partition as far as this node knows, for a client of this listener.
+pub(super) fn of(
+    broker: &Broker,
+    image: &ClusterImage,
+    partition: &PartitionImage,
+    listener: &str,
+) -> PartitionState {
     let known = broker.leaders().get(partition.group);
     let node_of = |replica| image.broker_of_replica(replica).map(|b| b.node);
-    let leader = broker.live_leader(partition.group);
+    let leader = broker.running_leader(partition.group);
     let in_sync = match &known {
         Some(info) if !info.in_sync.is_empty() => {
             info.in_sync.iter().filter_map(|r| node_of(*r)).map(|n| BrokerId(n.0)).collect()
         }
         _ => leader.map(|n| BrokerId(n.0)).into_iter().collect(),
     };
-    let offline = partition.replicas.iter().filter(|r| !broker.is_alive(r.node));
+    let has_listener = |node| broker.endpoint(image, node, listener).is_some();
+    let offline = partition.replicas.iter().filter(|r| !broker.is_running(r.node) || !has_listener(r.node));
+    let (error_code, leader) = match leader {
+        None => (ResponseError::LeaderNotAvailable.code(), -1),
+        Some(node) if has_listener(node) => (errors::NONE, node.0),
+        Some(_) => (ResponseError::ListenerNotFound.code(), -1),
+    };
     PartitionState {
-        error_code: if leader.is_some() { errors::NONE } else { ResponseError::LeaderNotAvailable.code() },
-        leader: BrokerId(leader.map_or(-1, |n| n.0)),
+        error_code,
+        leader: BrokerId(leader),
         leader_epoch: known.map_or(-1, |info| image.epoch_numbering(partition.group).epoch_of(info.term)),
         replicas: partition.replicas.iter().map(|r| BrokerId(r.node.0)).collect(),
         in_sync,

@@ -11,6 +11,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::context::Session;
+use super::reading_pace::ReadingPace;
 use crate::budget::Permit;
 use crate::watch;
 use crate::wire::guard::{Body, GuardError, GuardLimits, Schema};
@@ -37,6 +38,8 @@ pub(crate) struct Request {
     /// The sender is dropped when the connection stops reading requests, because the client is gone or the
     /// node stops. Requests that wait for something should then respond early.
     pub(crate) reading: watch::Receiver<()>,
+    /// How promptly the client takes its responses.
+    pub(crate) pace: Arc<ReadingPace>,
 }
 
 /// An encoded response.

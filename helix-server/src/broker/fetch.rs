@@ -65,6 +65,13 @@ pub async fn read(
     read
 }
 
+/// The same from memory alone, and never more than `max_bytes`.
+pub(crate) fn read_tail(view: &PartitionView, offset: i64, max_bytes: usize) -> Slice {
+    let is_behind = offset < view.high_watermark();
+    let found = is_behind.then(|| view.read_tail(offset, max_bytes, false)).flatten();
+    found.map_or_else(|| Slice { cut: is_behind, ..Slice::default() }, Slice::gathered)
+}
+
 fn read_wal(
     wal: &Wal,
     group: helix_raft::GroupId,

@@ -35,6 +35,7 @@ use crate::budget::Budget;
 use crate::cluster::leaders::{CurrentLeader, LeaderTable};
 use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::config::BrokerConfig;
+use crate::config::listeners::SecurityProtocol;
 use crate::config::live::{Altered, LiveConfig};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
@@ -72,6 +73,8 @@ pub struct Budgets {
     pub login_requests: Budget,
     /// Bytes of fetch responses until they have been sent.
     pub fetch: Budget,
+    /// The same for clients that have taken long to read a response.
+    pub slow_fetch: Budget,
     /// Concurrent searches by timestamp.
     pub searches: Budget,
     /// Produced batches that are decompressed or recompressed concurrently.
@@ -138,11 +141,23 @@ impl Broker {
         node: NodeId,
         listener: &str,
     ) -> Option<(&'a str, u16)> {
-        // Before level 2 the cluster stores only the addresses of first listeners, without a name. Clients of
-        // another one must not be sent there.
-        let is_known =
-            image.details(node).is_some() || listener == self.parts.config.started().usual_listener().name;
-        is_known.then(|| image.endpoint(node, listener))?
+        let config = self.parts.config.started();
+        let Some(details) = image.details(node) else {
+            // Before level 2 the cluster stores only the addresses of first listeners, without a name. Clients
+            // of another one must not be sent there.
+            return image.endpoint(node, listener).filter(|_| listener == config.usual_listener().name);
+        };
+        image.endpoint(node, listener).or_else(|| {
+            // A node's only open listener may have another name: `--listen` and earlier releases call it
+            // PLAINTEXT, and two such nodes need not agree.
+            let [only] = &details.listeners[..] else { return None };
+            let first_open =
+                config.listeners.iter().find(|one| one.protocol == SecurityProtocol::Plaintext)?;
+            let is_unnamed = only.name == only.protocol || config.listeners.len() == 1;
+            let is_same =
+                only.protocol == first_open.protocol.name() && first_open.name == listener && is_unnamed;
+            is_same.then_some((only.host.as_str(), only.port))
+        })
     }
 
     /// The configuration that can change at runtime.
@@ -202,6 +217,17 @@ impl Broker {
             || self.image().broker(node).is_some_and(|broker| self.parts.liveness.is_alive(broker.replica))
     }
 
+    /// Whether this node or one that it reaches has heard a node recently. Clients may be sent there.
+    pub(crate) fn is_running(&self, node: NodeId) -> bool {
+        node == self.parts.node
+            || self.image().broker(node).is_some_and(|broker| self.parts.liveness.is_running(broker.replica))
+    }
+
+    /// Whether this node reaches no majority of the cluster.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.parts.liveness.is_cut_off(self.image().brokers().map(|broker| broker.replica))
+    }
+
     /// The liveness of the other nodes.
     pub(crate) fn liveness(&self) -> &NodeLiveness {
         &self.parts.liveness
@@ -216,6 +242,11 @@ impl Broker {
     /// The node that leads a group, if it is known and reachable.
     pub(crate) fn live_leader(&self, group: GroupId) -> Option<NodeId> {
         self.leader_node(group).filter(|node| self.is_alive(*node))
+    }
+
+    /// The node that leads a group, if it is known and runs, even where this node can't reach it.
+    pub(crate) fn running_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.leader_node(group).filter(|node| self.is_running(*node))
     }
 
     pub(crate) fn leader_node(&self, group: GroupId) -> Option<NodeId> {

@@ -20,7 +20,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Hands out producer ids.
 #[derive(Debug, Clone)]
 pub struct ProducerIds {
-    requests: mpsc::Sender<oneshot::Sender<i64>>,
+    requests: mpsc::Sender<Wanted>,
+}
+
+/// A request for an id.
+#[derive(Debug)]
+struct Wanted {
+    answer: oneshot::Sender<i64>,
+    /// Whether to ask for a new block if the last one is used up.
+    may_wait: bool,
 }
 
 impl ProducerIds {
@@ -32,16 +40,25 @@ impl ProducerIds {
 
     /// Allocates an id; `None` if no block is available at the moment.
     pub async fn next(&self) -> Option<i64> {
+        self.take(true).await
+    }
+
+    /// Allocates an id from the block that this node has, if there is one left.
+    pub(crate) async fn next_at_hand(&self) -> Option<i64> {
+        self.take(false).await
+    }
+
+    async fn take(&self, may_wait: bool) -> Option<i64> {
         let (answer, id) = oneshot::channel();
-        self.requests.send(answer).await.ok()?;
+        self.requests.send(Wanted { answer, may_wait }).await.ok()?;
         id.await.ok()
     }
 }
 
-async fn hand_out(mut queue: mpsc::Receiver<oneshot::Sender<i64>>, controller: Controller) {
+async fn hand_out(mut queue: mpsc::Receiver<Wanted>, controller: Controller) {
     let mut block = 0..0i64;
-    while let Some(answer) = queue.recv().await {
-        if block.is_empty() {
+    while let Some(Wanted { answer, may_wait }) = queue.recv().await {
+        if block.is_empty() && may_wait {
             match controller.submit(MetadataCommand::AllocateProducerIds { count: BLOCK }, TIMEOUT).await {
                 Ok(CommandOutcome::ProducerIds { first, count }) => block = first..first + i64::from(count),
                 Ok(other) => warn!(?other, "unexpected response to a request for producer ids"),

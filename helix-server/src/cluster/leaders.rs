@@ -34,15 +34,18 @@ const GROUPS_PER_MESSAGE: usize = 2000;
 
 /// Encodes updates as control messages for other nodes.
 pub(crate) fn messages(updates: &[(GroupId, LeaderInfo)]) -> impl Iterator<Item = ControlMessage> {
+    deltas(updates).map(ControlMessage::Leaders)
+}
+
+/// Splits updates into parts that fit into a control message.
+pub(crate) fn deltas(updates: &[(GroupId, LeaderInfo)]) -> impl Iterator<Item = Vec<LeaderDelta>> {
     let delta = |(group, info): &(GroupId, LeaderInfo)| LeaderDelta {
         group: *group,
         term: info.term,
         leader: info.leader,
         in_sync: info.in_sync.clone(),
     };
-    updates
-        .chunks(GROUPS_PER_MESSAGE)
-        .map(move |part| ControlMessage::Leaders(part.iter().map(delta).collect()))
+    updates.chunks(GROUPS_PER_MESSAGE).map(move |part| part.iter().map(delta).collect())
 }
 
 impl From<LeaderDelta> for LeaderInfo {
@@ -131,10 +134,18 @@ impl LeaderTable {
 
     /// All groups that `leader` leads.
     pub(crate) fn led_by(&self, leader: ReplicaId) -> Vec<(GroupId, LeaderInfo)> {
+        self.with_leader(|known| known == Some(leader))
+    }
+
+    /// All groups whose leader, or the lack of one, is `wanted`.
+    pub(crate) fn with_leader(
+        &self,
+        wanted: impl Fn(Option<ReplicaId>) -> bool,
+    ) -> Vec<(GroupId, LeaderInfo)> {
         let known = self.known.read();
         let mut led: Vec<_> = known
             .iter()
-            .filter(|(_, info)| info.leader == Some(leader))
+            .filter(|(_, info)| wanted(info.leader))
             .map(|(group, info)| (*group, info.clone()))
             .collect();
         led.sort_by_key(|(group, _)| *group);

@@ -2,16 +2,15 @@
 
 pub(crate) mod call;
 pub(crate) mod leaders;
+mod liveness;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::{Incarnation, Liveness, Message, ReplicaId};
-use parking_lot::RwLock;
-use tokio::time::Instant;
+use helix_raft::{Incarnation, Message, ReplicaId};
 use tracing::trace;
 
+pub(crate) use self::liveness::NodeLiveness;
 use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::levels::{Level, SupportedLevels};
@@ -20,7 +19,6 @@ use crate::peers::codec::user_call::UserCallMessage;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
 use crate::peers::{NotSent, PeersHandle};
-use crate::watch;
 
 /// Sends to the other nodes. In a cluster of one node it does nothing.
 #[derive(Clone)]
@@ -177,92 +175,5 @@ impl ClusterLink {
         if let Some(peers) = &self.peers {
             peers.shutdown().await;
         }
-    }
-}
-
-/// Which nodes are reachable. A node counts as alive at first, until it had time to connect. It counts as
-/// gone as soon as its control connection breaks. Connections and heartbeats update this; metadata requests
-/// read it.
-#[derive(Debug)]
-pub(crate) struct NodeLiveness {
-    gone: RwLock<HashMap<ReplicaId, Gone>>,
-    changed: watch::Sender<u64>,
-}
-
-#[derive(Debug)]
-struct Gone {
-    since: Instant,
-    disconnected: bool,
-    /// It sends no heartbeats.
-    silent: bool,
-}
-
-impl Default for NodeLiveness {
-    fn default() -> Self {
-        Self { gone: RwLock::default(), changed: watch::Sender::new(0) }
-    }
-}
-
-impl NodeLiveness {
-    pub(crate) fn is_alive(&self, replica: ReplicaId) -> bool {
-        !self.gone.read().contains_key(&replica)
-    }
-
-    /// Time since the most recent loss of a node that is still gone.
-    pub(crate) fn time_since_last_loss(&self) -> Option<Duration> {
-        self.gone.read().values().map(|gone| gone.since.elapsed()).min()
-    }
-
-    /// A receiver that is notified when a node comes or goes.
-    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
-    }
-
-    /// Records whether heartbeats arrive from a node.
-    pub(crate) fn set_heard(&self, replica: ReplicaId, liveness: Liveness) {
-        self.update(replica, |gone| gone.silent = !liveness.heard);
-    }
-
-    /// Records whether the control connection to a node is up.
-    pub(crate) fn set_connected(&self, replica: ReplicaId, connected: bool) {
-        self.update(replica, |gone| gone.disconnected = !connected);
-    }
-
-    fn update(&self, replica: ReplicaId, change: impl FnOnce(&mut Gone)) {
-        let mut all = self.gone.write();
-        let before = all.contains_key(&replica);
-        let gone = all.entry(replica).or_insert_with(|| Gone {
-            since: Instant::now(),
-            disconnected: false,
-            silent: false,
-        });
-        change(gone);
-        let after = gone.disconnected || gone.silent;
-        if !after {
-            all.remove(&replica);
-        }
-        drop(all);
-        if before != after {
-            self.changed.send_modify(|version| *version += 1);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_is_alive_only_if_it_is_connected_and_sends_heartbeats() {
-        let nodes = NodeLiveness::default();
-        let node = ReplicaId(7);
-        assert!(nodes.is_alive(node));
-        nodes.set_connected(node, false);
-        nodes.set_heard(node, Liveness { heard: false, round_trip: false });
-        assert!(!nodes.is_alive(node) && nodes.time_since_last_loss().is_some());
-        nodes.set_connected(node, true);
-        assert!(!nodes.is_alive(node));
-        nodes.set_heard(node, Liveness { heard: true, round_trip: true });
-        assert!(nodes.is_alive(node) && nodes.time_since_last_loss().is_none());
     }
 }

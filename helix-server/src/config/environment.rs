@@ -11,6 +11,14 @@ use super::{
 const PREFIX: &str = "HELIX_";
 /// The variable of `--config`, which [`read`] leaves to the caller.
 const CONFIG_FILE: &str = "HELIX_CONFIG";
+/// The variables of the container image, and their settings. Every other source overrides them.
+const OF_IMAGE: [(&str, &str); 3] = [
+    (IMAGE_DATA_DIR, "data-dir"),
+    ("HELIX_IMAGE_LISTEN", "listen"),
+    ("HELIX_IMAGE_HTTP_LISTEN", "http-listen"),
+];
+/// The variable with the data directory of the container image.
+pub(crate) const IMAGE_DATA_DIR: &str = "HELIX_IMAGE_DATA_DIR";
 /// The usual variable of Rust programs for the log filter.
 const LOG_FILTER: &str = "RUST_LOG";
 
@@ -67,6 +75,8 @@ pub(super) fn read(variables: impl IntoIterator<Item = (OsString, OsString)>) ->
             found.config_file = Some(value);
         } else if variable == LOG_FILTER {
             found.given.push(given("log-level"));
+        } else if let Some((_, name)) = OF_IMAGE.iter().find(|(known, _)| *known == variable) {
+            found.given.push(Given { source: Source::Image, ..given(name) });
         } else if let Some(name) = known.get(&variable) {
             found.given.push(given(name));
         } else if !is_of_kubernetes(&variable, &value) {

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use super::ConfigError;
 
-const HIDDEN_NAME: &str = "(a line that is not name=value)";
+const HIDDEN_NAME: &str =
+    "(a line that is not name=value; to continue a value, end the line before with a backslash)";
 
 fn is_of_names(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '.' | '-' | '_')
@@ -13,6 +14,8 @@ fn is_of_names(character: char) -> bool {
 /// The source of a value, in ascending order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
+    /// A default of the container image.
+    Image,
     /// The file of `--config`.
     File,
     /// A variable of the environment.

@@ -40,6 +40,7 @@ mod value;
 
 pub use address::{AddressError, HostPort, Peer, parse_peers};
 pub use effective::{EffectiveValue, effective};
+pub(crate) use environment::IMAGE_DATA_DIR;
 pub use error::{ConfigError, ConfigErrors};
 pub use given::{Given, Source, parse_assignment};
 pub use note::Note;

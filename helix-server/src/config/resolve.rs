@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, ConfigErrors};
-use super::given::Given;
+use super::given::{Given, Source};
 use super::note::Note;
 use super::properties::{self, BrokerConfig, PROPERTIES};
 use super::settings::{self, SETTINGS, ServerConfig};
@@ -52,11 +52,14 @@ impl Gathered {
     pub fn resolve(self) -> Result<ServerConfig, ConfigErrors> {
         let Self { mut given, mut notes, mut problems } = self;
         given.sort_by_key(|given| given.source); // stable: order within a source is kept
+        // The image's values only fill gaps: nothing else may give way to them, or conflict with them.
+        let mut of_image: Vec<Given> = given.extract_if(.., |given| given.source == Source::Image).collect();
         let translated = translate::translate(&given);
+        of_image.retain(|given| given.name != "listen" || translated.listeners.is_empty());
         notes.extend(translated.notes);
         // Helix's own names override Kafka's.
         given.retain(|given| !translate::is_translated(&given.name));
-        given.splice(0..0, translated.given);
+        given.splice(0..0, of_image.into_iter().chain(translated.given));
         given.sort_by_key(|given| given.source);
         let lacks_settings = !translated.problems.is_empty();
         problems.extend(translated.problems);
@@ -69,7 +72,9 @@ impl Gathered {
             used: translated.used,
             ..Reader::default()
         };
+        reader.raw.image_data_dir = overridden_by_file(&given, "data-dir").map(PathBuf::from);
         reader.raw.listeners = translated.listeners;
+        reader.raw.listener_name = translated.listener_name;
         for given in &given {
             if let Err(problem) = reader.take(given) {
                 reader.problems.push(problem);
@@ -77,6 +82,13 @@ impl Gathered {
         }
         reader.finish()
     }
+}
+
+/// The image's value of a setting, if that of the file is in force.
+fn overridden_by_file<'a>(given: &'a [Given], name: &str) -> Option<&'a str> {
+    let mut values = given.iter().filter(|given| given.name == name);
+    let (first, last) = (values.next()?, values.next_back()?);
+    (first.source == Source::Image && last.source == Source::File).then_some(&first.value)
 }
 
 /// Combines values into a configuration.
@@ -111,6 +123,9 @@ impl Reader {
             return Ok(());
         }
         if let Some(access::Access::Restricted(why)) = access::of(&given.name, &given.value) {
+            if let Some(meant) = access::meant_by(&given.name).filter(|_| why == access::UNUSED) {
+                return Err(ConfigError::UnknownName { place: given.place.clone(), nearest: Some(meant) });
+            }
             if self.lacks_listeners && why == access::UNUSED {
                 return Ok(());
             }
@@ -167,6 +182,9 @@ impl Reader {
             Err(problem) if !self.lacks_settings => self.problems.push(problem),
             _ => {}
         }
+        // Each listener reports a line that several of them use.
+        let mut seen = BTreeSet::new();
+        self.problems.retain(|problem| seen.insert(problem.to_string()));
         Err(ConfigErrors(self.problems))
     }
 }

@@ -24,6 +24,8 @@ pub struct ServerConfig {
     pub node_id: NodeId,
     /// `--data-dir`.
     pub data_dir: PathBuf,
+    /// The data directory of the container image, if the configuration file has chosen the one in force.
+    pub image_data_dir: Option<PathBuf>,
     /// The listeners for clients, the usual one first: those of `listeners`, or else that of `--listen` and
     /// `--advertise`.
     pub listeners: Vec<ListenerConfig>,
@@ -124,6 +126,9 @@ pub struct Setting {
 pub(super) struct RawSettings {
     /// The listeners that `--listen` cannot describe; empty if it can.
     pub(super) listeners: Vec<ListenerConfig>,
+    /// The name of the listener of `--listen`, if `listeners` gives it one.
+    pub(super) listener_name: Option<String>,
+    pub(super) image_data_dir: Option<PathBuf>,
     node_id: Option<NodeId>,
     data_dir: Option<PathBuf>,
     listen: Option<HostPort>,
@@ -312,12 +317,16 @@ impl RawSettings {
         }
         let listeners = match self.listeners {
             given if !given.is_empty() => given,
-            _ => vec![ListenerConfig::plaintext(listen.clone(), advertised(self.advertise, &listen)?)],
+            _ => {
+                let only = ListenerConfig::plaintext(listen.clone(), advertised(self.advertise, &listen)?);
+                vec![ListenerConfig { name: self.listener_name.unwrap_or(only.name), ..only }]
+            }
         };
         Ok(ServerConfig {
             node_id,
             listeners,
             data_dir: self.data_dir.unwrap_or_else(|| "./helix-data".into()),
+            image_data_dir: self.image_data_dir,
             peer_listen: self.peer_listen.or_else(|| own_peer.map(|peer| peer.address.clone())),
             peers,
             http_listen: self.http_listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9644)),

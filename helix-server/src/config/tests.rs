@@ -10,7 +10,7 @@ fn given(source: Source, name: &str, value: &str) -> Given {
     let place = match source {
         Source::Set => format!("--set {name}"),
         Source::Flag => format!("--{name}"),
-        Source::File | Source::Environment => name.to_owned(),
+        Source::Image | Source::File | Source::Environment => name.to_owned(),
     };
     Given { source, name: name.to_owned(), value: value.to_owned(), place }
 }

@@ -53,12 +53,19 @@ pub(super) struct Translation {
     pub(super) problems: Vec<ConfigError>,
     /// Listeners that `--listen` can't describe.
     pub(super) listeners: Vec<ListenerConfig>,
+    /// The name of the listener that `--listen` describes, if it has one.
+    pub(super) listener_name: Option<String>,
     /// Names of properties that the listeners have used.
     pub(super) used: BTreeSet<String>,
 }
 
 pub(super) fn is_translated(name: &str) -> bool {
     TRANSLATED.iter().any(|(known, _)| *known == name)
+}
+
+/// Names of listeners ignore case.
+fn is_among(listener: &str, names: &[&str]) -> bool {
+    names.iter().any(|name| name.eq_ignore_ascii_case(listener))
 }
 
 /// Translates Kafka's settings. `given` is in ascending order of precedence.
@@ -149,7 +156,7 @@ impl<'a> Translator<'a> {
         let Some(all) = self.parse(given) else { return };
         let controllers: Vec<&str> = self.controllers();
         let (peers, clients): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|listener| controllers.contains(&listener.name));
+            all.into_iter().partition(|listener| is_among(listener.name, &controllers));
         let is_open = |listener: &Listener<'_>| listener.protocol == SecurityProtocol::Plaintext;
         if !peers.iter().all(is_open) && self.has_open_peers() {
             return self.refuse(given, format!("the controller listener is secured, but {OPEN_PEERS}"));
@@ -165,6 +172,7 @@ impl<'a> Translator<'a> {
                 );
             }
             [listener] if is_open(listener) => {
+                self.out.listener_name = Some(listener.name.to_owned());
                 self.set(given, "listen", listener.address(ALL_ADDRESSES));
                 if let Some(advertised) = self.find("advertised.listeners") {
                     self.advertised(advertised, Some(listener.name));
@@ -209,7 +217,7 @@ impl<'a> Translator<'a> {
         listener: &Listener<'a>,
         advertised: &[Listener<'_>],
     ) -> Result<ListenerConfig, ConfigError> {
-        let advertised = advertised.iter().find(|one| one.name == listener.name);
+        let advertised = advertised.iter().find(|one| one.name.eq_ignore_ascii_case(listener.name));
         let own_host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         let told = advertised.unwrap_or(listener);
         let host = told.host.clone().or_else(|| listener.host.clone()).unwrap_or_else(own_host);
@@ -300,8 +308,8 @@ impl<'a> Translator<'a> {
         let Some(all) = self.parse(given) else { return };
         let controllers = self.controllers();
         let is_meant = |listener: &&Listener<'_>| match name {
-            Some(name) => listener.name == name,
-            None => !controllers.contains(&listener.name),
+            Some(name) => listener.name.eq_ignore_ascii_case(name),
+            None => !is_among(listener.name, &controllers),
         };
         let meant = all.iter().find(is_meant).map(|listener| (listener.host.is_some(), listener.address("")));
         match meant {
@@ -341,13 +349,13 @@ impl<'a> Translator<'a> {
         let mapped = map.and_then(|map| {
             let pairs = map.value.split(',').filter_map(|pair| pair.split_once(':'));
             let mut pairs = pairs.map(|(name, protocol)| (name.trim(), protocol.trim()));
-            pairs.find(|(name, _)| *name == listener)
+            pairs.find(|(name, _)| name.eq_ignore_ascii_case(listener))
         });
         match mapped {
             Some((_, protocol)) => SecurityProtocol::named(protocol).ok_or_else(|| {
                 format!("the listener {listener} uses {protocol}: it must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
             }),
-            None if map.is_none() && self.controllers().contains(&listener) => Ok(SecurityProtocol::Plaintext),
+            None if map.is_none() && is_among(listener, &self.controllers()) => Ok(SecurityProtocol::Plaintext),
             None => SecurityProtocol::named(listener)
                 .ok_or_else(|| format!("listener.security.protocol.map has no protocol for {listener}")),
         }

@@ -145,9 +145,11 @@ impl ClusterImage {
     pub fn endpoint(&self, node: NodeId, listener: &str) -> Option<(&str, u16)> {
         let broker = self.broker(node)?;
         let Some(details) = self.details(node) else { return Some((&broker.host, broker.port)) };
-        let found = details.listeners.iter().find(|one| one.name == listener);
+        let found = details.listeners.iter().find(|one| one.name.eq_ignore_ascii_case(listener));
         let found = found.or_else(|| match &details.listeners[..] {
-            [only] if only.protocol == "PLAINTEXT" && listener == "PLAINTEXT" => Some(only),
+            [only] if only.protocol == "PLAINTEXT" && listener.eq_ignore_ascii_case("PLAINTEXT") => {
+                Some(only)
+            }
             _ => None,
         });
         found.map(|one| (one.host.as_str(), one.port))

@@ -37,7 +37,7 @@ impl GroupCoordinators {
         let image = broker.image();
         let topic = image.topic_named(GROUPS_TOPIC).ok_or(CoordinatorError::NotAvailable)?;
         let raft_group = topic.partitions.get(partition).ok_or(CoordinatorError::NotAvailable)?.group;
-        let node = broker.live_leader(raft_group).ok_or(CoordinatorError::NotAvailable)?;
+        let node = broker.running_leader(raft_group).ok_or(CoordinatorError::NotAvailable)?;
         image.broker(node).cloned().ok_or(CoordinatorError::NotAvailable)
     }
 

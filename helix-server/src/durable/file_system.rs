@@ -23,11 +23,12 @@ pub struct FileSystem {
 const EXT4: u64 = 0xEF53;
 const XFS: u64 = 0x5846_5342;
 const F2FS: u64 = 0xF2F5_2010;
+const TMPFS: u64 = 0x0102_1994;
 
 /// Magic numbers (`statfs(2)`) of file systems that write to a local device, or to memory that lives as long
 /// as the boot: ext2/3/4, xfs, btrfs, f2fs, zfs, bcachefs, jfs, overlayfs (its layers are local), tmpfs.
 const LOCAL_FILE_SYSTEMS: [u64; 9] =
-    [EXT4, XFS, 0x9123_683E, F2FS, 0x2FC1_2FC1, 0xCA45_1A4E, 0x3153_464A, 0x794C_7630, 0x0102_1994];
+    [EXT4, XFS, 0x9123_683E, F2FS, 0x2FC1_2FC1, 0xCA45_1A4E, 0x3153_464A, 0x794C_7630, TMPFS];
 
 impl FileSystem {
     /// The file system of a directory.
@@ -42,6 +43,11 @@ impl FileSystem {
             mounted: device.ok().and_then(|device| mounted(Path::new("/sys"), magic, device)),
         }
     }
+}
+
+/// Whether a directory is lost when the machine stops.
+pub(crate) fn is_in_memory(directory: &Path) -> bool {
+    magic(directory).is_ok_and(|magic| magic == TMPFS)
 }
 
 /// Identifies a mounted file system by its directory in sysfs, which some drivers have. The kernel creates

@@ -81,9 +81,7 @@ pub fn decide(previous: Option<NodeState>, around: &StartContext) -> Result<Star
     let Some(mut state) = previous else {
         return Ok(first_start(around));
     };
-    if state.node != around.node {
-        return Err(WrongNode { recorded: state.node, requested: around.node });
-    }
+    check_owner(&state, around.node)?;
     let doubt = doubt_about_page_cache(&state, around);
     let suspect = match state.written_in {
         _ if state.clean => None,
@@ -109,6 +107,11 @@ pub fn decide(previous: Option<NodeState>, around: &StartContext) -> Result<Star
     state.file_system = around.file_system;
     state.incarnation = Incarnation(state.incarnation.get() + 1);
     Ok(StartDecision { state, blank: false, writes_intact, suspect })
+}
+
+/// Refuses the state of another node.
+pub(crate) fn check_owner(state: &NodeState, node: NodeId) -> Result<(), WrongNode> {
+    if state.node == node { Ok(()) } else { Err(WrongNode { recorded: state.node, requested: node }) }
 }
 
 fn doubt_about_page_cache(state: &NodeState, around: &StartContext) -> Option<SuspectReason> {

@@ -10,6 +10,7 @@
 //! `Env::unix_ms`. `select!` must be `biased`, and [`watch`](crate::watch) replaces tokio's, which wakes
 //! receivers in random order.
 
+pub(crate) mod memory;
 mod observe;
 pub mod open_files;
 mod real;
@@ -65,6 +66,11 @@ pub trait Platform: Send + Sync + 'static {
     /// # Errors
     /// If the address is taken or does not exist.
     fn listen_for_peers(&self, address: &HostPort) -> io::Result<Box<dyn PeerListener>>;
+
+    /// The addresses for [`Self::dial`] that `HOST:PORT` stands for. This may take long.
+    fn resolve(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        Box::pin(std::future::ready(Ok(vec![address.to_owned()])))
+    }
 
     /// Connects to another node's listener.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<PeerStream>>;

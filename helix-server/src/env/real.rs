@@ -38,6 +38,11 @@ impl Platform for OperatingSystem {
         transport::tcp_listener(bound)
     }
 
+    fn resolve(&self, address: &str) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        let found = tokio::net::lookup_host(address.to_owned());
+        Box::pin(async move { Ok(found.await?.map(|address| address.to_string()).collect()) })
+    }
+
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<PeerStream>> {
         Box::pin(transport::dial_tcp(address))
     }

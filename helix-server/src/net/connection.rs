@@ -25,9 +25,11 @@ use super::connection_log::ConnectionLog;
 use super::handshake::{begins_with_tls, shake_hands};
 use super::measured::{Measured, charge_produced};
 use super::throttle::Throttle;
+use super::turn_away::TurnAway;
 use super::writer::{self, Patience};
 use crate::api::{
-    self, Outcome, PendingOutcome, Request, RequestError, Services, Session, produce_outline, table,
+    self, Outcome, PendingOutcome, ReadingPace, Request, RequestError, Services, Session, produce_outline,
+    table,
 };
 use crate::broker::{Broker, Budgets};
 use crate::budget::Permit;
@@ -155,7 +157,8 @@ async fn exchange(
     session: Session,
 ) -> Result<(), ConnectionError> {
     let ConnectionParts { services, security, authentication, log, stop } = parts;
-    let patience = Patience::of(&services.broker);
+    let pace = Arc::new(ReadingPace::default());
+    let patience = Patience::of(&services.broker, Arc::clone(&pace));
     let (responses, queue) = mpsc::channel(MAX_PIPELINED);
     let mut connection = Connection {
         services,
@@ -166,9 +169,11 @@ async fn exchange(
         security,
         log,
         closing: false,
+        turn_away: TurnAway::default(),
         stop,
         throttle: Arc::new(Throttle::new()),
         reading: watch::Sender::new(()),
+        pace,
     };
     let reading = async move { connection.run().await };
     let writing = writer::run(outgoing, queue, patience);
@@ -210,11 +215,13 @@ pub(super) struct Connection<R> {
     pub(super) log: Arc<ConnectionLog>,
     /// The connection ends after the next response.
     pub(super) closing: bool,
+    turn_away: TurnAway,
     /// Becomes true when the node stops.
     stop: watch::Receiver<bool>,
     throttle: Arc<Throttle>,
     /// Each request watches whether this still exists; see [`Request::reading`].
     reading: watch::Sender<()>,
+    pace: Arc<ReadingPace>,
 }
 
 impl<R: AsyncRead + Unpin> Connection<R> {
@@ -336,6 +343,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
+        self.closing |= self.turn_away.after(served.key, || self.services.broker.is_cut_off());
         let admitted = if served.key == ApiKey::Produce {
             match self.admit_produce(head, frame_bytes).await? {
                 Ok(admitted) => admitted,
@@ -355,6 +363,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             hold_until: admitted.hold_until,
             throttled: charge_produced(self.broker(), &self.session, &self.throttle, served.key, frame_bytes),
             reading: self.reading.subscribe(),
+            pace: Arc::clone(&self.pace),
         };
         self.broker().metrics().request_received(served.key, frame_bytes);
         let api = served.key;

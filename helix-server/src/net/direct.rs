@@ -107,6 +107,7 @@ impl DirectClient {
             permits,
             hold_until: received,
             reading: self.reading.subscribe(),
+            pace: Arc::default(),
         };
         let measured = Measured {
             broker: Arc::clone(broker),

@@ -10,5 +10,6 @@ pub(crate) mod listener;
 mod login;
 mod measured;
 mod throttle;
+mod turn_away;
 pub(crate) mod user_request;
 mod writer;

@@ -6,14 +6,16 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
-use crate::api::{Outcome, PendingOutcome, Response};
+use crate::api::{Outcome, PendingOutcome, ReadingPace, Response};
 use crate::broker::Broker;
 use crate::budget::{Budget, Pause, Permit};
 
@@ -29,19 +31,21 @@ pub(super) struct Patience {
     /// `connections.max.idle.ms`.
     max_idle: Duration,
     /// The budgets that may hold memory for a response in progress.
-    in_progress: [Budget; 2],
+    in_progress: [Budget; 3],
     /// The budget of requests that wait for their turn.
     waiting: Budget,
+    pace: Arc<ReadingPace>,
 }
 
 impl Patience {
-    pub(super) fn of(broker: &Broker) -> Self {
+    pub(super) fn of(broker: &Broker, pace: Arc<ReadingPace>) -> Self {
         let budgets = broker.budgets();
         let waiting = budgets.other_requests.clone();
         Self {
             max_idle: broker.config().connections_max_idle(),
-            in_progress: [budgets.fetch.clone(), waiting.clone()],
+            in_progress: [budgets.fetch.clone(), budgets.slow_fetch.clone(), waiting.clone()],
             waiting,
+            pace,
         }
     }
 }
@@ -108,6 +112,7 @@ struct Writer<W> {
 impl<W: AsyncWrite + Unpin> Writer<W> {
     /// Sends all gathered responses. `responding`: another response is in progress meanwhile.
     async fn flush(&mut self, responding: bool) -> io::Result<()> {
+        let begun = Instant::now();
         while !self.outgoing.chunks.is_empty() {
             match self.write(responding).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
@@ -118,6 +123,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         tokio::time::timeout(self.patience.max_idle, self.socket.flush())
             .await
             .map_err(io::Error::from)??;
+        self.patience.pace.note_write(begun.elapsed());
         self.outgoing.bytes = 0;
         self.outgoing.permits.clear();
         Ok(())
@@ -208,8 +214,8 @@ mod tests {
         let (client, server) = tokio::io::duplex(7);
         let (sender, queue) = mpsc::channel(8);
         let waiting = Budget::new(100);
-        let in_progress = [fetch.clone(), waiting.clone()];
-        let patience = Patience { max_idle: MAX_IDLE, in_progress, waiting };
+        let in_progress = [fetch.clone(), Budget::new(100), waiting.clone()];
+        let patience = Patience { max_idle: MAX_IDLE, in_progress, waiting, pace: Arc::default() };
         (client, sender, tokio::spawn(run(server, queue, patience)))
     }
 

@@ -26,6 +26,8 @@ use crate::security::stand_in::SaltSecret;
 
 /// The budget for requests that are still arriving is that for pending requests, divided by this.
 const ARRIVALS_SHARE: usize = 4;
+/// Slow consumers get this fraction of the memory for fetches, so that they never hold up the others.
+const SLOW_FETCH_SHARE: usize = 3;
 
 /// The budget for large requests before a login. Ordinary logins are too small to need it.
 const LOGIN_BYTES: usize = 1 << 20;
@@ -86,7 +88,8 @@ pub(super) fn gather(
             other_requests: Budget::new(memory.request_bytes),
             login_arrivals: Arrivals::new(LOGIN_BYTES),
             login_requests: Budget::new(LOGIN_BYTES),
-            fetch: Budget::new(memory.fetch_bytes),
+            fetch: Budget::new(memory.fetch_bytes - memory.fetch_bytes / SLOW_FETCH_SHARE),
+            slow_fetch: Budget::new(memory.fetch_bytes / SLOW_FETCH_SHARE),
             searches: Budget::new(MAX_SEARCHES),
             inspections: Budget::new(MAX_INSPECTIONS),
             answers: Budget::new(memory.response_bytes),
@@ -142,6 +145,7 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
                 budget("requests", &budgets.other_requests),
                 arrivals("requests_arriving", &budgets.other_arrivals),
                 budget("fetch", &budgets.fetch),
+                budget("slow_fetch", &budgets.slow_fetch),
                 budget("answers", &budgets.answers),
                 BudgetSample {
                     name: "peers",

@@ -6,6 +6,7 @@ use arc_swap::ArcSwapOption;
 use helix_raft::{HeartbeatEvent, Wake};
 use tokio::sync::mpsc;
 
+use super::cut_links;
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
@@ -94,12 +95,24 @@ impl PeerEvents for NodeEvents {
             (ControlMessage::LeaderResponse { id, answer }, Some(running)) => {
                 running.leader_requests.handle_response(from.node, id, &answer);
             }
+            (ControlMessage::Missing(replica), Some(running)) => {
+                if let Some(services) = running.services.upgrade() {
+                    cut_links::testify(&services.broker, from.node, replica);
+                }
+            }
+            (ControlMessage::Witnessed(testimony), Some(running)) => {
+                if let Some(services) = running.services.upgrade() {
+                    cut_links::believe(&services.broker, from, testimony);
+                }
+            }
             // The node isn't ready for these; the sender repeats them. Those about liveness never get here.
             (
                 ControlMessage::Request { .. }
                 | ControlMessage::Reply { .. }
                 | ControlMessage::LeaderRequest { .. }
-                | ControlMessage::LeaderResponse { .. },
+                | ControlMessage::LeaderResponse { .. }
+                | ControlMessage::Missing(_)
+                | ControlMessage::Witnessed(_),
                 None,
             )
             | (

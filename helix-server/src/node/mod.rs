@@ -4,6 +4,7 @@
 mod broker_parts;
 mod can_stop;
 mod catching_up;
+mod cut_links;
 mod disk;
 mod engine;
 mod events;
@@ -11,6 +12,7 @@ pub mod force_election;
 mod joining;
 mod leader_return;
 pub mod listeners;
+mod own_directory;
 mod parts;
 mod raise_levels;
 mod reclaim;
@@ -58,6 +60,7 @@ use listeners::{ListenError, Listeners, TcpListeners};
 use parts::Parts;
 use registration::Registration;
 
+pub use own_directory::{DataElsewhere, check_directory};
 pub use parts::NodeError;
 pub use storage::OpenStorageError;
 
@@ -236,6 +239,7 @@ fn serve_health(
     let (phase, lagging, obstacle) =
         (progress.phase.subscribe(), progress.lagging.subscribe(), progress.obstacle.subscribe());
     let (leaders, fatal) = (Arc::clone(&parts.leaders), parts.fatal.clone());
+    let (liveness, image) = (Arc::clone(&parts.liveness), Arc::clone(&parts.image));
     let (disk, disk_space) = (disk.reports(), disk.reports());
     parts.metrics.watch_disk(move || disk_space().space);
     let readiness: Arc<ReadinessCheck> = Arc::new(move || {
@@ -250,6 +254,10 @@ fn serve_health(
         }
         if leaders.get(METADATA_GROUP).is_none_or(|info| info.leader.is_none()) {
             reasons.push("no leader of the cluster's metadata is known".to_owned());
+        }
+        if liveness.is_cut_off(image.load().brokers().map(|broker| broker.replica)) {
+            reasons
+                .push("this node reaches no majority of the nodes: check them, and the network".to_owned());
         }
         reasons.extend(fatal.reason());
         let warnings = disk().trouble.iter().map(ToString::to_string).collect();
@@ -325,12 +333,8 @@ async fn serve(
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);
         phase.send_replace(Phase::Serving);
         let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services.broker, registration, lagging));
-        info!(
-            "ready: Kafka on {}, HTTP on {}, cluster {}",
-            parts.config.usual_listener().advertise,
-            parts.config.http_listen,
-            founded.cluster
-        );
+        let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
+        info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = tokio::select! {
             biased;
             reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),

@@ -9,6 +9,7 @@ use helix_wal::{DamageScope, OpenError, RecoveredGroup, Wal, WalOptions};
 use thiserror::Error;
 use tracing::{info, warn};
 
+use super::own_directory::{self, DataElsewhere};
 use crate::config::{ServerConfig, WriteDurability};
 use crate::durable::layout::{DataDir, OpenDataDirError};
 use crate::durable::start::StartContext;
@@ -17,7 +18,7 @@ use crate::durable::state_file::{self, StartError, StateFile, SyncedChangeError}
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::{LoadedVotes, OpenVotesError, VoteStore};
 use crate::entry::ToRaft;
-use crate::env::Env;
+use crate::env::{Env, memory};
 use crate::ops::fatal::Fatal;
 use crate::shard::Shards;
 
@@ -27,6 +28,9 @@ pub enum OpenStorageError {
     /// The directory can't be opened.
     #[error(transparent)]
     Directory(#[from] OpenDataDirError),
+    /// The data is in another directory.
+    #[error(transparent)]
+    Elsewhere(#[from] DataElsewhere),
     /// A file system call failed.
     #[error("can't open {what} in the data directory: {source}")]
     Io {
@@ -73,6 +77,7 @@ pub(super) fn open(
     fatal: &Fatal,
 ) -> Result<Storage, OpenStorageError> {
     let io = |what| move |source| OpenStorageError::Io { what, source };
+    own_directory::check_image(config)?;
     let directory = env.platform().open_data_dir(&config.data_dir)?;
     let disk = directory.root();
     let mode = match config.write_durability {
@@ -88,6 +93,7 @@ pub(super) fn open(
         fresh_replica: ReplicaId(env.random_u64().max(1)),
     };
     let starting = state_file::start(Arc::clone(disk), &around)?;
+    own_directory::note_choice(config).map_err(io("a note"))?;
     let decision = starting.decision();
     info!(
         node = %decision.state.node,
@@ -146,9 +152,9 @@ fn wal_options(
         segment_bytes: config.broker.wal_segment_bytes,
         background_sync_ms: config.broker.background_sync_ms(),
         background_sync_bytes: config.broker.wal_background_sync_bytes,
-        throttle_bytes: config.broker.throttle_bytes(machine_memory_bytes()),
+        throttle_bytes: config.broker.throttle_bytes(memory::available_bytes()),
         // The rest is for other programs, and for old records that readers load from disk.
-        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or_else(|| machine_memory_bytes() / 4),
+        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or_else(|| memory::available_bytes() / 4),
         footer_cache_bytes: config.broker.memory().index_cache_bytes as u64,
         read_cache_bytes: config.broker.memory().read_cache_bytes as u64,
         keep_unread_pages: config.broker.wal_page_cache_bytes.is_some(),
@@ -161,11 +167,6 @@ fn wal_options(
         }),
         ..WalOptions::default()
     }
-}
-
-fn machine_memory_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    system.totalram.saturating_mul(u64::from(system.mem_unit))
 }
 
 /// Logs the damage that recovery found in the WAL.

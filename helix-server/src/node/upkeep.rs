@@ -3,9 +3,10 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::join5;
+use futures_util::future::{join, join5};
 
 use super::catching_up::CatchingUp;
+use super::cut_links;
 use super::engine::Engine;
 use super::leader_return::LeaderReturn;
 use super::raise_levels::LevelRaiser;
@@ -15,7 +16,8 @@ use crate::node::parts::Parts;
 use crate::watch;
 
 /// Publishes how many partitions are catching up, measures for how long the node has been ready, returns
-/// leaderships, completes the node's registration, and raises feature levels. Runs until it is dropped.
+/// leaderships, completes the node's registration, raises feature levels, and asks about nodes that are out of
+/// reach. Runs until it is dropped.
 pub(super) fn run(
     parts: &Parts,
     engine: &Engine,
@@ -28,7 +30,8 @@ pub(super) fn run(
     let registration = registration.complete(Arc::clone(&parts.image), engine.metadata_applied.clone());
     let raising = LevelRaiser::new(parts, engine, broker).run();
     let ready = Arc::clone(&parts.ready);
+    let asking = cut_links::ask(Arc::clone(broker));
     async move {
-        join5(catching_up, ready.run(), returning, registration, raising).await;
+        join(join5(catching_up, ready.run(), returning, registration, raising), asking).await;
     }
 }

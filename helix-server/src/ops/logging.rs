@@ -42,8 +42,7 @@ pub fn start(config: &ServerConfig) -> WorkerGuard {
 /// Logs the version, the machine, and everything about the configuration that the operator should know.
 pub fn announce(config: &ServerConfig) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let system = rustix::system::sysinfo();
-    let memory_mib = system.totalram.saturating_mul(u64::from(system.mem_unit)) >> 20;
+    let memory_mib = crate::env::memory::available_bytes() >> 20;
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         process = std::process::id(),

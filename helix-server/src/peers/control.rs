@@ -55,6 +55,21 @@ pub enum ControlMessage {
         /// The number of the mark.
         mark: u64,
     },
+    /// The sender doesn't reach the node with this disk, and asks whether the receiver does.
+    Missing(ReplicaId),
+    /// The answer to [`Self::Missing`] of a node that does.
+    Witnessed(Testimony),
+}
+
+/// What a node knows of one that the receiver doesn't reach.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Testimony {
+    /// The disk of that node.
+    pub replica: ReplicaId,
+    /// How many other nodes the sender reaches.
+    pub reached: u32,
+    /// Groups that the node leads, or may have stopped leading. Further messages may have more.
+    pub leaders: Vec<LeaderDelta>,
 }
 
 /// The leadership of one group.
@@ -76,6 +91,7 @@ impl ControlMessage {
     pub const fn since(&self) -> Protocol {
         match self {
             Self::Marked { .. } => Protocol::TOLERANT,
+            Self::Missing(_) | Self::Witnessed(_) => Protocol::WITNESSES,
             _ => Protocol::FIRST,
         }
     }
@@ -137,6 +153,12 @@ mod tests {
             in_sync: vec![ReplicaId(1), ReplicaId(2)],
         };
         for message in [
+            ControlMessage::Missing(ReplicaId(3)),
+            ControlMessage::Witnessed(Testimony {
+                replica: ReplicaId(3),
+                reached: 2,
+                leaders: vec![delta.clone()],
+            }),
             ControlMessage::Leaders(vec![delta]),
             ControlMessage::Request { id: 7, command: vec![1, 2, 3] },
             ControlMessage::Reply { id: 7, outcome: vec![] },

@@ -22,8 +22,10 @@ impl Protocol {
     pub const TOLERANT: Self = Self(4);
     /// Adds requests in the name of users, and those for high watermarks.
     pub const QUERIES: Self = Self(5);
+    /// Adds questions about nodes that the sender doesn't reach.
+    pub const WITNESSES: Self = Self(6);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::QUERIES;
+    pub const NEWEST: Self = Self::WITNESSES;
 }
 
 /// The format of a hello and of its response.

@@ -25,6 +25,7 @@ use super::hello::{
     Abilities, Hello, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane, MAX_HELLO_BYTES,
     Protocol, Refusal, decode_answer, encode_hello,
 };
+use super::look_up::LookUp;
 use super::options::PeerLimits;
 use super::queue::{NotSent, Outgoing, Part, SendQueue};
 use super::reader::{PeerFrameReader, ReadFrameError};
@@ -56,6 +57,7 @@ const OWN_CHUNK_BYTES: usize = 4 << 10;
 pub(super) struct Link {
     pub(super) node: NodeId,
     address: String,
+    look_up: LookUp,
     control: LaneLink,
     data: LaneLink,
     bulk: LaneLink,
@@ -125,7 +127,7 @@ impl Link {
         let [control, data, bulk] =
             [limits.control_queue_bytes, limits.data_queue_bytes, limits.data_queue_bytes].map(LaneLink::new);
         let (last_number, reassembly) = (Mutex::new(0), Mutex::new(Reassembly::new()));
-        Self { node, address, control, data, bulk, last_number, reassembly }
+        Self { node, address, look_up: LookUp::default(), control, data, bulk, last_number, reassembly }
     }
 
     fn lane(&self, lane: Lane) -> &LaneLink {
@@ -201,6 +203,8 @@ impl Link {
 enum ConnectError {
     #[error("connection refused: the node is not running")]
     Refused,
+    #[error("cannot look up the name: {0}")]
+    Name(String),
     #[error("cannot connect: {0}")]
     Unreachable(io::Error),
     #[error("no TLS connection: {0}; check helix.peer.security and the certificates of both nodes")]
@@ -226,9 +230,12 @@ impl ConnectError {
         match self {
             Self::Refused => PeerState::Refused,
             Self::Rejected(refusal) | Self::RejectedHere(refusal) => PeerState::Rejected(*refusal),
-            Self::Unreachable(_) | Self::Encryption(_) | Self::Timeout | Self::Read(_) | Self::Hello(_) => {
-                PeerState::Unreachable
-            }
+            Self::Name(_)
+            | Self::Unreachable(_)
+            | Self::Encryption(_)
+            | Self::Timeout
+            | Self::Read(_)
+            | Self::Hello(_) => PeerState::Unreachable,
         }
     }
 }
@@ -355,17 +362,26 @@ async fn connect_as(
     lane: Lane,
     format: HelloFormat,
 ) -> Result<(PeerStream, Connected), ConnectError> {
-    let stream = match timeout(CONNECT_TIMEOUT, context.env.platform().dial(&link.address)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            return Err(ConnectError::Refused);
-        }
-        Ok(Err(error)) => return Err(ConnectError::Unreachable(error)),
-        Err(_) => return Err(ConnectError::Timeout),
-    };
+    let stream = dial(context, link).await?;
     timeout(CONNECT_TIMEOUT, shake_hands(context, link, lane, stream, format))
         .await
         .map_err(|_| ConnectError::Timeout)?
+}
+
+/// Connects to the first of the node's addresses that answers.
+async fn dial(context: &PeerContext, link: &Link) -> Result<PeerStream, ConnectError> {
+    let platform = context.env.platform();
+    let addresses = link.look_up.addresses(|| platform.resolve(&link.address)).await;
+    let mut failure = ConnectError::Name("it has no address".to_owned());
+    for address in addresses.map_err(ConnectError::Name)? {
+        failure = match timeout(CONNECT_TIMEOUT, platform.dial(&address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => ConnectError::Refused,
+            Ok(Err(error)) => ConnectError::Unreachable(error),
+            Err(_) => ConnectError::Timeout,
+        };
+    }
+    Err(failure)
 }
 
 /// Encrypts a connection. Where both kinds are allowed, the attempt after a failed one does without.

@@ -27,6 +27,7 @@ pub mod hello;
 mod inbound;
 mod link;
 mod log_limits;
+mod look_up;
 mod options;
 mod queue;
 mod reader;

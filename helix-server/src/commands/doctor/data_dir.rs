@@ -10,7 +10,7 @@ use rustix::fs::{Access, access, statvfs};
 use super::finding::Finding;
 use crate::commands::time;
 use crate::config::BrokerConfig;
-use crate::durable::file_system::FileSystem;
+use crate::durable::file_system::{FileSystem, is_in_memory};
 use crate::durable::layout::STATE_FILE;
 
 const DIRECTORY: &str = "data directory";
@@ -83,6 +83,10 @@ fn judge_space(free_bytes: u64, total_bytes: u64, needed_bytes: u64) -> Finding 
 }
 
 fn file_system(existing: &Path) -> Finding {
+    if is_in_memory(existing) {
+        let found = "tmpfs, which is in memory: a reboot erases all data, in every mode".to_owned();
+        return Finding::warning("file system", found, "use ext4 or XFS on a local disk");
+    }
     if FileSystem::of(existing).page_cache_outlives_process {
         return Finding::ok("file system", "local".to_owned());
     }

@@ -1,11 +1,9 @@
 //! Checks the limits of the machine.
 
-use std::fs;
-
 use rustix::process::{Resource, getrlimit};
 
 use super::finding::Finding;
-use crate::env::open_files;
+use crate::env::{memory, open_files};
 
 /// Files that a node keeps for data and for other nodes, at most.
 const RESERVED_FILES: u64 = 2048;
@@ -33,23 +31,11 @@ fn judge_open_files(limit: u64, max_connections: u64) -> Finding {
 
 /// Whether there is enough memory, in this container too.
 pub(super) fn memory(budget_bytes: u64) -> Finding {
-    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_bytes(&text));
-    let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let container = container.and_then(|text| text.trim().parse().ok());
-    judge_memory(machine.into_iter().chain(container).min(), budget_bytes)
+    judge_memory(memory::available_bytes(), budget_bytes)
 }
 
-fn total_bytes(meminfo: &str) -> Option<u64> {
-    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = total.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
-}
-
-fn judge_memory(available_bytes: Option<u64>, budget_bytes: u64) -> Finding {
+fn judge_memory(available: u64, budget_bytes: u64) -> Finding {
     let mib = |bytes: u64| bytes >> 20;
-    let Some(available) = available_bytes else {
-        return Finding::ok("memory", "the system does not tell".to_owned());
-    };
     let peak = budget_bytes.saturating_mul(PEAK_FACTOR);
     let found = format!("{} MiB; a node takes up to {} MiB under full load", mib(available), mib(peak));
     if peak > available {
@@ -77,9 +63,7 @@ mod tests {
 
     #[test]
     fn memory_is_left_to_the_page_cache() {
-        assert_eq!(total_bytes("MemTotal:       2048 kB\nMemFree: 1 kB\n"), Some(2 << 20));
-        assert_eq!(total_bytes("MemFree: 1 kB\n"), None);
-        let verdict = |available| judge_memory(Some(available), 100).verdict;
+        let verdict = |available| judge_memory(available, 100).verdict;
         assert_eq!([199, 399, 400].map(verdict), [Verdict::Problem, Verdict::Warning, Verdict::Ok]);
     }
 }

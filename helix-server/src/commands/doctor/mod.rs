@@ -1,5 +1,6 @@
 //! `helix-server doctor`: checks the machine for a node, and says what to change. It reads local files only.
 
+mod cluster;
 mod data_dir;
 mod finding;
 mod machine;
@@ -45,6 +46,14 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
             "the node does not start with this file",
         ));
     }
+    if let Err(error) = node::check_directory(config) {
+        findings.push(Finding::problem(
+            "data",
+            error.to_string(),
+            "the node does not start with this directory",
+        ));
+    }
+    findings.extend(cluster::check(config));
     findings.push(machine::open_files(config.broker.max_connections as u64));
     findings.push(machine::memory(config.broker.memory_bytes as u64));
     findings.extend(data_dir::check(&config.data_dir, &config.broker));

@@ -120,7 +120,7 @@ impl<'a> Survey<'a> {
             if reports {
                 let groups = topic.partitions.iter().map(|partition| partition.group);
                 sample.without_leader +=
-                    groups.filter(|group| self.broker.live_leader(*group).is_none()).count() as u64;
+                    groups.filter(|group| self.broker.running_leader(*group).is_none()).count() as u64;
             }
             let topic = self.topic(topic, &mut sample);
             if !topic.partitions.is_empty() || topic.traffic != Traffic::default() {

@@ -1,0 +1,127 @@
+//! Which of the other nodes this one reaches, and which run without being reached.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use helix_raft::{Liveness, ReplicaId};
+use parking_lot::RwLock;
+use tokio::time::Instant;
+
+use crate::watch;
+
+/// How long the word of another node counts that it reaches a node.
+const WITNESS_COUNTS_FOR: Duration = Duration::from_millis(2500);
+
+/// Which nodes are reachable. A node counts as alive at first, until it had time to connect. It counts as
+/// gone as soon as its control connection breaks. Connections and heartbeats update this; metadata requests
+/// read it.
+#[derive(Debug)]
+pub(crate) struct NodeLiveness {
+    gone: RwLock<HashMap<ReplicaId, Gone>>,
+    changed: watch::Sender<u64>,
+}
+
+#[derive(Debug)]
+struct Gone {
+    since: Instant,
+    disconnected: bool,
+    /// It sends no heartbeats.
+    silent: bool,
+    /// When another node last said that it reaches this one.
+    witnessed: Option<Instant>,
+}
+
+impl Default for NodeLiveness {
+    fn default() -> Self {
+        Self { gone: RwLock::default(), changed: watch::Sender::new(0) }
+    }
+}
+
+impl NodeLiveness {
+    pub(crate) fn is_alive(&self, replica: ReplicaId) -> bool {
+        !self.gone.read().contains_key(&replica)
+    }
+
+    /// Whether this node reaches another one, or a third node has just said that it does.
+    pub(crate) fn is_running(&self, replica: ReplicaId) -> bool {
+        let is_witnessed = |gone: &Gone| gone.witnessed.is_some_and(|at| at.elapsed() < WITNESS_COUNTS_FOR);
+        self.gone.read().get(&replica).is_none_or(is_witnessed)
+    }
+
+    /// Whether this node reaches at most half of these disks, its own included.
+    pub(crate) fn is_cut_off(&self, disks: impl Iterator<Item = ReplicaId>) -> bool {
+        let gone = self.gone.read();
+        let (all, lost) =
+            disks.fold((0, 0), |(all, lost), disk| (all + 1, lost + usize::from(gone.contains_key(&disk))));
+        lost > 0 && 2 * lost >= all
+    }
+
+    /// Whether a node has been out of reach for at least this time.
+    pub(crate) fn is_gone_for(&self, replica: ReplicaId, time: Duration) -> bool {
+        self.gone.read().get(&replica).is_some_and(|gone| gone.since.elapsed() >= time)
+    }
+
+    /// Records that a third node reaches this one. Returns whether that is news: this node doesn't.
+    pub(crate) fn set_witnessed(&self, replica: ReplicaId) -> bool {
+        self.gone.write().get_mut(&replica).map(|gone| gone.witnessed = Some(Instant::now())).is_some()
+    }
+
+    /// Time since the most recent loss of a node that is still gone.
+    pub(crate) fn time_since_last_loss(&self) -> Option<Duration> {
+        self.gone.read().values().map(|gone| gone.since.elapsed()).min()
+    }
+
+    /// A receiver that is notified when a node comes or goes.
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
+        self.changed.subscribe()
+    }
+
+    /// Records whether heartbeats arrive from a node.
+    pub(crate) fn set_heard(&self, replica: ReplicaId, liveness: Liveness) {
+        self.update(replica, |gone| gone.silent = !liveness.heard);
+    }
+
+    /// Records whether the control connection to a node is up.
+    pub(crate) fn set_connected(&self, replica: ReplicaId, connected: bool) {
+        self.update(replica, |gone| gone.disconnected = !connected);
+    }
+
+    fn update(&self, replica: ReplicaId, change: impl FnOnce(&mut Gone)) {
+        let mut all = self.gone.write();
+        let before = all.contains_key(&replica);
+        let gone = all.entry(replica).or_insert_with(|| Gone {
+            since: Instant::now(),
+            disconnected: false,
+            silent: false,
+            witnessed: None,
+        });
+        change(gone);
+        let after = gone.disconnected || gone.silent;
+        if !after {
+            all.remove(&replica);
+        }
+        drop(all);
+        if before != after {
+            self.changed.send_modify(|version| *version += 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_alive_only_if_it_is_connected_and_sends_heartbeats() {
+        let nodes = NodeLiveness::default();
+        let node = ReplicaId(7);
+        assert!(nodes.is_alive(node));
+        nodes.set_connected(node, false);
+        nodes.set_heard(node, Liveness { heard: false, round_trip: false });
+        assert!(!nodes.is_alive(node) && nodes.time_since_last_loss().is_some());
+        nodes.set_connected(node, true);
+        assert!(!nodes.is_alive(node));
+        nodes.set_heard(node, Liveness { heard: true, round_trip: true });
+        assert!(nodes.is_alive(node) && nodes.time_since_last_loss().is_none());
+    }
+}

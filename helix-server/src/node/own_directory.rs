@@ -1,0 +1,75 @@
+//! Checks that the configuration names the directory with this node's data.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use thiserror::Error;
+
+use super::NodeError;
+use super::storage::OpenStorageError;
+use crate::config::ServerConfig;
+use crate::durable::layout::STATE_FILE;
+use crate::durable::start::check_owner;
+use crate::durable::state::NodeState;
+use crate::durable::state_file::StartError;
+use crate::founding::{self, PeersConflict};
+
+/// Marks the image's directory as one that a configuration file has named itself. Whoever changes that line
+/// knows where the data was.
+const NAMED_BY_FILE: &str = "named-by-file";
+
+/// The node would start empty, although the container has its data.
+#[derive(Debug, Error)]
+#[error(
+    "the configuration file names the data directory {blank}, which is blank, but {used} holds a node's data: \
+     move the data to {blank}, or remove the directory from the file",
+    blank = blank.display(), used = used.display()
+)]
+pub struct DataElsewhere {
+    blank: PathBuf,
+    used: PathBuf,
+}
+
+/// Refuses a blank directory of the file while that of the container image holds data.
+pub(super) fn check_image(config: &ServerConfig) -> Result<(), DataElsewhere> {
+    // A directory that can't be read is not blank; opening it says what is wrong.
+    let has = |directory: &Path, file| directory.join(file).try_exists().unwrap_or(true);
+    match &config.image_data_dir {
+        Some(used)
+            if has(used, STATE_FILE) && !has(used, NAMED_BY_FILE) && !has(&config.data_dir, STATE_FILE) =>
+        {
+            Err(DataElsewhere { blank: config.data_dir.clone(), used: used.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Records that the configuration file names the image's directory, if it does.
+pub(super) fn note_choice(config: &ServerConfig) -> io::Result<()> {
+    match &config.image_data_dir {
+        Some(directory) if *directory == config.data_dir => fs::write(directory.join(NAMED_BY_FILE), ""),
+        _ => Ok(()),
+    }
+}
+
+/// Checks, without changing anything, that the node would accept its data directory. One that this user can't
+/// read passes.
+///
+/// # Errors
+/// If it belongs to another node or cluster, its state can't be used, or the data is elsewhere.
+pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
+    check_image(config).map_err(OpenStorageError::from)?;
+    let Ok(stored) = fs::read(config.data_dir.join(STATE_FILE)) else { return Ok(()) };
+    let state = own_state(&stored, config).map_err(OpenStorageError::from)?;
+    let nodes: Vec<_> = config.peers.iter().map(|peer| peer.node).collect();
+    match state.founding.founded().map(|record| founding::check_peers(record, &nodes)) {
+        Some(Err(conflict @ PeersConflict::WithoutPeers { .. })) => Err(conflict.into()),
+        _ => Ok(()),
+    }
+}
+
+fn own_state(stored: &[u8], config: &ServerConfig) -> Result<NodeState, StartError> {
+    let state = NodeState::decode(stored)?;
+    check_owner(&state, config.node_id)?;
+    Ok(state)
+}
