@@ -20,11 +20,14 @@ pub(crate) struct Space {
     pub(crate) queued_bytes: Counter,
     /// The last attempt to prepare a segment failed because too many files were open.
     pub(crate) out_of_files: AtomicBool,
+    /// The files of the log reserve nothing: every write may need free space.
+    copies_on_write: AtomicBool,
 }
 
 impl Space {
     /// Asks the file system.
     pub(crate) fn refresh(&self, disk: &dyn Disk) {
+        self.copies_on_write.store(disk.copies_on_write(), Ordering::Relaxed);
         if let Ok(free_bytes) = disk.free_bytes() {
             self.free_bytes.set(free_bytes);
         }
@@ -41,7 +44,13 @@ impl Space {
         let out_of_files = self.out_of_files.load(Ordering::Relaxed);
         let new_segments = if out_of_files { 0 } else { self.free_bytes.get() / segment_bytes };
         let whole = new_segments.saturating_add(self.spare_segments.get()).saturating_mul(segment_bytes);
-        let total = whole.saturating_add(self.active_bytes.get()).saturating_sub(self.queued_bytes.get());
+        let mut total = whole.saturating_add(self.active_bytes.get());
+        if self.copies_on_write.load(Ordering::Relaxed) {
+            // The file system is asked once per segment, so that much may be gone already.
+            let uncounted = if matches!(class, SpaceClass::Normal) { segment_bytes } else { 0 };
+            total = total.min(self.free_bytes.get().saturating_sub(uncounted));
+        }
+        let total = total.saturating_sub(self.queued_bytes.get());
         let reserve = match class {
             SpaceClass::Normal => reserve_bytes,
             SpaceClass::Critical => 0,
@@ -88,5 +97,15 @@ mod tests {
         assert!(check(110) && !check(111));
         space.queued_bytes.set(1000);
         assert!(check(0) && !check(1), "more is queued than fits");
+    }
+
+    #[test]
+    fn existing_files_are_no_free_space_where_writes_make_copies() {
+        let space = Space { copies_on_write: true.into(), ..Space::default() };
+        space.free_bytes.set(170);
+        space.spare_segments.set(5);
+        space.active_bytes.set(50);
+        let available = |class| space.check(u64::MAX, class, 100, 60).unwrap_err().available;
+        assert_eq!([SpaceClass::Normal, SpaceClass::Critical].map(available), [10, 170]);
     }
 }

@@ -115,6 +115,13 @@ impl Disk for RealDisk {
         Ok(numbers.f_bavail.saturating_mul(numbers.f_frsize))
     }
 
+    #[cfg(target_os = "linux")]
+    fn copies_on_write(&self) -> bool {
+        /// The magic numbers (`statfs(2)`) of btrfs, ZFS and bcachefs.
+        const COPYING: [u32; 3] = [0x9123_683E, 0x2FC1_2FC1, 0xCA45_1A4E];
+        rustix::fs::fstatfs(&self.directory).is_ok_and(|about| COPYING.contains(&(about.f_type as u32)))
+    }
+
     fn total_bytes(&self) -> io::Result<u64> {
         let numbers = rustix::fs::fstatvfs(&self.directory)?;
         Ok(numbers.f_blocks.saturating_mul(numbers.f_frsize))

@@ -31,6 +31,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Free bytes.
     fn free_bytes(&self) -> io::Result<u64>;
 
+    /// Whether a write into an existing file may need new space, as on btrfs and ZFS.
+    fn copies_on_write(&self) -> bool {
+        false
+    }
+
     /// Total size in bytes.
     fn total_bytes(&self) -> io::Result<u64>;
 
