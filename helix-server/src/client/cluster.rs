@@ -64,19 +64,23 @@ impl Cluster {
         Err(errors.pop().unwrap_or_else(|| ClientError::Usage("there is no address".to_owned())))
     }
 
-    /// Sends a request that every node can answer.
+    /// Sends a request that every node can answer, and that may be sent twice.
     pub(crate) async fn any<R: Request>(
         &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
     ) -> Result<R::Response, ClientError> {
-        let mut connection = match self.first.take() {
-            Some(connection) => connection,
-            None => self.bootstrap().await?,
-        };
-        let response = connection.call(request, versions).await?;
-        self.first = Some(connection);
-        Ok(response)
+        loop {
+            let (mut connection, is_old) = match self.first.take() {
+                Some(connection) => (connection, true),
+                None => (self.bootstrap().await?, false),
+            };
+            match connection.call(request, versions.clone()).await {
+                // The node has ended the connection since its last answer, as one does that is cut off.
+                Err(ClientError::Broken { .. }) if is_old => {}
+                outcome => return outcome.inspect(|_| self.first = Some(connection)),
+            }
+        }
     }
 
     /// Sends a request to one node.

@@ -27,14 +27,22 @@ async fn a_node_that_is_cut_off_sends_clients_on_and_serves_what_only_it_has() {
     assert_eq!(client.leader("own", 8).await, Some((0, id)));
     assert_eq!(client.produce("own", 1).await, 0);
     assert_eq!(client.end("own").await, Ok(1));
+    // The command needs a producer id, and must outlast the ends of its connections.
+    let mut command = program(&["produce", "own", "--bootstrap", &node.addresses[0]]);
+    let producing = tokio::task::spawn_blocking(move || run(&mut command, "line\n"));
     let question = framed(ApiKey::Metadata, 8, &encoded(&MetadataRequest::default(), 8));
-    until("the end of the connection", async || {
-        let is_sent = client.connection.write_all(&question).await.is_ok();
-        (!is_sent || response(&mut client.connection).await.is_none()).then_some(())
-    })
-    .await;
+    for _ in 0..2 {
+        let mut connection = node.client().await.connection;
+        until("the end of the connection", async || {
+            let is_sent = connection.write_all(&question).await.is_ok();
+            (!is_sent || response(&mut connection).await.is_none()).then_some(())
+        })
+        .await;
+    }
     cluster.cut(&[]);
     until("a ready node", async || node.is_ready().await?.then_some(())).await;
+    producing.await.unwrap().ok();
+    assert_eq!(node.client().await.end("own").await, Ok(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
