@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn lines_are_parsed_like_in_java() {
         let text = "# a comment\n! another\n\n  num.partitions = 3\nbroker.rack:a\\u0020b\nlog.dirs /x\n\
-                    log.cleanup.policy=delete,\\\n    compact\nempty=\nquoted=\"/y\"\nlast\\=one=1";
+                    log.cleanup.policy=delete,\\\n    compact\nis.empty=\nquoted=\"/y\"\nlast\\=one=1";
         let contents = read(Path::new("server.properties"), text);
         assert!(contents.problems.is_empty());
         let shown = |given: &Given| format!("{} {}={}", given.place, given.name, given.value);
@@ -136,7 +136,7 @@ mod tests {
                 "server.properties:5: broker.rack broker.rack=a b",
                 "server.properties:6: log.dirs log.dirs=/x",
                 "server.properties:7: log.cleanup.policy log.cleanup.policy=delete,compact",
-                "server.properties:9: empty empty=",
+                "server.properties:9: is.empty is.empty=",
                 "server.properties:10: quoted quoted=/y",
                 "server.properties:11: (a line that is not name=value; to continue a value, end the line \
                  before with a backslash) last=one=1",

@@ -21,7 +21,7 @@ use std::ops::Range;
 const SEEDS: Range<u64> = 0..60;
 /// Seeds that find bugs that few others do, when they are planted (`scripts/planted`): `metadata-is-suspect`,
 /// `transfer-ends-serving`, `young-is-suspect` and `failed-sync-forgotten`.
-const FOUND: [u64; 6] = [157, 209, 386, 1049, 1178, 1404];
+const FOUND: [u64; 4] = [163, 768, 747, 1404];
 /// Number of new seeds in each test run.
 const NEW_SEEDS: u64 = 5;
 
