@@ -77,8 +77,8 @@ impl Budget {
         None
     }
 
-    /// Takes a quarter of what is free, within these bounds, so that the first holders leave some for many more.
-    /// `None` if not even `least` is free.
+    /// Takes a quarter of what is free, within these bounds, so that the first holders leave some for many
+    /// more. `None` if not even `least` is free.
     pub(crate) fn try_share(&self, least: usize, most: usize) -> Option<Permit> {
         let share = {
             let mut usage = self.inner.usage.lock();

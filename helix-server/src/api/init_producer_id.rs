@@ -28,7 +28,7 @@ pub(super) async fn handle(context: &mut Context, request: InitProducerIdRequest
     }
     // Without a transactional id, a producer that asks again (KIP-360) gets a new id, as in Kafka.
     let ids = broker.producer_ids();
-    // A node that is cut off gets no new block, and a waiting request would hold up those behind it.
+    // A node that is cut off gets no new block, and a waiting request would hold up later ones.
     match if broker.is_cut_off() { ids.next_at_hand().await } else { ids.next().await } {
         Some(id) => InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(0),
         // Every client retries this error.

@@ -40,7 +40,8 @@ impl TokenLogins {
         Self { config, token_file: None, keys, asked: Mutex::new(None) }
     }
 
-    /// Shows the provider the bearer token in this file. It is read for each fetch, because Kubernetes renews it.
+    /// Shows the provider the bearer token in this file. It is read for each fetch, because Kubernetes renews
+    /// it.
     #[must_use]
     pub fn with_token_file(self, token_file: Option<PathBuf>) -> Self {
         Self { token_file, ..self }

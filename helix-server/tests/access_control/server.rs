@@ -21,7 +21,8 @@ use crate::support::node::{call, free_address, metric_over, response, until, wit
 use crate::support::requests::{encoded, framed};
 
 pub(crate) const HASH: ScramHash = ScramHash::Sha512;
-/// A listener with logins on the first port. The users file has `root` and `alice`, with their names as passwords.
+/// A listener with logins on the first port. The users file has `root` and `alice`, with their names as
+/// passwords.
 pub(crate) const LOGINS: &str = "listeners=SASL_PLAINTEXT://127.0.0.1:{0}\n\
     sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\nhelix.users.file=users\n";
 /// ACLs, with the super users `root` and the owner of the certificate `root.pem`.
