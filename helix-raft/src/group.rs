@@ -11,5 +11,6 @@ mod output;
 mod replication;
 mod state;
 mod step;
+mod takeover;
 
 pub(crate) use state::{DigestInputs, Group};

@@ -54,6 +54,7 @@ mod progress;
 pub mod quorum;
 mod ready;
 mod rng;
+mod takeover;
 mod terms;
 mod types;
 mod votes;
@@ -71,6 +72,7 @@ pub use peers::Liveness;
 pub use ready::{
     BallotCount, CommittedMembership, CommittedRange, ReadRequest, Ready, ReplicaProgress, RoleChange, Status,
 };
+pub use takeover::{TAKEOVER_TERMS, Takeover, is_takeover_between};
 pub use terms::term_runs;
 pub use types::{
     BUCKETS, Body, Bucket, Durability, ENTRY_OVERHEAD_BYTES, Entry, GroupId, HardState, Incarnation, Index,

@@ -199,9 +199,17 @@ impl<P: Payload> RaftLog<P> {
     fn first_committed_conflict(&self, prev: Position, entries: &[Entry<P>]) -> Option<Index> {
         let offered = std::iter::once(prev).chain(entries.iter().map(Entry::position));
         let mut committed = offered.take_while(|position| position.index <= self.committed);
-        let differs =
-            |position: &Position| self.term_at(position.index).is_some_and(|term| term != position.term);
-        committed.find(differs).map(|position| position.index)
+        committed.find(|position| self.is_committed_otherwise(*position)).map(|position| position.index)
+    }
+
+    /// Whether another entry is committed at this position. Before the start of the log only a later term shows
+    /// that, because terms never decrease.
+    pub(crate) fn is_committed_otherwise(&self, position: Position) -> bool {
+        let differs = match self.term_at(position.index) {
+            Some(term) => term != position.term,
+            None => position.term > self.start().term,
+        };
+        differs && position.index <= self.committed
     }
 
     fn truncate_from(&mut self, index: Index) {

@@ -14,6 +14,7 @@ use crate::message::{Message, Snapshot};
 use crate::peers::{Context, IncarnationChange, Liveness};
 use crate::planted::planted;
 use crate::ready::{Ready, Status};
+use crate::takeover::Takeover;
 use crate::types::{
     Bucket, Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, Payload, Position,
     ReplicaId, Term,
@@ -236,6 +237,13 @@ impl<P: Payload> MultiRaft<P> {
     /// If this replica is not a voter of the group, or if the group has a leader.
     pub fn force_recover(&mut self, id: GroupId) -> Result<(), ForceRecoverError> {
         self.with_group(id, |group, cx| group.force_recover(cx)).ok_or(ForceRecoverError::UnknownGroup(id))?
+    }
+
+    /// Tells a replica of the last takeover of its group. The replica that it names becomes the only voter and
+    /// leads. Any other one whose log lacks the takeover neither leads nor campaigns until it has caught up.
+    /// Returns whether the call must be repeated later, because this replica has not stored its takeover yet.
+    pub fn follow_takeover(&mut self, id: GroupId, takeover: Takeover) -> bool {
+        self.with_group(id, |group, cx| group.follow_takeover(cx, takeover)).unwrap_or(false)
     }
 
     /// Advances the timers of the active groups.

@@ -164,6 +164,8 @@ pub struct Status {
     pub quorum_contact: bool,
     /// The log may lack acknowledged entries.
     pub recovering: bool,
+    /// It is a voter, and its log lacks no takeover that it knows of.
+    pub may_campaign: bool,
     /// On a candidate: the responses of the voters so far, including its own vote.
     pub ballots: BallotCount,
     /// The target of a leadership transfer in progress.

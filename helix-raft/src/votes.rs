@@ -21,6 +21,8 @@ pub(crate) enum Election {
     EveryVoter,
     /// A majority, recovering or not, at the operator's risk.
     Forced,
+    /// Only the candidate's own: it continues the group alone.
+    Takeover { forced: bool },
 }
 
 impl Election {
@@ -95,7 +97,24 @@ pub(crate) fn tally(
                 VoteResult::Pending => ElectionOutcome::Pending,
             }
         }
+        Election::Takeover { forced } => match ballot(me) {
+            Some(_) => ElectionOutcome::Won { clean: !forced },
+            None => ElectionOutcome::Pending,
+        },
     }
+}
+
+/// Whether a winner without a verified majority may lack committed entries. It does not if the other voters are
+/// too few to have committed one by themselves: of two voters, one verified one is enough.
+pub(crate) fn may_lack_entries(
+    election: Election,
+    membership: &Membership,
+    ballot: impl Fn(ReplicaId) -> Option<Ballot>,
+) -> bool {
+    let vouches = |voter| ballot(voter).is_some_and(|ballot| ballot.granted && !ballot.recovering);
+    matches!(election, Election::Takeover { .. })
+        || membership.is_joint()
+        || quorum::has_majority(membership, |voter| !vouches(voter))
 }
 
 /// Whether a majority may still turn out to be verified.

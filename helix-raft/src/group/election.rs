@@ -14,7 +14,9 @@ impl<P: Payload> Group<P> {
     /// replica could win (Raft thesis, 4.2.2).
     pub(super) fn may_campaign(&self, cx: &Context) -> bool {
         let mut possible = self.memberships.since(self.log.committed());
-        !self.following.diverged && possible.any(|membership| membership.is_voter(cx.me()))
+        !self.following.diverged
+            && !self.is_superseded()
+            && possible.any(|membership| membership.is_voter(cx.me()))
     }
 
     /// Whether this replica may campaign without waiting for others to go first.
@@ -145,12 +147,16 @@ impl<P: Payload> Group<P> {
     }
 
     pub(super) fn campaign(&mut self, cx: &Context) {
+        self.campaign_in(cx, self.hard.term.next());
+    }
+
+    pub(super) fn campaign_in(&mut self, cx: &Context, term: Term) {
         self.role = Role::Candidate;
         self.leader = None;
         self.leader_confirmed = false;
         self.deferred_pre_vote = None;
         self.votes.clear();
-        self.hard = HardState { term: self.hard.term.next(), vote: Some(cx.me()) };
+        self.hard = HardState { term, vote: Some(cx.me()) };
         self.following.forget_leader(self.log.committed());
         self.reset_election_timer(cx);
         self.request_votes(cx);
@@ -159,6 +165,9 @@ impl<P: Payload> Group<P> {
     /// Sends the request of the current phase to every voter whose ballot is still open.
     fn request_votes(&mut self, cx: &Context) {
         self.retry_ticks = (cx.config.election_timeout_ticks / 3).max(1);
+        if matches!(self.election, Election::Takeover { .. }) {
+            return;
+        }
         let Position { index: last_index, term: last_term } = self.log.last();
         let unclean = self.election.is_unclean();
         for voter in self.membership().all_voters() {

@@ -43,16 +43,18 @@ impl<P: Payload> Group<P> {
                 let response = AppendResponse { seq: append.seq, result, recovering: self.recovering };
                 self.send(cx, from, MessageBody::AppendResponse(response));
             }
-            AppendOutcome::Diverged(at) => {
-                self.following.diverged = true;
-                self.recovering = true;
-                self.out.diverged = Some(at);
-            }
+            AppendOutcome::Diverged(at) => self.diverge(at),
             AppendOutcome::Matched { truncated_from, added_from } => {
                 self.update_memberships(cx, append, truncated_from, added_from);
                 self.accept_entries(cx, from, append, added_from.is_none());
             }
         }
+    }
+
+    fn diverge(&mut self, at: Position) {
+        self.following.diverged = true;
+        self.recovering = true;
+        self.out.diverged = Some(at);
     }
 
     fn update_memberships(
@@ -150,6 +152,10 @@ impl<P: Payload> Group<P> {
     pub(super) fn on_install_snapshot(&mut self, cx: &Context, from: ReplicaId, snapshot: Box<Snapshot<P>>) {
         if !self.accept_leader(cx, from) || self.following.installing.is_some() || self.following.diverged {
             return;
+        }
+        if self.log.is_committed_otherwise(Position::new(snapshot.index, snapshot.term)) {
+            let term = self.log.term_at(snapshot.index).unwrap_or_default();
+            return self.diverge(Position::new(snapshot.index, term));
         }
         if snapshot.index <= self.log.committed() || self.log.term_at(snapshot.index) == Some(snapshot.term) {
             // This replica has these entries already. The response tells the leader where to continue.

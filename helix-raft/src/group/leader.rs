@@ -9,12 +9,14 @@ use crate::message::MessageBody;
 use crate::peers::Context;
 use crate::progress::ProgressState;
 use crate::quorum;
-use crate::types::{Body, Durability, Entry, Index, Payload, Position, ReplicaId, Role};
+use crate::types::{Body, Durability, Entry, Index, Membership, Payload, Position, ReplicaId, Role};
+use crate::votes::{Election, may_lack_entries};
 
 impl<P: Payload> Group<P> {
     /// This replica has won an election; `clean` if a majority of the voters was verified.
     pub(super) fn become_leader(&mut self, cx: &Context, clean: bool) {
-        self.out.unclean_recovery |= !clean;
+        let ballot = |voter| self.votes.get(&voter).copied();
+        self.out.unclean_recovery |= !clean && may_lack_entries(self.election, self.membership(), ballot);
         self.role = Role::Leader;
         self.leader = Some(cx.me());
         self.leader_confirmed = true;
@@ -22,7 +24,7 @@ impl<P: Payload> Group<P> {
         self.votes.clear();
         self.deferred_pre_vote = None;
         let first_index = self.log.last().index.next();
-        let mut leading = LeaderState {
+        let leading = LeaderState {
             progress: BTreeMap::new(),
             departing: BTreeMap::new(),
             last_seq: 0,
@@ -35,10 +37,15 @@ impl<P: Payload> Group<P> {
             rounds: Rounds::default(),
             ticked: false,
         };
-        leading.set_members(cx, &self.membership().members(), first_index);
-        self.leading = Some(leading);
+        let members = self.membership().members();
+        let leading = self.leading.insert(leading);
+        if matches!(self.election, Election::Takeover { .. }) {
+            self.append_membership(cx, Membership::of_voters(vec![cx.me()]));
+        } else {
+            leading.set_members(cx, &members, first_index);
+            self.append_entry(Body::NoOp);
+        }
         self.check_own_log_verified();
-        self.append_entry(Body::NoOp);
         self.check_quorum_contact(cx);
     }
 

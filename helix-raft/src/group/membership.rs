@@ -52,7 +52,7 @@ impl<P: Payload> Group<P> {
         }
     }
 
-    fn append_membership(&mut self, cx: &Context, membership: Membership) -> Index {
+    pub(super) fn append_membership(&mut self, cx: &Context, membership: Membership) -> Index {
         let index = self.log.last().index.next();
         self.memberships.push(index, membership.clone());
         self.append_entry(Body::Membership(membership));

@@ -90,6 +90,7 @@ impl<P: Payload> Group<P> {
                 _ => self.has_live_leader(cx),
             },
             recovering: self.recovering,
+            may_campaign: self.may_campaign(cx),
             ballots: BallotCount {
                 answered: self.votes.len(),
                 verified: self.votes.values().filter(|ballot| !ballot.recovering).count(),

@@ -181,7 +181,7 @@ impl<P: Payload> Group<P> {
     /// The first actions of a new group. A sole voter elects itself. In a fresh group the preferred voter
     /// campaigns at once. After a restart the first live voter campaigns at the first tick.
     fn start(&mut self, cx: &Context) {
-        if self.membership().is_sole_voter(cx.me()) {
+        if self.membership().is_sole_voter(cx.me()) && self.may_campaign(cx) {
             self.pre_campaign(cx);
             return;
         }

@@ -16,6 +16,7 @@
 //! persist N | write N [count] | report N [count] | fail N
 //! propose N word [count] [size]
 //! force-recover N
+//! takeover N M term [forced]           tells N that M takes over in this term
 //! confirm N                            asks N to confirm its leadership
 //! campaign N | transfer N M | wake N M | serve N | trim N | move-start N index | incarnation N M number
 //! change N voters=.. [learners=..]     asks N to change the members; `replace N old new` replaces one
@@ -37,7 +38,7 @@
 
 use helix_raft::{
     Append, Body, Durability, Entry, Incarnation, Index, Membership, Message, MessageBody, ReplicaId,
-    Snapshot, Term,
+    Snapshot, Takeover, Term,
 };
 
 use crate::show;
@@ -270,6 +271,7 @@ fn run_raft(world: &mut World, arguments: &Arguments<'_>) -> bool {
             world.raft(arguments.replica(1)).set_required(GROUP, required);
         }
         "confirm" => confirm(world, arguments.replica(1)),
+        "takeover" => takeover(world, arguments),
         "campaign" => world.raft(arguments.replica(1)).campaign(GROUP),
         "force-recover" => {
             if let Err(error) = world.raft(arguments.replica(1)).force_recover(GROUP) {
@@ -344,6 +346,14 @@ fn run_forged(world: &mut World, arguments: &Arguments<'_>) -> bool {
         _ => return false,
     }
     true
+}
+
+fn takeover(world: &mut World, arguments: &Arguments<'_>) {
+    let (replica, term) = (arguments.replica(2), Term(arguments.number(3)));
+    let takeover = Takeover { term, replica, forced: arguments.has("forced") };
+    if world.raft(arguments.replica(1)).follow_takeover(GROUP, takeover) {
+        world.say("under way");
+    }
 }
 
 fn confirm(world: &mut World, id: ReplicaId) {
