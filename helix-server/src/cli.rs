@@ -228,11 +228,14 @@ struct UserArgs {
 
 const RECOVER_HELP: &str = "\
 Shows which groups of a running node have no leader. After a power loss, too few voters may be verified to elect one. Then every voter \
-has to answer, and a group that has lost a voter for good would wait forever.
+has to answer, and a group that has lost a voter for good would wait forever. So would a group that has lost most of its disks.
 
-With --force a plain majority of the voters elects the leader, recovering voters included. Entries that only the missing voters hold are \
-LOST, acknowledged or not. Run it on the node whose log holds the most (compare the last term, then the last index, that each node \
-shows). If another running replica holds more, it refuses its vote and nothing happens. A majority of the voters must run in any case.
+With --force a plain majority of the voters elects the leader, recovering voters included. If most disks of a group were replaced, this \
+node's replica continues it alone; the nodes of all its replicas must run for that. Entries that only the missing disks hold are LOST, \
+acknowledged or not. Run it on the node whose log holds the most (compare the last term, then the last index, that each node shows). If \
+another running replica holds more, nothing happens.
+
+If no running node has any record of a partition, --force --topic starts it again empty. --all never does.
 
 Run it as the node's user, or as root, and name the node by its data directory. Without --data-dir and --http, the node of ./helix-data \
 (or HELIX_DATA_DIR) is asked if it runs, otherwise the one at 127.0.0.1:9644.
@@ -241,7 +244,7 @@ Exit code: 0 if every group has a leader in the end, 1 otherwise.";
 
 #[derive(Debug, Args)]
 struct RecoverArgs {
-    /// Force elections where there is no leader: entries that only missing voters hold are lost
+    /// Force a leader where there is none: entries that only missing disks hold are lost
     #[arg(long)]
     force: bool,
     /// The node's data directory

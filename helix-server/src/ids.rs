@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use uuid::Uuid;
+use uuid::{Uuid, Version};
 
 pub use helix_raft::{GroupId, Incarnation, Index, ReplicaId, Term};
 pub use helix_wal::Offset;
@@ -55,6 +55,13 @@ impl ClusterId {
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(bytes)
+    }
+
+    /// Whether the id is a UUID of version 8. Releases before feature level 5 chose version 4. The version is
+    /// the only fact about its founding that a cluster has on every node from its first request on.
+    #[must_use]
+    pub const fn has_newer_defaults(&self) -> bool {
+        Uuid::from_bytes(self.0).get_version_num() == Version::Custom as usize
     }
 
     /// The 16 bytes of the id.

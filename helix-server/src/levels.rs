@@ -25,8 +25,10 @@ impl Level {
     pub const THIRD: Self = Self(3);
     /// Adds quotas.
     pub const FOURTH: Self = Self(4);
+    /// Adds takeovers.
+    pub const FIFTH: Self = Self(5);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 }
 
 impl fmt::Display for Level {

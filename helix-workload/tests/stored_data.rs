@@ -45,10 +45,11 @@ fn data_of_every_earlier_version_can_be_opened() {
         contents::check(&cluster, 1);
         contents::check_users(&cluster, version);
         contents::check_quotas(&cluster, version);
+        contents::check_replicas(&cluster, version);
         write_and_open_again(&mut cluster);
         opened += 1;
     }
-    assert!(opened >= 8, "only {opened} archives in {:?}", archives());
+    assert!(opened >= 10, "only {opened} archives in {:?}", archives());
 }
 
 #[test]
@@ -57,6 +58,7 @@ fn data_of_this_version_can_be_opened() {
         let mut cluster = prepare(&format!("stored-now-{nodes}"), nodes);
         cluster.start_all().or_panic();
         await_newest_level(&cluster);
+        contents::take_over(&mut cluster);
         contents::found(&cluster);
         end(&mut cluster);
         if let Ok(version) = std::env::var("HELIX_KEEP_STORED") {
@@ -69,10 +71,7 @@ fn data_of_this_version_can_be_opened() {
 }
 
 fn prepare(name: &str, nodes: u32) -> Cluster {
-    let mut settings = SETTINGS.to_vec();
-    let replicas = nodes.to_string();
-    settings.push(("default.replication.factor", &replicas));
-    prepare_cluster(name, nodes, &settings)
+    prepare_cluster(name, nodes, &SETTINGS)
 }
 
 fn write_and_open_again(cluster: &mut Cluster) {

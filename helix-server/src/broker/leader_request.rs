@@ -15,6 +15,7 @@ use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
+use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::ops::readiness::ReadyClock;
@@ -49,6 +50,8 @@ pub enum LeaderRequest {
     Readiness,
     /// Report the high watermarks of these partitions.
     HighWatermarks(Vec<GroupId>),
+    /// Report the logs of the node's replicas of these groups.
+    Standings(Vec<GroupId>),
 }
 
 impl LeaderRequest {
@@ -58,6 +61,7 @@ impl LeaderRequest {
             Self::TransferLeadership { .. } | Self::Quorum => Protocol::FIRST,
             Self::ChangingMembers { .. } | Self::Readiness => Protocol::TOLERANT,
             Self::HighWatermarks(_) => Protocol::QUERIES,
+            Self::Standings(_) => Protocol::TAKEOVERS,
         }
     }
 }
@@ -83,6 +87,8 @@ pub enum LeaderResponse {
     Readiness(Result<u64, String>),
     /// The high watermarks of those partitions that the node leads.
     HighWatermarks(Vec<(GroupId, i64)>),
+    /// The standings of those replicas that are in service.
+    Standings(Vec<(GroupId, Standing)>),
 }
 
 /// Why leadership was not transferred.
@@ -169,6 +175,25 @@ impl LeaderRequests {
                 };
                 LeaderResponse::HighWatermarks(groups.into_iter().filter_map(high_watermark).collect())
             }
+            LeaderRequest::Standings(groups) => {
+                let statuses = self.shared.shards.standings(Some(&groups.into_iter().collect()), false).await;
+                let standings =
+                    statuses.into_iter().filter_map(|status| Some((status.group, status.standing?)));
+                LeaderResponse::Standings(standings.collect())
+            }
+        }
+    }
+
+    /// The standings of a node's replicas of these groups; none if it does not respond.
+    pub(crate) async fn standings(
+        &self,
+        node: NodeId,
+        groups: Vec<GroupId>,
+        until: Instant,
+    ) -> Vec<(GroupId, Standing)> {
+        match self.call(node, LeaderRequest::Standings(groups), until).await {
+            Some(LeaderResponse::Standings(found)) => found,
+            _ => Vec::new(),
         }
     }
 

@@ -21,6 +21,8 @@ const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a creation waits for the next leader once the topics exist. Without this, clients would have to
 /// retry.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a creation waits for nodes that have not registered yet.
+const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after the loss of a node, or the start of this one, metadata requests may wait for new leaders.
 const FAILOVER_WINDOW: Duration = Duration::from_secs(2);
 /// How long a metadata request waits for a sign of life of the leaders that its response would name.
@@ -72,6 +74,8 @@ impl Broker {
         let deadline = Instant::now() + timeout;
         let partitions =
             |topic: &NewTopic| topic.assignments.as_ref().map_or(topic.partitions, |all| all.len() as i32);
+        let replicas = topics.iter().map(|topic| topic.replication_factor).max().unwrap_or(0);
+        self.wait_for_founders(usize::try_from(replicas).unwrap_or(0), deadline).await;
         let mut placer = self.placer();
         let mut outcomes = Vec::with_capacity(topics.len());
         for mut part in in_parts(topics, partitions) {
@@ -100,6 +104,18 @@ impl Broker {
         }
         self.wait_for_leaders(created, deadline).await;
         outcomes
+    }
+
+    /// The first node of a new cluster may serve clients a moment before the others have registered. Waits for
+    /// a limited time until enough have.
+    async fn wait_for_founders(&self, needed: usize, deadline: Instant) {
+        let mut applied = self.parts.metadata_applied.clone();
+        let deadline = deadline.min(Instant::now() + FOUNDERS_TIMEOUT);
+        while (self.image().brokers().count() + 1..=self.parts.cluster_size).contains(&needed) {
+            if !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
+                return;
+            }
+        }
     }
 
     /// Creates topics because a client requested their metadata.

@@ -158,7 +158,7 @@ fn broker_synonyms(live: &LiveConfig, name: &'static str, altered: Altered<'_>) 
                 DynamicBroker => altered.here.get(*name).cloned(),
                 DynamicDefaultBroker => altered.everywhere.get(*name).cloned(),
                 StaticBroker => find(name).and_then(|shown| live.given_value(shown)),
-                _ => find(name).and_then(LiveConfig::default_value),
+                _ => find(name).and_then(|shown| live.default_value(shown)),
             };
             found.extend(value.map(|value| ConfigSynonym { name, value, source }));
         }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI16, Ordering};
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
@@ -11,12 +12,15 @@ use super::address::HostPort;
 use super::inert::{self, Inert};
 use super::kind::{ConfigKind, Valid, parse};
 use super::listeners::ListenerConfig;
+use super::properties::CLUSTER_REPLICAS;
 use super::topic::{DefaultValue, OnBrokers, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
 use super::{BrokerConfig, PROPERTIES, Property, ServerConfig, access, suggest};
 use crate::log_limit::LogOnce;
 
 /// Configurations that were altered, by name.
 pub type Overrides = BTreeMap<String, String>;
+
+pub(super) const DEFAULT_REPLICAS: &str = "default.replication.factor";
 
 /// The three names of the retention time, in order of precedence.
 const RETENTION_TIMES: [&str; 3] = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
@@ -35,6 +39,8 @@ pub struct Altered<'a> {
 pub struct LiveConfig {
     started: Arc<ServerConfig>,
     in_force: ArcSwap<BrokerConfig>,
+    /// The default of `default.replication.factor`, which depends on how the cluster was founded.
+    default_replicas: AtomicI16,
 }
 
 /// Why a change of a broker's configuration is refused.
@@ -229,7 +235,31 @@ impl LiveConfig {
     /// Creates the configuration of a node that was started with these values.
     pub fn new(started: Arc<ServerConfig>) -> Self {
         let in_force = ArcSwap::from_pointee(started.broker.clone());
-        Self { started, in_force }
+        let default_replicas = AtomicI16::new(BrokerConfig::default().default_replication_factor);
+        Self { started, in_force, default_replicas }
+    }
+
+    /// Sets the defaults that depend on the cluster. Call it before the first [`Self::alter`].
+    pub(crate) fn join(&self, founders: usize, has_newer_defaults: bool) {
+        let is_large = founders >= CLUSTER_REPLICAS as usize;
+        if is_large && has_newer_defaults {
+            self.default_replicas.store(CLUSTER_REPLICAS, Ordering::Relaxed);
+            self.in_force.store(Arc::new(self.unaltered()));
+        } else if is_large && !self.started.provenance.places.contains_key(DEFAULT_REPLICAS) {
+            tracing::warn!(
+                "new topics get one replica by default, because an earlier release founded this cluster: set \
+                 {DEFAULT_REPLICAS}=3, so that they survive the loss of a node"
+            );
+        }
+    }
+
+    fn unaltered(&self) -> BrokerConfig {
+        let mut config = self.started.broker.clone();
+        if !self.started.provenance.places.contains_key(DEFAULT_REPLICAS) {
+            let of_cluster = self.default_replicas.load(Ordering::Relaxed);
+            config.default_replication_factor = config.default_replication_factor.max(of_cluster);
+        }
+        config
     }
 
     /// The values with which the node was started.
@@ -269,7 +299,7 @@ impl LiveConfig {
     }
 
     fn with<'a>(&self, altered: Altered<'a>) -> (BrokerConfig, Vec<(&'a str, BrokerConfigError)>) {
-        let mut config = self.started.broker.clone();
+        let mut config = self.unaltered();
         let mut refused = Vec::new();
         for (name, value) in altered.everywhere.iter().chain(altered.here) {
             refused.extend(set(&mut config, name, value).err().map(|error| (name.as_str(), error)));
@@ -310,8 +340,11 @@ impl LiveConfig {
     }
 
     /// The value in force if it is not set.
-    pub(super) fn default_value(shown: Shown) -> Option<String> {
+    pub(super) fn default_value(&self, shown: Shown) -> Option<String> {
         match shown {
+            Shown::Property(property) if property.name == DEFAULT_REPLICAS => {
+                Some(self.default_replicas.load(Ordering::Relaxed).to_string())
+            }
             Shown::Property(property) => property.value(&BrokerConfig::default()),
             Shown::Setting(setting) if setting.name == "helix.write.durability" => {
                 Some(super::WriteDurability::ReplicationOnly.name().to_owned())

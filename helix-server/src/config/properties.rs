@@ -13,6 +13,9 @@ use super::topic_defaults::TopicDefaults;
 use super::value::{CompressionType, GzipLevel, NOT_SET, ReplicaSelector, TimestampType, Value};
 use crate::security::principal::Principal;
 
+/// The default of `default.replication.factor` in new clusters with at least as many nodes.
+pub(super) const CLUSTER_REPLICAS: i16 = 3;
+
 /// The largest `offset.metadata.max.bytes`: records store texts with a 16-bit length.
 const MAX_METADATA_BYTES_LIMIT: i64 = i16::MAX as i64;
 
@@ -135,6 +138,7 @@ properties! {
     /// use.
     "num.partitions" => num_partitions: i32 = 1, "", Some(1..=100_000);
     /// Number of replicas of a new topic if its creator doesn't give one, and of topics created on first use.
+    /// The default is 3 in a cluster that was founded with three or more nodes, by a release with feature level 5.
     "default.replication.factor" => default_replication_factor: i16 = 1, "", Some(1..=1000);
     /// Whether a client's first use of a topic creates it.
     "auto.create.topics.enable" => auto_create_topics_enable: bool = true, "", None;

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, ConfigErrors};
 use super::given::{Given, Source};
+use super::live::DEFAULT_REPLICAS;
 use super::note::Note;
+use super::properties::CLUSTER_REPLICAS;
 use super::properties::{self, BrokerConfig, PROPERTIES};
 use super::settings::{self, SETTINGS, ServerConfig};
 use super::topic::TopicConfigError;
@@ -175,7 +177,13 @@ impl Reader {
             .iter()
             .any(|problem| matches!(problem, ConfigError::BadValue { .. } | ConfigError::InFile { .. }));
         self.problems.extend(self.broker.check().err().filter(|_| is_whole).map(ConfigError::Contradiction));
-        self.notes.extend(self.broker.contradictions().into_iter().map(Note::warning));
+        let mut expected = self.broker.clone();
+        let nodes = self.raw.peers.as_ref().map_or(1, Vec::len);
+        if nodes >= CLUSTER_REPLICAS as usize && !self.places.contains_key(DEFAULT_REPLICAS) {
+            // A node warns when it finds that its cluster has the earlier default.
+            expected.default_replication_factor = CLUSTER_REPLICAS;
+        }
+        self.notes.extend(expected.contradictions().into_iter().map(Note::warning));
         let provenance = settings::Provenance { places: self.places, inert: self.inert, notes: self.notes };
         match self.raw.resolve(self.broker, provenance) {
             Ok(config) if self.problems.is_empty() => return Ok(config),

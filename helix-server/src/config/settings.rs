@@ -134,7 +134,7 @@ pub(super) struct RawSettings {
     listen: Option<HostPort>,
     advertise: Option<HostPort>,
     peer_listen: Option<HostPort>,
-    peers: Option<Vec<Peer>>,
+    pub(super) peers: Option<Vec<Peer>>,
     http_listen: Option<HostPort>,
     rack: Option<String>,
     write_durability: Option<WriteDurability>,

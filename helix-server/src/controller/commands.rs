@@ -13,6 +13,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::access::{AclChange, UserChange};
+use super::takeovers::ProposedTakeover;
 use crate::config::kind::list;
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels, SupportedLevels};
@@ -62,6 +63,8 @@ pub enum MetadataCommand {
     AlterAcls(AclChange),
     /// Change the quotas of clients.
     AlterQuotas(QuotaChange),
+    /// Let replicas continue their partitions alone. The image shows which of them count.
+    TakeOver(Vec<ProposedTakeover>),
 }
 
 /// The version byte of commands that name their level.
@@ -81,6 +84,7 @@ impl MetadataCommand {
             Self::RegisterNode(_) | Self::SetLevels(_) => Level::SECOND,
             Self::AlterUser(_) | Self::AlterAcls(_) => Level::THIRD,
             Self::AlterQuotas(_) => Level::FOURTH,
+            Self::TakeOver(_) => Level::FIFTH,
         }
     }
 

@@ -17,6 +17,7 @@ use super::commands::{
 };
 use super::placement;
 use super::registration::{Disk, NodeDetails};
+use super::takeovers::Takeovers;
 use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::ids::NodeId;
 use crate::levels::Levels;
@@ -98,6 +99,8 @@ pub struct ClusterImage {
     pub(super) access: Access,
     /// Quotas; none below level 4.
     pub(super) quotas: Arc<QuotaTable>,
+    /// None below level 5.
+    pub(super) takeovers: Arc<Takeovers>,
 }
 
 impl ClusterImage {
@@ -273,6 +276,10 @@ impl ClusterImage {
                 Arc::make_mut(&mut self.quotas).alter(change);
                 Ok(CommandOutcome::Done)
             }
+            MetadataCommand::TakeOver(proposed) => {
+                proposed.iter().for_each(|one| self.take_over(one));
+                Ok(CommandOutcome::Done)
+            }
         }
     }
 
@@ -303,7 +310,8 @@ impl ClusterImage {
     }
 
     fn delete_topic(&mut self, topic_id: Uuid) -> CommandResult {
-        self.topics.remove(topic_id).ok_or(CommandError::UnknownTopic)?;
+        let topic = self.topics.remove(topic_id).ok_or(CommandError::UnknownTopic)?;
+        self.forget_takeovers(&topic.partitions);
         Ok(CommandOutcome::Done)
     }
 

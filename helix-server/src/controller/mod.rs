@@ -11,4 +11,6 @@ pub mod placement;
 pub mod proposed;
 pub mod registration;
 mod stored_image;
+pub(crate) mod takeover_rules;
+pub mod takeovers;
 pub mod topics;

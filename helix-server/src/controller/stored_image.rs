@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use helix_raft::{GroupId, ReplicaId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -12,6 +13,7 @@ use super::access::Access;
 use super::commands::{BrokerRegistration, ConfigSubject};
 use super::image::{ClusterImage, TopicImage};
 use super::registration::{Disk, NodeDetails};
+use super::takeovers::Takeovers;
 use super::topics::Topics;
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels};
@@ -42,10 +44,12 @@ enum Part {
     Access = 8,
     /// From level 4 on.
     Quotas = 9,
+    /// From level 5 on.
+    Takeovers = 10,
 }
 
 impl Part {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -55,6 +59,7 @@ impl Part {
         Self::Voters,
         Self::Access,
         Self::Quotas,
+        Self::Takeovers,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -64,6 +69,7 @@ impl Part {
         match level {
             Level::FIRST | Level::SECOND => &Self::ALL[..7],
             Level::THIRD => &Self::ALL[..8],
+            Level::FOURTH => &Self::ALL[..9],
             _ => &Self::ALL,
         }
     }
@@ -186,6 +192,7 @@ impl ClusterImage {
             Part::Voters => bytes(&self.voters),
             Part::Access => bytes(&self.access),
             Part::Quotas => bytes(&self.quotas),
+            Part::Takeovers => bytes(&self.takeovers),
         }
     }
 
@@ -216,7 +223,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     }
     let are =
         |expected: &[Part]| parts.iter().map(|(part, ..)| *part).eq(expected.iter().map(|part| *part as u8));
-    if ![Level::SECOND, Level::THIRD, Level::FOURTH].into_iter().any(|level| are(Part::at(level))) {
+    if !(Level::SECOND.0..=Level::NEWEST.0).any(|level| are(Part::at(Level(level)))) {
         return Ok(None);
     }
     let part = |part: Part| &parts[part as usize - 1].2[..];
@@ -233,14 +240,9 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     };
     let levels: Levels = decode_rest(part(Part::Levels))?;
     let voters: Vec<ReplicaId> = decode_rest(part(Part::Voters))?;
-    let access: Access = match parts.get(Part::Access as usize - 1) {
-        Some((_, _, bytes)) => decode_rest(bytes)?,
-        None => Access::default(),
-    };
-    let quotas: QuotaTable = match parts.get(Part::Quotas as usize - 1) {
-        Some((_, _, bytes)) => decode_rest(bytes)?,
-        None => QuotaTable::default(),
-    };
+    let access: Access = decode_later(parts, Part::Access)?;
+    let quotas: QuotaTable = decode_later(parts, Part::Quotas)?;
+    let takeovers: Takeovers = decode_later(parts, Part::Takeovers)?;
     let is_valid = levels.helix() > Level::FIRST
         && are(Part::at(levels.helix()))
         && access.users.values().all(|credentials| !credentials.is_empty())
@@ -257,12 +259,23 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         epochs_from_zero,
         access,
         quotas: quotas.into(),
+        takeovers: takeovers.into(),
         ..image
     }))
 }
 
+/// Decodes a part that the checkpoints of lower levels lack.
+fn decode_later<T: DeserializeOwned + Default>(
+    parts: &[(u8, u8, Vec<u8>)],
+    part: Part,
+) -> Result<T, VersionedError> {
+    parts.get(part as usize - 1).map_or_else(|| Ok(T::default()), |(_, _, bytes)| decode_rest(bytes))
+}
+
 #[cfg(test)]
 mod tests {
+    use helix_raft::{Takeover, Term};
+
     use super::*;
     use crate::controller::access::{AclChange, UserChange};
     use crate::controller::commands::{
@@ -343,6 +356,11 @@ mod tests {
         image
     }
 
+    fn with_takeover() -> ClusterImage {
+        let takeover = Takeover { term: Term(100_001), replica: ReplicaId(100), forced: true };
+        ClusterImage { takeovers: Arc::new([(GroupId(1), takeover)].into()), ..raised(Level::FIFTH) }
+    }
+
     #[test]
     fn a_checkpoint_restores_the_same_image() {
         for (image, version) in [
@@ -350,6 +368,7 @@ mod tests {
             (raised(Level::SECOND), IN_PARTS),
             (with_access(), IN_PARTS),
             (with_quotas(), IN_PARTS),
+            (with_takeover(), IN_PARTS),
         ] {
             let bytes = image.encode();
             assert_eq!(bytes[0], version);

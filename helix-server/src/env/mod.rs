@@ -151,9 +151,9 @@ impl Env {
         uuid::Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
     }
 
-    /// A random identity for a new cluster.
+    /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].
     pub(crate) fn random_cluster_id(&self) -> ClusterId {
-        ClusterId::random(|| self.random_uuid())
+        ClusterId::random(|| uuid::Builder::from_custom_bytes(self.random_uuid().into_bytes()).into_uuid())
     }
 
     /// Reports an event to the observer, if there is one.

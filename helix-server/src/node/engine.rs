@@ -37,6 +37,8 @@ pub(super) struct Engine {
     pub(super) cluster: ClusterLink,
     pub(super) controller: Controller,
     pub(super) metadata_applied: watch::Receiver<Index>,
+    /// Whether the shards have been sent metadata that is newer than this process.
+    pub(super) is_current: watch::Receiver<bool>,
     pub(super) shards: Vec<JoinHandle<()>>,
     pub(super) reconciler: JoinHandle<()>,
     pub(super) reclaimer: JoinHandle<()>,
@@ -135,7 +137,9 @@ pub(super) fn start(
         cluster: cluster.clone(),
         config: Arc::clone(&parts.live),
         node: me.node,
+        is_current: watch::Sender::new(false),
     };
+    let is_current = reconciler.is_current.subscribe();
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
     let suspect_log_keeper = parts.env.spawn(suspect_log_keeper::run(
         disk.state,
@@ -156,6 +160,7 @@ pub(super) fn start(
         repairer: parts.env.spawn(repairs.clone().run()),
         repairs,
         metadata_applied,
+        is_current,
     })
 }
 

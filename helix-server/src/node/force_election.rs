@@ -1,42 +1,124 @@
-//! Answers `helix-server recover`: finds the groups that the request names, and asks their shards.
+//! Answers `helix-server recover`: finds the groups that the request names, and asks their shards. Where no
+//! election can succeed, force means a takeover.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock, Weak};
 
-use arc_swap::ArcSwap;
 use helix_raft::{GroupId, ReplicaId};
 
+use super::takeover::{Hosted, forced};
+use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
-use crate::controller::image::{ClusterImage, TopicImage};
-use crate::ops::force_election::{GroupReport, RecoverRequest, RecoverResponse, Selection};
-use crate::shard::Shards;
+use crate::controller::image::{ClusterImage, ReplicaAssignment};
+use crate::controller::takeover_rules::Standing;
+use crate::durable::founded::FoundingMember;
+use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
 use crate::shard::mailbox::ReplicaStatus;
 
-/// How long shards may take to respond. They don't respond before the node has found its cluster.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const METADATA_BY_NAME: &str = "most disks with the metadata were replaced. If a volume is only not mounted, mount it. Otherwise use --metadata";
 
 /// Finds groups by name, and asks their shards.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Recovery {
-    pub(super) image: Arc<ArcSwap<ClusterImage>>,
-    pub(super) shards: Shards,
+    member: Arc<OnceLock<(ReplicaId, Weak<Broker>)>>,
 }
 
 impl Recovery {
-    /// Reports on the requested groups, and forces elections if the request says so.
-    pub(super) async fn answer(self, request: RecoverRequest) -> Result<RecoverResponse, String> {
-        let image = self.image.load_full();
-        let groups = select(&image, &request.groups)?;
-        let statuses = self.shards.standings(groups.as_ref(), request.force);
-        let statuses = tokio::time::timeout(RESPONSE_TIMEOUT, statuses)
-            .await
-            .map_err(|_| "the node doesn't know its groups yet: see /health/ready".to_owned())?;
-        let names = names(&image);
-        let mut groups: Vec<_> = statuses.into_iter().map(|status| report(&image, &names, status)).collect();
-        groups.sort_by_key(|report| report.group);
-        Ok(RecoverResponse { groups })
+    /// The node has found its cluster.
+    pub(super) fn join(&self, me: ReplicaId, broker: &Arc<Broker>) {
+        // A node joins only once.
+        let _set = self.member.set((me, Arc::downgrade(broker)));
     }
+
+    /// Reports on the requested groups, and forces elections or takeovers if the request says so.
+    pub(super) async fn answer(self, request: RecoverRequest) -> Result<RecoverResponse, String> {
+        let member = self.member.get().and_then(|(me, broker)| Some((*me, broker.upgrade()?)));
+        let (me, broker) = member.ok_or("the node doesn't know its groups yet: see /health/ready")?;
+        let image = broker.image();
+        let selected = select(&image, &request.groups)?;
+        let hosted = Hosted::all(&image, me);
+        let running = running_disks(&broker, &image);
+        let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
+        for status in broker.parts.shards.standings(selected.as_ref(), request.force).await {
+            let mut report = report(&image, &hosted, &status);
+            let assigned = match hosted.get(&status.group) {
+                Some(partition) => partition.assigned(),
+                None => running.iter().map(|place| place.replica).collect(),
+            };
+            if let Some(standing) = status.standing.filter(|it| report.waits() && !it.is_electable(&assigned))
+            {
+                // A new replica doesn't hear from the leader before that adds it.
+                report.led_by = broker.live_leader(status.group).map(|node| node.get());
+                report.needs_takeover = report.waits();
+                report.forced = None;
+                stranded.extend(report.waits().then_some((status.group, standing)));
+            }
+            reports.insert(status.group, report);
+        }
+        if request.force {
+            let forcing = forced::Request { broker: &broker, image: &image, me };
+            for (group, outcome) in take_over(&forcing, &request.groups, &hosted, &running, stranded).await {
+                reports.entry(group).and_modify(|report| report.forced = Some(outcome));
+            }
+        }
+        let elsewhere = waiting_elsewhere(&broker, &image, &request.groups, selected.as_ref(), &reports);
+        Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
+    }
+}
+
+/// Only a request that names them starts partitions empty or takes over the metadata: under `--all`, a volume
+/// may just not be mounted.
+async fn take_over(
+    request: &forced::Request<'_>,
+    selection: &Selection,
+    hosted: &BTreeMap<GroupId, Hosted>,
+    running: &[ReplicaAssignment],
+    stranded: Vec<(GroupId, Standing)>,
+) -> Vec<(GroupId, Forced)> {
+    let (mut outcomes, mut partitions) = (Vec::new(), Vec::new());
+    for (group, standing) in stranded {
+        if let Some(partition) = hosted.get(&group) {
+            partitions.push((group, partition, standing));
+        } else if *selection == Selection::Metadata {
+            outcomes.push((group, request.take_over_metadata(running, &standing).await));
+        } else if group == METADATA_GROUP {
+            outcomes.push((group, Forced::Refused(METADATA_BY_NAME.to_owned())));
+        }
+    }
+    outcomes.extend(request.take_over(&partitions, *selection != Selection::All).await);
+    outcomes
+}
+
+/// The disk with which each node runs, or has registered last. Without a leader of the metadata, a blank disk
+/// can't register.
+fn running_disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaAssignment> {
+    let disk = |&FoundingMember { node, replica }: &FoundingMember| {
+        let connected = broker.parts.cluster.supported_by(node).map(|(disk, _)| disk);
+        let registered = image.broker(node).map(|registered| registered.replica);
+        ReplicaAssignment { node, replica: connected.or(registered).unwrap_or(replica) }
+    };
+    broker.parts.founded.members.iter().map(disk).collect()
+}
+
+/// Names the selected partitions of a topic that have no leader, and no open replica on this node.
+fn waiting_elsewhere(
+    broker: &Broker,
+    image: &ClusterImage,
+    selection: &Selection,
+    selected: Option<&BTreeSet<GroupId>>,
+    here: &BTreeMap<GroupId, GroupReport>,
+) -> Vec<String> {
+    let (Selection::Topic { name, .. }, Some(selected)) = (selection, selected) else { return Vec::new() };
+    let waits = |group| {
+        selected.contains(&group) && !here.contains_key(&group) && broker.running_leader(group).is_none()
+    };
+    let partitions =
+        image.topic_named(name).into_iter().flat_map(|topic| topic.partitions.iter().enumerate());
+    let waiting = partitions.filter(|(_, partition)| waits(partition.group)).map(|(number, partition)| {
+        let nodes: Vec<String> = partition.replicas.iter().map(|place| place.node.to_string()).collect();
+        format!("{name}-{number}: waits for a leader; run this command on node {}", nodes.join(" or "))
+    });
+    waiting.collect()
 }
 
 fn select(image: &ClusterImage, selection: &Selection) -> Result<Option<BTreeSet<GroupId>>, String> {
@@ -57,31 +139,28 @@ fn select(image: &ClusterImage, selection: &Selection) -> Result<Option<BTreeSet
     Ok(Some([group].into()))
 }
 
-fn names(image: &ClusterImage) -> BTreeMap<GroupId, String> {
-    let of_topic = |topic: &Arc<TopicImage>| {
-        let topic = Arc::clone(topic);
-        (0..topic.partitions.len())
-            .map(move |number| (topic.partitions[number].group, format!("{}-{number}", topic.name)))
-    };
-    let partitions = image.topics().flat_map(of_topic);
-    std::iter::once((METADATA_GROUP, "the cluster's metadata".to_owned())).chain(partitions).collect()
-}
-
-fn report(image: &ClusterImage, names: &BTreeMap<GroupId, String>, status: ReplicaStatus) -> GroupReport {
+fn report(image: &ClusterImage, hosted: &BTreeMap<GroupId, Hosted>, status: &ReplicaStatus) -> GroupReport {
     let node = |replica: ReplicaId| image.broker_of_replica(replica).map(|broker| broker.node.get());
-    let ReplicaStatus { group, leader, voters, answered, sound, replica, last, forced } = status;
+    let ReplicaStatus { group, leader, voters, answered, sound, replica, .. } = *status;
+    let (last_term, last_index) = status.standing.as_ref().map(|standing| standing.last).unwrap_or_default();
+    let name = match hosted.get(&group) {
+        Some(partition) => &partition.name,
+        None if group == METADATA_GROUP => "the cluster's metadata",
+        None => "a partition of an unknown topic",
+    };
     GroupReport {
         group: group.0,
-        name: names.get(&group).cloned().unwrap_or_else(|| "a partition of an unknown topic".to_owned()),
+        name: name.to_owned(),
         // The leader's node may be missing from this node's metadata.
         led_by: leader.map(|leader| node(leader).unwrap_or(-1)),
         voters,
         answered,
         sound,
         replica,
-        last_term: last.0.0,
-        last_index: last.1.0,
-        forced,
+        last_term: last_term.0,
+        last_index: last_index.0,
+        needs_takeover: false,
+        forced: status.forced.clone(),
     }
 }
 

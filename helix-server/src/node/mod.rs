@@ -22,6 +22,7 @@ mod replacing_disk;
 mod storage;
 pub mod survey;
 mod suspect_log_keeper;
+mod takeover;
 mod upkeep;
 
 use std::sync::Arc;
@@ -55,6 +56,7 @@ use can_stop::CanStop;
 use disk::DiskWatch;
 use engine::Engine;
 use events::Delivery;
+use force_election::Recovery;
 use joining::Joined;
 use listeners::{ListenError, Listeners, TcpListeners};
 use parts::Parts;
@@ -109,6 +111,7 @@ pub async fn run_with(
         board: Arc::default(),
         ready: Arc::default(),
         can_stop: CanStop::default(),
+        recovery: Recovery::default(),
         denials: Arc::default(),
         shards,
         config,
@@ -266,7 +269,7 @@ fn serve_health(
     parts.ready.watch(Arc::clone(&readiness));
     console.watch(&readiness);
     let can_stop = parts.can_stop.clone();
-    let recovery = force_election::Recovery { image: Arc::clone(&parts.image), shards: parts.shards.clone() };
+    let recovery = parts.recovery.clone();
     let state = HttpState {
         metrics: Arc::clone(&parts.metrics),
         readiness,
@@ -293,6 +296,7 @@ async fn serve(
     let Progress { phase, lagging, obstacle } = progress;
     phase.send_replace(Phase::Registering);
     let Joined { storage, events, peers, founded } = joined;
+    parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
     let (directory, wal, votes) = (storage.directory, storage.wal, storage.votes);
     let disk = engine::DiskState {
         state: storage.state,
@@ -321,8 +325,8 @@ async fn serve(
         tokio::select! {
             biased;
             registered = async {
-                replacing_disk::wait(parts, &engine, &founded, &obstacle).await;
-                registration.register(parts).await
+                replacing_disk::wait(parts, &engine, &services.broker, &obstacle).await;
+                registration.register(parts, &engine).await
             } => registered?,
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
@@ -373,6 +377,7 @@ async fn serve(
 /// Lets the HTTP routes answer for the cluster.
 fn joined_cluster(parts: &Parts, console: &Console, engine: &Engine, services: &Arc<Services>) {
     parts.can_stop.join(engine.me, &services.broker.parts.founded, &services.broker);
+    parts.recovery.join(engine.me.replica, &services.broker);
     console.open(services);
 }
 

@@ -6,6 +6,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 
 use super::can_stop::CanStop;
+use super::force_election::Recovery;
 use super::listeners::ListenError;
 use super::storage::OpenStorageError;
 use crate::cluster::NodeLiveness;
@@ -72,5 +73,6 @@ pub(super) struct Parts {
     pub(super) shards: Shards,
     pub(super) ready: Arc<ReadyClock>,
     pub(super) can_stop: CanStop,
+    pub(super) recovery: Recovery,
     pub(super) denials: Arc<DenialLog>,
 }

@@ -39,7 +39,7 @@ const DELETION_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 struct Difference {
     create: Vec<WantedPartition>,
-    /// Groups with new target replicas.
+    /// Groups with new target replicas or a new takeover.
     reassign: Vec<(GroupId, Vec<ReplicaId>)>,
     /// Groups with a new topic configuration.
     configure: Vec<(GroupId, Arc<TopicConfig>)>,
@@ -57,6 +57,8 @@ pub(crate) struct Reconciler {
     pub(crate) cluster: ClusterLink,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) node: NodeId,
+    /// Becomes true once the shards have been sent an image with the registration of this process.
+    pub(crate) is_current: watch::Sender<bool>,
 }
 
 /// The last request to the shard of a group.
@@ -155,6 +157,7 @@ pub(crate) async fn run(
         reconciler.apply_broker_configs(&image);
         let difference = reconciler.compare(&image, &mut present);
         reconciler.apply(difference, &mut present);
+        reconciler.is_current.send_replace(present.at_registration.is_some());
         if !present.to_delete.is_empty() && Instant::now() >= next_deletion {
             reconciler.delete(&mut present).await;
             next_deletion = Instant::now() + DELETION_PAUSE;
@@ -264,6 +267,11 @@ impl Reconciler {
             difference.reassign.push((METADATA_GROUP, target_replicas));
         }
         let changes = image.topics_changed_since(&present.compared);
+        // This comes first, so that new target replicas of the same group follow it.
+        for group in image.taken_over_since(&present.compared) {
+            let requested = present.created.get(&group);
+            difference.reassign.extend(requested.map(|requested| (group, requested.replicas.clone())));
+        }
         present.compared = Arc::clone(image);
         changes.iter().for_each(|change| present.note_change(change));
         let broker = self.config.get();

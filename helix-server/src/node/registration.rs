@@ -37,18 +37,21 @@ impl Registration {
         }
     }
 
-    /// Registers the node, and retries until the cluster accepts it.
+    /// Registers the node, and retries until the cluster accepts it. Then waits until the shards know the
+    /// metadata up to that point: a replica that has missed a takeover must not get records from clients.
     ///
     /// # Errors
     /// If the cluster refuses the node.
-    pub(super) async fn register(&self, parts: &Parts) -> Result<(), NodeError> {
+    pub(super) async fn register(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
         loop {
             match self.submit(parts.image.load().levels().helix()).await {
-                Ok(_) => return Ok(()),
+                Ok(_) => break,
                 Err(SubmitError::Refused(refused)) => return Err(NodeError::Refused(refused)),
                 Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
             }
         }
+        let current = engine.is_current.clone().wait_for(|is_current| *is_current).await;
+        current.map(drop).map_err(|_| NodeError::Fatal("the metadata is no longer followed".to_owned()))
     }
 
     async fn submit(&self, level: Level) -> Result<CommandOutcome, SubmitError> {

@@ -12,10 +12,10 @@ use tracing::{info, warn};
 
 use super::engine::Engine;
 use super::parts::Parts;
+use crate::broker::Broker;
 use crate::config::DiskReplacement;
-use crate::controller::image::ClusterImage;
-use crate::durable::founded::FoundedCluster;
-use crate::ids::{NodeId, ReplicaId};
+use crate::entry::ToWal;
+use crate::ids::{METADATA_GROUP, NodeId, ReplicaId};
 use crate::watch;
 
 /// A node that does not respond within this time is down. What it holds can't be asked, but its groups have
@@ -31,11 +31,11 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn wait(
     parts: &Parts,
     engine: &Engine,
-    founded: &FoundedCluster,
+    broker: &Broker,
     obstacle: &watch::Sender<Option<String>>,
 ) {
     let me = engine.me.replica;
-    if is_known(me, founded, &parts.image.load()) || parts.config.replace_disk == DiskReplacement::Now {
+    if is_known(me, broker) || parts.config.replace_disk == DiskReplacement::Now {
         return;
     }
     info!("this node had another disk: asking the other nodes whether all partitions have their replicas");
@@ -51,8 +51,10 @@ pub(super) async fn wait(
 }
 
 /// Whether the cluster has seen this disk before. A disk that comes back need not wait: it brings its data.
-fn is_known(disk: ReplicaId, founded: &FoundedCluster, image: &ClusterImage) -> bool {
-    founded.has_replica(disk) || image.broker_of_replica(disk).is_some()
+fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
+    // A disk gets metadata only after it has registered. Its image may still be empty, without a checkpoint.
+    let has_metadata = broker.wal().bounds(METADATA_GROUP.to_wal()).is_some_and(|log| log.last_index.0 > 0);
+    broker.parts.founded.has_replica(disk) || has_metadata
 }
 
 /// What the other nodes report, as a reason to wait.

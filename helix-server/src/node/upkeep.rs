@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join, join5};
+use futures_util::future::{join3, join5};
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
@@ -11,13 +11,14 @@ use super::engine::Engine;
 use super::leader_return::LeaderReturn;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
+use super::takeover;
 use crate::broker::Broker;
 use crate::node::parts::Parts;
 use crate::watch;
 
 /// Publishes how many partitions are catching up, measures for how long the node has been ready, returns
-/// leaderships, completes the node's registration, raises feature levels, and asks about nodes that are out of
-/// reach. Runs until it is dropped.
+/// leaderships, completes the node's registration, raises feature levels, asks about nodes that are out of
+/// reach, and takes over partitions. Runs until it is dropped.
 pub(super) fn run(
     parts: &Parts,
     engine: &Engine,
@@ -31,7 +32,8 @@ pub(super) fn run(
     let raising = LevelRaiser::new(parts, engine, broker).run();
     let ready = Arc::clone(&parts.ready);
     let asking = cut_links::ask(Arc::clone(broker));
+    let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
     async move {
-        join(join5(catching_up, ready.run(), returning, registration, raising), asking).await;
+        join3(join5(catching_up, ready.run(), returning, registration, raising), asking, taking_over).await;
     }
 }

@@ -67,6 +67,9 @@ pub struct GroupReport {
     pub last_term: u64,
     /// The index of that entry.
     pub last_index: u64,
+    /// No election can make this replica the leader: disks were replaced, or it has no vote.
+    #[serde(default)]
+    pub needs_takeover: bool,
     /// The outcome, if the request was to force an election.
     pub forced: Option<Forced>,
 }
@@ -114,6 +117,10 @@ pub enum Forced {
     Begun,
     /// No election was forced, for this reason.
     Refused(String),
+    /// This node's replica continues the group alone.
+    TookOver,
+    /// The same, with an empty log.
+    StartedEmpty,
 }
 
 /// The response of a node.
@@ -121,6 +128,9 @@ pub enum Forced {
 pub struct RecoverResponse {
     /// The requested groups that have a replica on the node.
     pub groups: Vec<GroupReport>,
+    /// One line for each requested partition that waits for a leader on other nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub elsewhere: Vec<String>,
 }
 
 impl GroupReport {
@@ -137,6 +147,11 @@ impl fmt::Display for GroupReport {
         write!(f, "{name} (group {group}): ")?;
         match self.led_by {
             Some(node) => write!(f, "led by node {node}")?,
+            None if self.needs_takeover => {
+                f.write_str(
+                    "waits for a leader; since a disk was replaced, no election can choose this node",
+                )?;
+            }
             None => {
                 write!(
                     f,
@@ -145,12 +160,20 @@ impl fmt::Display for GroupReport {
             }
         }
         write!(f, "; this node's replica {}", self.replica)?;
-        if self.replica.in_service() {
+        if self.needs_takeover && *last_index == 0 {
+            f.write_str(", its log is empty")?;
+        } else if self.replica.in_service() {
             write!(f, ", its log ends at term {last_term}, index {last_index}")?;
         }
         match &self.forced {
             None => Ok(()),
             Some(Forced::Begun) => f.write_str("; an election is forced"),
+            Some(Forced::TookOver) => {
+                f.write_str("; this replica takes over: what only the replaced disks have is LOST")
+            }
+            Some(Forced::StartedEmpty) => {
+                f.write_str("; the partition starts again empty: all its records are LOST")
+            }
             Some(Forced::Refused(reason)) => write!(f, "; no election is forced: {reason}"),
         }
     }
@@ -168,7 +191,13 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
     for report in response.groups.iter().filter(is_shown) {
         writeln!(out, "{report}")?;
     }
+    for line in &response.elsewhere {
+        writeln!(out, "{line}")?;
+    }
     let waiting = response.groups.iter().filter(|report| report.waits()).count();
+    if waiting == 0 && !response.elsewhere.is_empty() {
+        return Ok(false);
+    }
     if waiting == 0 {
         writeln!(out, "none of {} group(s) waits for a leader", response.groups.len())?;
         return Ok(true);
@@ -176,9 +205,9 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
     if !request.force {
         writeln!(
             out,
-            "{waiting} of {} group(s) wait for a leader. If a voter is lost for good, `--force` \
-             lets a majority continue without it. Use it on the node whose log ends highest (term first, then \
-             index). Records that only the missing replicas have are lost.",
+            "{waiting} of {} group(s) wait for a leader. If a disk is lost for good, `--force` lets the \
+             other replicas continue without it. Use it on the node whose log ends highest (term first, then \
+             index). Records that only the missing disks have are lost.",
             response.groups.len()
         )?;
         return Ok(false);
@@ -205,8 +234,13 @@ fn await_leaders(
             forced = address.request(RECOVER_PATH, request).map_err(io::Error::other)?;
         }
         if waiting.is_empty() {
-            writeln!(out, "every group has a leader")?;
-            return Ok(true);
+            let is_whole = response.elsewhere.is_empty();
+            writeln!(out, "every group{} has a leader", if is_whole { "" } else { " on this node" })?;
+            return Ok(is_whole);
+        }
+        if waiting.iter().all(|report| is_hopeless(report, &forced)) {
+            writeln!(out, "{} group(s) still wait for a leader, for the reasons above", waiting.len())?;
+            return Ok(false);
         }
         if began.elapsed() > ELECTION_TIMEOUT {
             for report in &waiting {
@@ -224,10 +258,20 @@ fn await_leaders(
     }
 }
 
+/// Whether a group's takeover was refused, so that waiting doesn't help.
+fn is_hopeless(report: &GroupReport, forced: &RecoverResponse) -> bool {
+    let before = earlier(report, forced);
+    before.is_some_and(|before| before.needs_takeover && matches!(before.forced, Some(Forced::Refused(_))))
+}
+
+/// The report on the same group in an earlier response. Responses list their groups in order.
+fn earlier<'a>(report: &GroupReport, response: &'a RecoverResponse) -> Option<&'a GroupReport> {
+    response.groups.get(response.groups.binary_search_by_key(&report.group, |other| other.group).ok()?)
+}
+
 /// Whether a replica is back in service that was not when the election was to be forced.
 fn is_back(report: &GroupReport, forced: &RecoverResponse) -> bool {
-    let before = forced.groups.iter().find(|before| before.group == report.group);
-    report.replica.in_service() && before.is_none_or(|before| !before.replica.in_service())
+    report.replica.in_service() && earlier(report, forced).is_none_or(|before| !before.replica.in_service())
 }
 
 #[cfg(test)]
@@ -245,6 +289,7 @@ mod tests {
             replica: ReplicaState::Recovering,
             last_term: 7,
             last_index: 1200,
+            needs_takeover: false,
             forced: None,
         }
     }
@@ -262,7 +307,8 @@ mod tests {
             assert_eq!(serde_json::from_str::<RecoverRequest>(&text).unwrap(), request, "{text}");
         }
         let forced = Some(Forced::Refused("it is led".to_owned()));
-        let response = RecoverResponse { groups: vec![report(), GroupReport { forced, ..report() }] };
+        let response =
+            RecoverResponse { groups: vec![report(), GroupReport { forced, ..report() }], elsewhere: vec![] };
         let text = serde_json::to_string(&response).unwrap();
         assert_eq!(serde_json::from_str::<RecoverResponse>(&text).unwrap(), response, "{text}");
     }

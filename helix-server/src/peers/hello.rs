@@ -24,8 +24,10 @@ impl Protocol {
     pub const QUERIES: Self = Self(5);
     /// Adds questions about nodes that the sender doesn't reach.
     pub const WITNESSES: Self = Self(6);
+    /// Adds the question about logs that precedes a forced takeover.
+    pub const TAKEOVERS: Self = Self(7);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::WITNESSES;
+    pub const NEWEST: Self = Self::TAKEOVERS;
 }
 
 /// The format of a hello and of its response.

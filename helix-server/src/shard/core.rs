@@ -281,6 +281,7 @@ impl Shard {
             ShardMessage::Sealed { groups } => self.checkpoint_groups(&groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
+            ShardMessage::TakeOverMetadata(takeover) => self.take_over_metadata(takeover),
             // The caller may have given up.
             ShardMessage::TransferLeadership { group, to, reply } => {
                 self.guarded(group, |shard| drop(reply.send(shard.transfer_leadership(group, to))));

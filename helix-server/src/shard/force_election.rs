@@ -1,8 +1,9 @@
 //! Reports the status of groups to an operator, and forces elections in groups without a leader.
 
-use helix_raft::{GroupId, Index, Role, Term};
+use helix_raft::{GroupId, Role};
 use tracing::warn;
 
+use crate::controller::takeover_rules::Standing;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::shard::core::Shard;
 use crate::shard::mailbox::{ReplicaStatus, StatusRequest};
@@ -39,7 +40,13 @@ impl Shard {
             answered: status.ballots.answered,
             sound: status.ballots.verified,
             replica,
-            last: (last_term, status.last_index),
+            standing: Some(Standing {
+                term: status.term,
+                last: (last_term, status.last_index),
+                recovering: status.recovering,
+                may_campaign: status.may_campaign,
+                membership: status.membership,
+            }),
             forced,
         })
     }
@@ -68,8 +75,16 @@ impl Shard {
                 )
             };
             let forced = (force && leader.is_none()).then(refused);
-            let last = (Term::ZERO, Index::ZERO);
-            Some(ReplicaStatus { group, leader, voters, answered: 0, sound: 0, replica, last, forced })
+            Some(ReplicaStatus {
+                group,
+                leader,
+                voters,
+                answered: 0,
+                sound: 0,
+                replica,
+                standing: None,
+                forced,
+            })
         };
         self.replicas.slots().filter_map(status).collect()
     }

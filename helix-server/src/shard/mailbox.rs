@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use helix_raft::{
     Bucket, CommittedRange, Durability, Entry, GroupId, HardState, Incarnation, Index, Liveness, ReplicaId,
-    Term,
+    Takeover, Term,
 };
 use helix_wal::Offset;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,7 @@ use super::entries::Unreadable;
 use crate::config::topic::TopicConfig;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::proposed::Proposed;
+use crate::controller::takeover_rules::Standing;
 use crate::entry::Command;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::partition::append_request::AppendRequest;
@@ -108,6 +109,8 @@ pub(crate) enum ShardMessage {
     CheckpointMetadata { done: oneshot::Sender<()> },
     /// Report the status of groups, and force elections if requested.
     ReportStatus(StatusRequest),
+    /// Continue the metadata group alone, at an operator's request. No metadata can record that.
+    TakeOverMetadata(Takeover),
     /// Transfer leadership of a group to this replica. The reply says that the transfer has started, or why
     /// not.
     TransferLeadership { group: GroupId, to: ReplicaId, reply: oneshot::Sender<Result<(), String>> },
@@ -165,8 +168,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) answered: usize,
     pub(crate) sound: usize,
     pub(crate) replica: ReplicaState,
-    /// The last entry of the local log, if the replica is in service.
-    pub(crate) last: (Term, Index),
+    /// `None` if the replica is out of service.
+    pub(crate) standing: Option<Standing>,
     /// The outcome, if an election was to be forced.
     pub(crate) forced: Option<Forced>,
 }
@@ -401,6 +404,10 @@ impl Shards {
     ) -> Vec<ReplicaStatus> {
         let request = |reply| StatusRequest { groups: groups.cloned(), force, reply };
         self.ask_all(|reply| ShardMessage::ReportStatus(request(reply))).await
+    }
+
+    pub(crate) fn take_over_metadata(&self, takeover: Takeover) {
+        self.send(METADATA_GROUP, ShardMessage::TakeOverMetadata(takeover));
     }
 
     /// Transfers all leaderships to other nodes. Returns when nothing is left to transfer.

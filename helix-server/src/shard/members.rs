@@ -67,12 +67,13 @@ fn next_step(current: &Membership, desired: &[ReplicaId]) -> Step {
 }
 
 impl Shard {
-    /// The metadata assigns these replicas to a group.
+    /// The metadata assigns these replicas to a group, or has recorded a takeover of it.
     pub(super) fn set_target_replicas(&mut self, group: GroupId, replicas: Vec<ReplicaId>) {
         let Some(slot) = self.replicas.slot_mut(group) else { return };
         slot.set_target_replicas(replicas);
         if matches!(slot, Slot::Open(_)) {
             self.reconfiguring.insert(group);
+            self.follow_takeover(group);
         }
     }
 
@@ -84,7 +85,8 @@ impl Shard {
             return Vec::new();
         }
         let is_changing = |group: &GroupId, target: &[ReplicaId]| {
-            // With one or two replicas, a lost disk takes the majority along, and the change never ends.
+            // With one or two replicas the change may wait for an operator. Another blank disk loses nothing then:
+            // the last sound replica continues when its disk is back.
             target.len() > 2
                 && self
                     .raft
@@ -114,6 +116,9 @@ impl Shard {
 
     /// Returns whether the group needs another step.
     fn reconcile_group(&mut self, group: GroupId, catching_up: &mut usize) -> bool {
+        if self.follow_takeover(group) {
+            return true;
+        }
         let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else {
             // The leader checks for itself.
             return false;

@@ -20,6 +20,7 @@ pub(crate) mod repair;
 mod replica;
 mod reset;
 mod slots;
+mod takeover;
 
 pub(crate) use self::core::{Shard, ShardContext, TICK};
 pub use self::mailbox::Shards;

@@ -333,6 +333,7 @@ impl Shard {
         }
         self.replicas.insert(group, Slot::Open(Box::new(replica)));
         self.apply_durability(group);
+        self.follow_takeover(group);
         debug!(%group, %applied, "replica opened");
         Ok(())
     }

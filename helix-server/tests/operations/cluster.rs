@@ -1,6 +1,7 @@
 //! Nodes in processes of their own, which reach each other through relays that a test can cut.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
@@ -19,12 +20,26 @@ pub(crate) struct Node {
     /// For two listeners, which `{0}` and `{1}` in settings stand for.
     pub(crate) addresses: [String; 2],
     http: String,
+    /// The arguments of the program, without the data directory.
+    arguments: Vec<String>,
     process: Child,
+}
+
+fn spawn(arguments: &[String], directory: &Path) -> Child {
+    program(&[]).args(arguments).arg("--data-dir").arg(directory).stderr(Stdio::null()).spawn().unwrap()
 }
 
 impl Node {
     pub(crate) async fn client(&self) -> Client {
+        until("an open port", async || TcpStream::connect(&self.addresses[0]).await.ok()).await;
         Client::of(&self.addresses[0]).await
+    }
+
+    /// Runs `helix-server recover` with these arguments. Returns whether it succeeds, and its output.
+    pub(crate) async fn recover(&self, arguments: &[&str]) -> (bool, String) {
+        let mut command = program(&[&["recover", "--http", &self.http], arguments].concat());
+        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+        (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }
 
     pub(crate) async fn is_ready(&self) -> Option<bool> {
@@ -47,7 +62,7 @@ pub(crate) struct Cluster {
     /// Their ids begin at 0.
     pub(crate) nodes: Vec<Node>,
     cut: watch::Sender<BTreeSet<Link>>,
-    _files: TempDir,
+    files: TempDir,
 }
 
 impl Cluster {
@@ -64,13 +79,13 @@ impl Cluster {
                 peers.push(format!("{other}@{way}"));
             }
             let (addresses, http) = ([free_address(), free_address()], free_address());
-            let mut command = program(&["--node-id", &id.to_string(), "--peers", &peers.join(",")]);
-            command.args(["--http-listen", &http, "--set", "helix.wal.segment.bytes=8MiB"]);
-            for setting in settings.replace("{0}", &addresses[0]).replace("{1}", &addresses[1]).split(' ') {
-                command.args(["--set", setting]);
-            }
-            command.arg("--data-dir").arg(files.path().join(id.to_string())).stderr(Stdio::null());
-            nodes.push(Node { addresses, http, process: command.spawn().unwrap() });
+            let flags = format!("--node-id {id} --peers {} --http-listen {http}", peers.join(","));
+            let settings = settings.replace("{0}", &addresses[0]).replace("{1}", &addresses[1]);
+            let settings = settings.split(' ').chain(["helix.wal.segment.bytes=8MiB"]);
+            let arguments = flags.split(' ').chain(settings.flat_map(|setting| ["--set", setting]));
+            let arguments: Vec<String> = arguments.map(str::to_owned).collect();
+            let process = spawn(&arguments, &files.path().join(format!("{id}-first")));
+            nodes.push(Node { addresses, http, arguments, process });
         }
         for node in &nodes {
             until("a ready node", async || node.is_ready().await?.then_some(())).await;
@@ -78,7 +93,19 @@ impl Cluster {
                 async || metric_of(&node.http, "helix_version_level").await.filter(|level| *level >= 4.0);
             until("the feature level", level).await;
         }
-        Self { nodes, cut, _files: files }
+        Self { nodes, cut, files }
+    }
+
+    pub(crate) fn kill(&mut self, id: usize) {
+        self.nodes[id].process.kill().unwrap();
+        self.nodes[id].process.wait().unwrap();
+    }
+
+    /// Kills a node and starts it with the disk of this name. It began with the disk `first`.
+    pub(crate) fn mount(&mut self, id: usize, disk: &str) {
+        self.kill(id);
+        let node = &mut self.nodes[id];
+        node.process = spawn(&node.arguments, &self.files.path().join(format!("{id}-{disk}")));
     }
 
     /// Cuts these links, and mends all others.

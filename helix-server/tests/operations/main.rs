@@ -11,5 +11,6 @@ mod client;
 mod cluster;
 mod consumers;
 mod directories;
+mod disks;
 mod listeners;
 mod network;

@@ -25,7 +25,7 @@ async fn create_many(seed: u64) -> Duration {
     let mut world = World::new(&mut plan);
     world.machines.iter_mut().for_each(|machine| machine.start());
     let ledger = Ledger::new(std::sync::Arc::clone(&world.witness));
-    admin::create(&world.nodes, &ledger, "first", 3).await;
+    admin::create(&world.nodes, &ledger, "first", 3, 3).await;
     // The first heartbeats of new nodes need a moment to agree on the leaders.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let topic = |number| {

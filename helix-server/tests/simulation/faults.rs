@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use helix_server::ids::ReplicaId;
 use helix_server::levels::Level;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -55,6 +54,10 @@ pub(crate) enum Fault {
     Clock,
     /// Another release is installed on a node.
     Release,
+    /// The disk that a machine had before takes the place of its current one.
+    DiskReturns,
+    /// The operator forces partitions with few replicas, whether they need it or not.
+    Operator,
 }
 
 /// All faults with their weights.
@@ -83,12 +86,9 @@ pub(crate) const FAULTS: &[(Fault, u32)] = &[
     (Fault::Release, 6),
 ];
 
-/// A lost disk that is not replaced in every group yet.
-#[derive(Debug, Clone, Copy)]
-struct LostDisk {
-    place: Place,
-    replica: ReplicaId,
-}
+/// Added to [`FAULTS`] in schedules with few replicas.
+const WITH_FEW_REPLICAS: &[(Fault, u32)] =
+    &[(Fault::DiskLost, 20), (Fault::DiskReturns, 15), (Fault::Operator, 15)];
 
 /// Injects faults and ends them.
 pub(crate) struct Faults {
@@ -98,9 +98,12 @@ pub(crate) struct Faults {
     harsh: bool,
     mixes_releases: bool,
     /// The possible faults with their weights.
-    kinds: &'static [(Fault, u32)],
+    kinds: Vec<(Fault, u32)>,
+    /// The operator forces partitions with up to this many replicas.
+    forced_up_to: usize,
     later: Vec<(Instant, Later)>,
-    lost_disk: Option<LostDisk>,
+    /// The machine whose disk is not replaced in every group with more replicas yet.
+    lost_disk: Option<Place>,
     /// The machine with damaged segments. There is only one in a schedule, because the others must hold what
     /// it has lost.
     damaged: Option<Place>,
@@ -108,13 +111,20 @@ pub(crate) struct Faults {
 
 impl Faults {
     pub(crate) fn new(plan: &Plan) -> Self {
+        let mut kinds = plan.faults.to_vec();
+        if plan.few_replicas.is_some() && plan.faults == FAULTS {
+            // Nothing can repair a single replica.
+            kinds.retain(|(fault, _)| *fault != Fault::Damage);
+            kinds.extend(WITH_FEW_REPLICAS);
+        }
         Self {
             random: plan.random.clone(),
             pause_ms: plan.pause_ms,
             synced: plan.synced,
             harsh: plan.harsh,
             mixes_releases: plan.releases.is_some(),
-            kinds: plan.faults,
+            kinds,
+            forced_up_to: plan.few_replicas.map_or(0, |few| few.forced_up_to),
             later: Vec::new(),
             lost_disk: None,
             damaged: None,
@@ -225,7 +235,7 @@ impl Faults {
     fn inject(&mut self, world: &mut World) {
         let total: u32 = self.kinds.iter().map(|(_, weight)| weight).sum();
         let mut drawn = self.random.random_range(0..total);
-        let (fault, _) = self
+        let &(fault, _) = self
             .kinds
             .iter()
             .find(|(_, weight)| {
@@ -258,7 +268,7 @@ impl Faults {
                 // `reap` restarts it.
             }
             Fault::Cut | Fault::CutOneWay | Fault::Isolate | Fault::Flap | Fault::SlowLink => {
-                self.disturb_links(world, *fault, place);
+                self.disturb_links(world, fault, place);
             }
             Fault::Reset => world.network.reset(place, self.other(world, place)),
             Fault::Stall => {
@@ -275,6 +285,8 @@ impl Faults {
             Fault::SyncFails if self.may_lose_power(world, place) => self.fail_syncs(world, place),
             Fault::TornWrite => self.tear_a_write(world, place),
             Fault::DiskLost if self.may_lose_disk(world, place) => self.lose_disk(world, place),
+            Fault::DiskReturns => self.return_disk(world, self.lost_disk.unwrap_or(place)),
+            Fault::Operator => self.force(world),
             Fault::Damage if self.may_damage(world, place) => {
                 if world.machines[place].damage_log(&mut self.random, self.synced) {
                     self.damaged = Some(place);
@@ -327,7 +339,7 @@ impl Faults {
         self.forget_replaced_disk(world);
         // If the lost or damaged machine lacks data, the others must not become suspect too: only an operator
         // could resolve that.
-        let whole = self.lost_disk.is_none_or(|lost| lost.place == place)
+        let whole = self.lost_disk.is_none_or(|lost| lost == place)
             && self.damaged.is_none_or(|damaged| damaged == place);
         self.synced || (self.harsh && whole) || self.all_sound_but(world, place)
     }
@@ -336,7 +348,7 @@ impl Faults {
         self.forget_replaced_disk(world);
         let about_to = |later: &Later| matches!(later, Later::LosePower(other) if *other != place);
         let sound = |other: Place| other == place || !world.is_suspect(other);
-        self.lost_disk.is_none_or(|lost| lost.place == place)
+        self.lost_disk.is_none_or(|lost| lost == place)
             && self.damaged.is_none_or(|damaged| damaged == place)
             && !self.later.iter().any(|(_, later)| about_to(later))
             && (0..world.machines.len()).all(sound)
@@ -358,25 +370,32 @@ impl Faults {
     }
 
     fn lose_disk(&mut self, world: &mut World, place: Place) {
-        let Some(state) = world.machines[place].state() else { return };
-        self.lost_disk = Some(LostDisk { place, replica: state.replica });
-        world.machines[place].lose_disk();
+        // The cluster refuses disks that it has replaced at the first level.
+        let may_return = world.level() >= Level::SECOND;
+        world.machines[place].lose_disk(may_return);
+        self.lost_disk = Some(place);
         self.damaged = None;
         self.in_ms(2000, Later::Start(place));
     }
 
-    fn forget_replaced_disk(&mut self, world: &World) {
-        if self.lost_disk.is_some_and(|lost| world.is_replaced(lost.replica)) {
-            self.lost_disk = None;
+    fn return_disk(&mut self, world: &mut World, place: Place) {
+        if self.all_sound_but(world, place) && world.machines[place].return_disk() {
+            tracing::info!(node = place + 1, "the earlier disk is back");
+            self.lost_disk = Some(place);
+            self.in_ms(2000, Later::Start(place));
         }
     }
 
-    /// Whether every lost disk has been replaced.
-    pub(crate) fn is_whole(&mut self, world: &World) -> Result<(), String> {
-        self.forget_replaced_disk(world);
-        match self.lost_disk {
-            None => Ok(()),
-            Some(lost) => Err(format!("{lost:?} is not replaced")),
+    /// Runs `recover --force` for every topic that may need it, on every node.
+    pub(crate) fn force(&self, world: &World) {
+        for topic in world.topics_with_up_to(self.forced_up_to) {
+            world.machines.iter().for_each(|machine| machine.force(&topic));
+        }
+    }
+
+    fn forget_replaced_disk(&mut self, world: &World) {
+        if self.lost_disk.is_some() && world.has_members(self.forced_up_to + 1).is_ok() {
+            self.lost_disk = None;
         }
     }
 

@@ -17,7 +17,8 @@ use helix_server::env::{Env, PeerListener, PeerStream, Platform, Stepper, Work};
 use helix_server::levels::{Level, SupportedLevels};
 use helix_server::node::listeners::{ListenError, Listeners};
 use helix_server::node::{self, NodeError};
-use helix_server::ops::http::HttpState;
+use helix_server::ops::force_election::{RecoverRequest, Selection};
+use helix_server::ops::http::{HttpState, RecoveryHandler};
 use helix_server::security::listener::Security;
 use helix_server::watch;
 use helix_wal::disk::{Crash, Disk, FaultyDisk};
@@ -49,10 +50,40 @@ struct Hardware {
     boot: Mutex<BootId>,
     /// Number of times that the file system was mounted.
     mounts: AtomicU64,
-    root: FaultyDisk,
-    wal: FaultyDisk,
+    volume: Mutex<Volume>,
     /// The endpoint for clients.
     broker: Endpoint,
+    /// What `helix-server recover` reaches while the process runs.
+    recovery: Mutex<Option<Arc<RecoveryHandler>>>,
+}
+
+/// One disk: the data directory, and the log in it.
+#[derive(Clone)]
+struct Volume {
+    root: FaultyDisk,
+    wal: FaultyDisk,
+}
+
+impl Volume {
+    fn blank(random: &mut SmallRng) -> Self {
+        let root = FaultyDisk::new(random.random());
+        Self { wal: root.beside(random.random()), root }
+    }
+
+    fn crash(&self, crash: Crash) {
+        self.root.crash(crash);
+        self.wal.crash(crash);
+    }
+}
+
+impl Hardware {
+    fn root(&self) -> FaultyDisk {
+        self.volume.lock().root.clone()
+    }
+
+    fn wal(&self) -> FaultyDisk {
+        self.volume.lock().wal.clone()
+    }
 }
 
 impl Platform for Hardware {
@@ -71,13 +102,13 @@ impl Platform for Hardware {
 
     fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
         let failed = |source| OpenDataDirError::Io { action: "lock", path: path.to_owned(), source };
-        let lock = self.root.lock("lock").map_err(failed)?;
+        let lock = self.root().lock("lock").map_err(failed)?;
         let instance = self.mounts.load(Ordering::Relaxed);
         let file_system = FileSystem {
             page_cache_outlives_process: true,
             mounted: Some(MountedFileSystem { instance, errors: 0 }),
         };
-        DataDir::on_disks(path, Arc::new(self.root.clone()), Arc::new(self.wal.clone()), file_system, lock)
+        DataDir::on_disks(path, Arc::new(self.root()), Arc::new(self.wal()), file_system, lock)
     }
 
     fn listen_for_peers(&self, _address: &HostPort) -> io::Result<Box<dyn PeerListener>> {
@@ -90,7 +121,7 @@ impl Platform for Hardware {
 }
 
 struct SimListeners {
-    broker: Endpoint,
+    hardware: Arc<Hardware>,
 }
 
 impl Listeners for SimListeners {
@@ -104,6 +135,7 @@ impl Listeners for SimListeners {
         _security: &Security,
         mut stop: watch::Receiver<bool>,
     ) -> BoxFuture<'static, ()> {
+        *self.hardware.recovery.lock() = Some(Arc::clone(&state.recovery));
         Box::pin(async move {
             let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
             drop(state);
@@ -116,7 +148,7 @@ impl Listeners for SimListeners {
         _security: &Security,
         mut stop: watch::Receiver<bool>,
     ) -> Result<BoxFuture<'static, ()>, ListenError> {
-        let endpoint = self.broker.clone();
+        let endpoint = self.hardware.broker.clone();
         Ok(Box::pin(async move {
             endpoint.send_replace(Some(services));
             let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
@@ -179,6 +211,8 @@ pub(crate) struct Machine {
     config: ServerConfig,
     witness: Arc<Witness>,
     running: Option<Running>,
+    /// The disk that the machine had before, if that may come back.
+    away: Option<Volume>,
     slow_disk_ms: Arc<AtomicU64>,
     steps: Arc<AtomicU64>,
     starts: u64,
@@ -193,8 +227,7 @@ impl Machine {
         witness.set_old_release(place, config.levels.newest() < Level::NEWEST);
         let mut random = SmallRng::seed_from_u64(seed);
         let boot = BootId(random.random());
-        let root = FaultyDisk::new(random.random());
-        let wal = root.beside(random.random());
+        let volume = Mutex::new(Volume::blank(&mut random));
         let hardware = Hardware {
             place,
             network,
@@ -202,8 +235,8 @@ impl Machine {
             clock_off_ms: AtomicI64::new(0),
             boot: Mutex::new(boot),
             mounts: AtomicU64::new(1),
-            root,
-            wal,
+            volume,
+            recovery: Mutex::default(),
             broker: Endpoint::new(None),
             random: Mutex::new(random),
         };
@@ -212,6 +245,7 @@ impl Machine {
             config,
             witness,
             running: None,
+            away: None,
             slow_disk_ms: Arc::default(),
             steps: Arc::default(),
             starts: 0,
@@ -231,7 +265,9 @@ impl Machine {
 
     /// Number of disk operations so far.
     pub(crate) fn steps(&self) -> u64 {
-        self.steps.load(Ordering::Relaxed) + self.hardware.wal.operations() + self.hardware.root.operations()
+        self.steps.load(Ordering::Relaxed)
+            + self.hardware.wal().operations()
+            + self.hardware.root().operations()
     }
 
     /// The endpoint for clients.
@@ -241,11 +277,11 @@ impl Machine {
 
     /// The node's state file, if it is readable.
     pub(crate) fn state(&self) -> Option<NodeState> {
-        NodeState::decode(&self.hardware.root.contents(STATE_FILE)?).ok()
+        NodeState::decode(&self.hardware.root().contents(STATE_FILE)?).ok()
     }
 
-    fn disks(&self) -> [&FaultyDisk; 2] {
-        [&self.hardware.wal, &self.hardware.root]
+    fn disks(&self) -> [FaultyDisk; 2] {
+        [self.hardware.wal(), self.hardware.root()]
     }
 
     /// Whether a bad disk may be the reason if the running process gives up.
@@ -261,7 +297,7 @@ impl Machine {
     /// Leaves only this many bytes for the log.
     pub(crate) fn fill_disk(&mut self, left_bytes: u64) {
         self.note_bad_disk();
-        let wal = &self.hardware.wal;
+        let wal = self.hardware.wal();
         wal.set_capacity_bytes(wal.used_bytes() + left_bytes);
     }
 
@@ -269,8 +305,8 @@ impl Machine {
     pub(crate) fn fail_syncs(&mut self, everywhere: bool) {
         self.note_bad_disk();
         self.syncs_failed = true;
-        self.hardware.wal.fail_syncs(true);
-        self.hardware.root.fail_syncs(everywhere);
+        self.hardware.wal().fail_syncs(true);
+        self.hardware.root().fail_syncs(everywhere);
     }
 
     /// Whether the next start may distrust the log because syncs have failed.
@@ -282,14 +318,14 @@ impl Machine {
     /// is killed.
     pub(crate) fn tear_a_write(&mut self, of_the_log: bool, after: u64) {
         self.note_bad_disk();
-        let disk = if of_the_log { &self.hardware.wal } else { &self.hardware.root };
+        let disk = if of_the_log { self.hardware.wal() } else { self.hardware.root() };
         disk.stop_after(after);
     }
 
     /// Flips bits in an old segment or, if everything is synced at once, in an old part of a newer one.
     /// Returns whether there was one.
     pub(crate) fn damage_log(&self, random: &mut SmallRng, synced: bool) -> bool {
-        let wal = &self.hardware.wal;
+        let wal = self.hardware.wal();
         let Ok(mut names) = wal.list() else { return false };
         // A prepared segment begins with zeros.
         let begun =
@@ -337,7 +373,7 @@ impl Machine {
 
     /// Whether its disks only work again after a restart.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.disks().iter().any(|disk| disk.is_stopped())
+        self.disks().iter().any(FaultyDisk::is_stopped)
     }
 
     pub(crate) fn set_slow_disk(&self, longest_ms: u64) {
@@ -365,7 +401,7 @@ impl Machine {
             return;
         }
         self.starts += 1;
-        self.syncs_failed = self.hardware.wal.fails_syncs();
+        self.syncs_failed = self.hardware.wal().fails_syncs();
         let process = Arc::new(Process {
             tasks: Mutex::default(),
             random: Mutex::new(SmallRng::seed_from_u64(self.seed ^ self.starts << 32)),
@@ -378,7 +414,7 @@ impl Machine {
         let platform: Arc<dyn Platform> = Arc::clone(&self.hardware) as Arc<dyn Platform>;
         let env = Env::simulated(platform, stepper, observer);
         let span = tracing::info_span!("node", id = self.place() + 1);
-        let listeners = Box::new(SimListeners { broker: self.hardware.broker.clone() });
+        let listeners = Box::new(SimListeners { hardware: Arc::clone(&self.hardware) });
         let main = node::run_with(env, listeners, self.config.clone(), stopped);
         let main = tokio::spawn(main.instrument(span));
         self.running = Some(Running { process, stop, main, expects_end: false });
@@ -417,16 +453,42 @@ impl Machine {
     }
 
     /// Kills the process and replaces the disk by a blank one.
-    pub(crate) fn lose_disk(&mut self) {
+    pub(crate) fn lose_disk(&mut self, may_return: bool) {
+        let blank = Volume::blank(&mut self.hardware.random.lock());
+        let old = self.mount(blank);
+        self.away = may_return.then_some(old);
+        self.witness.disk_replaced(self.place(), false);
+    }
+
+    /// Kills the process and mounts the disk that the machine had before. Returns whether there is one.
+    pub(crate) fn return_disk(&mut self) -> bool {
+        let Some(away) = self.away.take() else { return false };
+        self.away = Some(self.mount(away));
+        self.witness.disk_replaced(self.place(), true);
+        true
+    }
+
+    /// Returns the disk that was mounted.
+    fn mount(&mut self, volume: Volume) -> Volume {
         self.kill_process();
-        for disk in self.disks() {
-            let names = disk.list().expect("this disk is not stopped");
-            for name in names {
-                disk.remove(&name).expect("it was listed");
-            }
-            disk.sync_dir().expect("syncs of this disk work");
-        }
-        self.witness.disk_lost(self.place());
+        self.repair_disks();
+        // The steps of a schedule never decrease.
+        self.steps.store(self.steps(), Ordering::Relaxed);
+        std::mem::replace(&mut self.hardware.volume.lock(), volume)
+    }
+
+    /// Begins `helix-server recover --force --topic` if the process runs.
+    pub(crate) fn force(&self, topic: &str) {
+        let (Some(running), Some(recovery)) = (&self.running, self.hardware.recovery.lock().clone()) else {
+            return;
+        };
+        let groups = Selection::Topic { name: topic.to_owned(), partition: None };
+        let node = self.place() + 1;
+        let asking = tokio::spawn(async move {
+            let response = recovery(RecoverRequest { groups, force: true }).await;
+            tracing::info!(node, ?response, "the operator has used force");
+        });
+        running.process.adopt(asking.abort_handle());
     }
 
     fn end(&mut self, crash: Crash) {
@@ -438,8 +500,8 @@ impl Machine {
         }
         self.hardware.broker.send_replace(None);
         self.witness.crashed(self.place(), crash);
-        self.hardware.root.crash(crash);
-        self.hardware.wal.crash(crash);
+        self.hardware.volume.lock().crash(crash);
+        self.away.iter().for_each(|volume| volume.crash(crash));
     }
 
     /// Checks whether the process has ended by itself.

@@ -17,6 +17,18 @@ const ELECTIONS: u64 = 36;
 const RELEASES: u64 = 2300;
 /// The same for leaderships that return by themselves.
 const LEADER_RETURNS: u64 = 193;
+/// The same for topics with one and two replicas.
+const FEW_REPLICAS: u64 = 4111;
+
+/// A schedule with topics of one and two replicas, disks that come back, an operator, and new clients.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FewReplicas {
+    /// The replicas of the topic with the consumer groups.
+    pub(crate) of_groups: i16,
+    /// The operator forces partitions with up to this many replicas. The next disk is lost only once all others
+    /// have replaced the last one.
+    pub(crate) forced_up_to: usize,
+}
 
 /// Everything that is decided before the simulation begins.
 #[derive(Debug, Clone)]
@@ -30,6 +42,7 @@ pub(crate) struct Plan {
     /// The possible faults, with their weights.
     pub(crate) faults: &'static [(Fault, u32)],
     pub(crate) partitions: i32,
+    pub(crate) few_replicas: Option<FewReplicas>,
     pub(crate) producers: Vec<Habits>,
     pub(crate) conditions: LinkConditions,
     /// Mean pause between two faults, in ms.
@@ -65,6 +78,7 @@ impl Plan {
             harsh,
             may_lose: harsh && !synced,
             faults: FAULTS,
+            few_replicas: few_replicas(seed),
             partitions: random.random_range(1..=3),
             producers,
             conditions: conditions(&mut random),
@@ -80,7 +94,8 @@ impl Plan {
     }
 
     pub(crate) fn promises(&self) -> Promises {
-        Promises { synced: self.synced, founders: self.nodes, may_lose: self.may_lose }
+        let (synced, may_lose, few_replicas) = (self.synced, self.may_lose, self.few_replicas.is_some());
+        Promises { synced, founders: self.nodes, may_lose, few_replicas }
     }
 }
 
@@ -114,6 +129,12 @@ fn releases(seed: u64, nodes: usize) -> Option<(u64, Vec<Level>)> {
 fn leader_return_delay_ms(seed: u64) -> Option<u64> {
     let mut random = SmallRng::seed_from_u64(seed ^ LEADER_RETURNS);
     random.random_bool(0.25).then(|| random.random_range(0..300))
+}
+
+/// Uses random numbers of its own too.
+fn few_replicas(seed: u64) -> Option<FewReplicas> {
+    let mut random = SmallRng::seed_from_u64(seed ^ FEW_REPLICAS);
+    random.random_bool(0.3).then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 })
 }
 
 fn habits(random: &mut SmallRng) -> Habits {

@@ -17,6 +17,7 @@ use crate::clients::admin;
 use crate::clients::call::Nodes;
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::member::Member;
+use crate::clients::newcomers;
 use crate::clients::offsets::Offsets;
 use crate::clients::producer::Lane;
 use crate::clients::reader::Reader;
@@ -34,6 +35,13 @@ const GROUPS_PARTITIONS: i32 = 2;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The first lane number of topics that are created and deleted meanwhile.
 const TEMPORARY_LANES: u32 = 1000;
+/// The first lane number of producers that begin during or after the faults.
+const NEW_LANES: u32 = 1_000_000;
+/// The names and replicas of the further topics in schedules with few replicas.
+const SMALL_TOPICS: [(&str, i16); 2] = [("one", 1), ("two", 2)];
+const SMALL_PARTITIONS: i32 = 2;
+/// Time between two attempts of the operator after the last fault.
+const FORCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The simulated machines, network and clients' view of the nodes.
 pub(crate) struct World {
@@ -91,19 +99,33 @@ impl World {
         self.witness.has_crashed(place) || machine.distrusts_disk() || recovering(machine)
     }
 
-    /// Whether a lost disk is no longer a member of any group.
-    pub(crate) fn is_replaced(&self, replica: ReplicaId) -> bool {
-        let Some(services) = self.nodes.services().into_iter().next() else { return false };
+    /// Checks that the voters of every group with at least this many replicas are the disks in the machines.
+    pub(crate) fn has_members(&self, least_replicas: usize) -> Result<(), String> {
+        let services = self.nodes.services().into_iter().next().ok_or("no node serves clients")?;
         let image = services.broker.image();
-        let left = |topic: &str| {
-            let Some(topic) = image.topic_named(topic) else { return true };
-            topic
-                .partitions
-                .iter()
-                .all(|partition| !self.witness.is_member(partition.group, replica, &partition.founders))
-        };
-        !self.witness.is_member(METADATA_GROUP, replica, &[replica])
-            && image.topics().all(|topic| left(&topic.name))
+        let disks: Vec<ReplicaId> = image.brokers().map(|broker| broker.replica).collect();
+        let mounted = self.machines.iter().filter_map(|machine| Some(machine.state()?.replica));
+        if !mounted.eq(disks.iter().copied()) {
+            return Err("a disk has not registered".to_owned());
+        }
+        let founding = self.machines[0].state().and_then(|state| state.founding.founded().cloned());
+        let founders = founding.iter().flat_map(|founded| &founded.members).map(|member| member.replica);
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let groups = partitions.map(|one| (one.group, one.founders.clone(), one.target_replicas()));
+        for (group, founders, assigned) in groups.chain([(METADATA_GROUP, founders.collect(), disks)]) {
+            if assigned.len() >= least_replicas && !self.witness.has_voters(group, &founders, &assigned) {
+                return Err(format!("group {group} has not got its assigned replicas"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The topics whose partitions have up to this many replicas.
+    pub(crate) fn topics_with_up_to(&self, replicas: usize) -> Vec<String> {
+        let Some(services) = self.nodes.services().into_iter().next() else { return Vec::new() };
+        let image = services.broker.image();
+        let few = image.topics().filter(|topic| topic.partitions[0].replicas.len() <= replicas);
+        few.map(|topic| topic.name.clone()).collect()
     }
 }
 
@@ -147,6 +169,8 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     let return_delay =
         format!("helix.leader.return.delay.ms={}", plan.leader_return_delay_ms.unwrap_or_default());
     let groups_partitions = format!("offsets.topic.num.partitions={GROUPS_PARTITIONS}");
+    let groups_replicas = plan.few_replicas.map_or(3, |few| few.of_groups);
+    let groups_replicas = format!("offsets.topic.replication.factor={groups_replicas}");
     let mut words = vec![
         "helix-server",
         "--node-id",
@@ -176,6 +200,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         "group.min.session.timeout.ms=1000",
         "helix.coordinator.log.bytes=3000",
         &groups_partitions,
+        &groups_replicas,
         &retention,
         &returns,
         &return_delay,
@@ -230,6 +255,7 @@ async fn run_phases(
     }
     faults.heal(world).await;
     clients.stop.send_replace(true);
+    clients.write_once_more(world, ledger);
     settle(world, faults, ledger, &mut clients).await?;
     ledger.judge();
     Ok(())
@@ -238,7 +264,12 @@ async fn run_phases(
 /// Waits until the cluster is founded and has its topic. Until then, the quality of the links is the only
 /// disturbance.
 async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String> {
-    let founding = admin::create(&world.nodes, ledger, TOPIC, plan.partitions);
+    let founding = async {
+        admin::create(&world.nodes, ledger, TOPIC, plan.partitions, 3).await;
+        for (topic, replicas) in plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS) {
+            admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
+        }
+    };
     tokio::time::timeout(RECOVERY_TIMEOUT, founding)
         .await
         .map_err(|_| "the cluster is not founded in time".to_owned())
@@ -258,9 +289,14 @@ impl Clients {
         let (mut tasks, mut reading) = (JoinSet::new(), JoinSet::new());
         let mut readers = Vec::new();
         let mut lane = 0;
-        for number in 0..plan.partitions {
-            let partition = Partition { topic: TOPIC.to_owned(), number };
-            for habits in &plan.producers {
+        let small = plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS);
+        let small = small.map(|(topic, _)| (topic, SMALL_PARTITIONS, &plan.producers[..1]));
+        let topics = [(TOPIC, plan.partitions, &plan.producers[..])].into_iter().chain(small);
+        let partitions = topics.flat_map(|(topic, count, producers)| {
+            (0..count).map(move |number| (Partition { topic: topic.to_owned(), number }, producers))
+        });
+        for (partition, producers) in partitions {
+            for habits in producers {
                 let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
                 let producer = Lane::new(nodes, ledger, partition.clone(), *habits, lane);
                 tasks.spawn(producer.run(stop.subscribe()));
@@ -286,7 +322,25 @@ impl Clients {
             let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
             tasks.spawn(admin::create_and_delete(nodes, ledger, TEMPORARY_LANES, stop.subscribe()));
         }
+        if plan.few_replicas.is_some() {
+            let partitions: Vec<Partition> = readers.iter().map(|(partition, _)| partition.clone()).collect();
+            let first_lane = NEW_LANES + partitions.len() as u32;
+            let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
+            tasks.spawn(newcomers::run(nodes, ledger, partitions, first_lane, stop.subscribe()));
+        }
         Self { tasks, stop, readers, _reading: reading }
+    }
+
+    /// After the last fault, every partition must take a record from a new producer.
+    fn write_once_more(&mut self, world: &World, ledger: &Arc<Ledger>) {
+        for (lane, (partition, _)) in (NEW_LANES..).zip(&self.readers) {
+            self.tasks.spawn(newcomers::write(
+                world.nodes.clone(),
+                Arc::clone(ledger),
+                partition.clone(),
+                lane,
+            ));
+        }
     }
 
     /// Checks that all clients have finished, and names one that has not.
@@ -315,7 +369,12 @@ async fn settle(
     clients: &mut Clients,
 ) -> Result<(), String> {
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
+        if Instant::now() >= force_at {
+            faults.force(world);
+            force_at += FORCE_INTERVAL;
+        }
         faults.reap(world).await;
         for machine in &mut world.machines {
             machine.start();
@@ -327,7 +386,7 @@ async fn settle(
         let waits_for = clients
             .unfinished(ledger)
             .and_then(|()| world.witness.agreement())
-            .and_then(|()| faults.is_whole(world))
+            .and_then(|()| world.has_members(1))
             .and_then(|()| world.is_raised());
         match waits_for {
             Ok(()) => return Ok(()),

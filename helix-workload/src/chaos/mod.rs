@@ -2,9 +2,10 @@
 //!
 //! [`schedule`] determines from a seed which [`fault`] happens when. [`cluster`] runs the nodes and injects
 //! the faults into them, their disks and the [`network`] between them. Meanwhile [`two_loads`] produce,
-//! [`tail`] reads, members of consumer [`groups`] join and leave, and [`timeline`] records everything. At the
-//! end all records are read back and checked ([`check`](crate::check)), the logs of the replicas are compared
-//! ([`replicas`]), and [`report`] and [`page`] present the results.
+//! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, and
+//! [`timeline`] records everything. At the end all records are read back and checked
+//! ([`check`](crate::check)), the logs of the replicas are compared ([`replicas`]), and [`report`] and [`page`]
+//! present the results.
 //!
 //! `fault`, `schedule`, `report`, the checks in `tail` and `groups`, and the comparison in `replicas` are
 //! pure.
@@ -14,6 +15,7 @@ mod error;
 pub mod fault;
 pub mod groups;
 pub mod network;
+mod newcomers;
 mod options;
 pub mod page;
 pub mod replicas;
@@ -43,6 +45,7 @@ use crate::wait::{self, TimedOut};
 use cluster::ChaosCluster;
 use fault::Fault;
 use groups::{Groups, GroupsReport};
+use newcomers::Newcomers;
 use report::Report;
 use schedule::{Plan, PlannedFault, Schedule};
 use tail::Tail;
@@ -89,6 +92,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
         timeline.note(&text);
     }
     let bootstrap = cluster.nodes().bootstrap();
+    let newcomers = Newcomers::create_topics(&bootstrap)?;
     let loads = TwoLoads::start(&bootstrap, &options.loads())?;
     let tail =
         |load: usize| Tail::start(&bootstrap, TOPICS[load], PARTITIONS as i32, loads.messages(load).clone());
@@ -103,6 +107,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
             options,
             cluster: &mut cluster,
             loads: &loads,
+            newcomers,
             timeline: &timeline,
             stage: &stage,
             status: &status,
@@ -160,6 +165,7 @@ struct Run<'a> {
     options: &'a ChaosOptions,
     cluster: &'a mut ChaosCluster,
     loads: &'a TwoLoads,
+    newcomers: Newcomers,
     timeline: &'a Timeline,
     stage: &'a TimedStage,
     status: &'a Mutex<String>,
@@ -228,6 +234,7 @@ impl Run<'_> {
         let begun_s = self.timeline.now_s();
         let (started, acknowledged) = (Instant::now(), self.loads.acknowledged());
         self.cluster.begin(planned, &victims)?;
+        let newcomer = self.newcomers.begin();
         self.cluster.sustain(planned, &victims, self.loads)?;
         let during_per_s =
             (self.loads.acknowledged() - acknowledged) as f64 / started.elapsed().as_secs_f64();
@@ -262,6 +269,13 @@ impl Run<'_> {
         };
         episode.whole_after_ms = whole.is_ok().then(|| milliseconds(healed.elapsed()));
         self.stage.note(&report::episode_line(&episode));
+        if whole.is_ok() {
+            let wiped = if planned.fault == Fault::DiskWiped { &episode.nodes[..] } else { &[] };
+            let (nodes, binary) = (self.cluster.nodes(), &self.options.binary);
+            if let Err(error) = newcomer.and_then(|it| self.newcomers.finish(&it, nodes, binary, wiped)) {
+                self.violation(format!("a producer that began during {}: {error}", planned.fault));
+            }
+        }
         self.timeline.episode(episode);
         whole
     }

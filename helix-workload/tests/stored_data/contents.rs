@@ -32,6 +32,8 @@ const PLAIN: &str = "plain";
 const CUT: &str = "cut";
 /// A topic that is written to and deleted in the first round.
 const DELETED: &str = "deleted";
+/// A topic with two replicas, one of whose disks was replaced.
+const PAIR: &str = "pair";
 const GROUP: &str = "readers";
 const USER: &str = "alice";
 const PARTITIONS: i32 = 2;
@@ -67,6 +69,38 @@ pub(crate) fn found(cluster: &Cluster) {
 const USERS_FROM: u32 = 3;
 /// The lowest format version in which clusters store quotas.
 const QUOTAS_FROM: u32 = 4;
+
+/// The lowest format version in which clusters store takeovers, and give topics three replicas by default.
+const TAKEOVERS_FROM: u32 = 5;
+
+/// Replaces a disk under partitions with two replicas, if the cluster has several nodes.
+pub(crate) fn take_over(cluster: &mut Cluster) {
+    if cluster.ids().len() == 1 {
+        return;
+    }
+    let client = ClusterClient::new(&cluster.bootstrap()).or_panic();
+    client.ensure_topic(&TopicSpec::new(PAIR, PARTITIONS.unsigned_abs(), Some(2)), DEADLINE).or_panic();
+    write(cluster, PAIR, 0);
+    let leader = client.view(PAIR).or_panic().partitions[0].leader.unsigned_abs();
+    cluster.lose_disk(leader).or_panic();
+    cluster.start_node(leader).or_panic();
+    cluster.await_ready().or_panic();
+    client.await_in_sync(PAIR, DEADLINE).or_panic();
+    cluster.await_members().or_panic();
+}
+
+/// Checks the default number of replicas, and the partitions that were taken over, in data of this version.
+pub(crate) fn check_replicas(cluster: &Cluster, version: u32) {
+    let is_newer = version >= TAKEOVERS_FROM && cluster.ids().len() > 1;
+    let client = ClusterClient::new(&cluster.bootstrap()).or_panic();
+    client.create_topic(&TopicSpec::new("by-default", 1, None), DEADLINE).or_panic();
+    let view = client.await_leaders("by-default", DEADLINE).or_panic();
+    assert_eq!(view.partitions[0].replicas, if is_newer { 3 } else { 1 });
+    if is_newer {
+        client.await_in_sync(PAIR, DEADLINE).or_panic();
+        (0..PARTITIONS).for_each(|partition| read(cluster, PAIR, partition, 0..MESSAGES));
+    }
+}
 
 /// Sets a quota that no test reaches.
 fn limit_user(cluster: &Cluster) {

@@ -23,11 +23,11 @@ const DELETE_VERSION: i16 = 6;
 const ELECT_VERSION: i16 = 2;
 
 /// Creates a topic, and returns once it certainly exists.
-pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, topic: &str, partitions: i32) {
+pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, topic: &str, partitions: i32, replicas: i16) {
     let creatable = CreatableTopic::default()
         .with_name(topic_name(topic))
         .with_num_partitions(partitions)
-        .with_replication_factor(3);
+        .with_replication_factor(replicas);
     let request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(5000);
     loop {
         if let Some(connection) = nodes.connect_to_any() {
@@ -97,7 +97,7 @@ pub(crate) async fn create_and_delete(
         let topic = format!("passing-{round}");
         let (partitions, pause_ms) =
             nodes.random(|random| (random.random_range(1..=2), random.random_range(0..3000)));
-        create(&nodes, &ledger, &topic, partitions).await;
+        create(&nodes, &ledger, &topic, partitions, 3).await;
         let habits = Habits { idempotent: true, in_flight: 2, pause_ms: 50, message_bytes: 200 };
         let lane = Lane::new(
             nodes.clone(),

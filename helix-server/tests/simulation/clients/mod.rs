@@ -9,6 +9,7 @@ pub(crate) mod call;
 pub(crate) mod ledger;
 pub(crate) mod member;
 pub(crate) mod message;
+pub(crate) mod newcomers;
 pub(crate) mod offsets;
 pub(crate) mod producer;
 pub(crate) mod reader;

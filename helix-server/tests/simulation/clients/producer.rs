@@ -103,6 +103,12 @@ impl Lane {
         }
     }
 
+    /// Produces one round of batches, and waits until they are acknowledged.
+    pub(crate) async fn write_once(mut self) {
+        self.write_more();
+        self.run(watch::channel(true).1).await;
+    }
+
     fn write_more(&mut self) {
         while self.unacknowledged.len() < self.habits.in_flight {
             let largest = self.habits.message_bytes;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use helix_raft::{Body, GroupId, Index, Membership, ReplicaId, Term};
+use helix_raft::{Body, GroupId, Index, Membership, Term};
 use helix_server::entry::Command;
 
 use super::shadow::{Logged, Shadow};
@@ -13,7 +13,8 @@ pub(super) struct Committed {
     logs: BTreeMap<GroupId, BTreeMap<Index, Logged>>,
     /// The highest index that any replica has considered committed.
     counted: BTreeMap<GroupId, Index>,
-    memberships: BTreeMap<GroupId, Membership>,
+    /// The newest configuration, and the term of its entry.
+    memberships: BTreeMap<GroupId, (Term, Membership)>,
     /// The first offset that unclean recoveries have taken, by group.
     losses: BTreeMap<GroupId, u64>,
 }
@@ -53,23 +54,18 @@ impl Committed {
         }
     }
 
-    /// Records a committed configuration. Returns whether `body` is one.
-    pub(super) fn learn_members(&mut self, group: GroupId, body: &Body<Command>) -> bool {
+    /// Records a committed configuration, or that of a takeover. Returns whether `body` is one.
+    pub(super) fn learn_members(&mut self, group: GroupId, term: Term, body: &Body<Command>) -> bool {
         let Body::Membership(membership) = body else { return false };
-        self.memberships.insert(group, membership.clone());
+        if self.memberships.get(&group).is_none_or(|(known, _)| *known <= term) {
+            self.memberships.insert(group, (term, membership.clone()));
+        }
         true
     }
 
-    /// Whether the newest committed configuration of a group has the replica. The first configuration is
-    /// `founders`.
-    pub(super) fn is_member(&self, group: GroupId, replica: ReplicaId, founders: &[ReplicaId]) -> bool {
-        let known = self.memberships.get(&group);
-        known.map_or_else(|| founders.contains(&replica), |membership| membership.contains(replica))
-    }
-
-    /// The number of voters of a group that began with `initial_voters`.
-    pub(super) fn voters(&self, group: GroupId, initial_voters: usize) -> usize {
-        self.memberships.get(&group).map_or(initial_voters, |membership| membership.voters.len())
+    /// The newest configuration of a group; `None` while it has that of its founders.
+    pub(super) fn members(&self, group: GroupId) -> Option<&Membership> {
+        self.memberships.get(&group).map(|(_, membership)| membership)
     }
 
     /// `winner` has won an election of all voters. Entries that it lacks are no longer committed; returns

@@ -4,7 +4,8 @@
 //! * two entries with the same index and term, or a committed entry that changes;
 //! * a log that comes back shorter than it was reported as stored;
 //! * a commit that too few replicas have stored, or that counts copies of an entry of an earlier term;
-//! * a vote that is given twice or forgotten.
+//! * a vote that is given twice or forgotten;
+//! * records on a disk that has come back after its group went on without it.
 
 mod brief;
 mod committed;
@@ -16,7 +17,10 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use helix_raft::{Body, Durability, Entry, GroupId, Incarnation, Index, ReplicaId, Role, Term};
+use helix_raft::{
+    Body, Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, ReplicaId, Role, Term,
+    is_takeover_between,
+};
 use helix_server::controller::commands::METADATA_GROUP;
 use helix_server::entry::Command;
 use helix_server::env::{Event, Observer};
@@ -31,8 +35,20 @@ use self::shadow::{Digest, Logged, Shadow};
 use self::votes::Votes;
 use super::network::Place;
 
-/// The replication factor of every topic.
+/// The replication factor of every topic, unless a schedule has some with few replicas.
 const REPLICATION_FACTOR: usize = 3;
+
+/// What is known of each group on one disk.
+type OfDisk<T> = Vec<(GroupId, T)>;
+
+/// Exchanges what is known of the disk at `place` for `other`.
+fn exchange<T>(all: &mut BTreeMap<(Place, GroupId), T>, place: Place, other: OfDisk<T>) -> OfDisk<T> {
+    let (taken, kept): (BTreeMap<_, _>, _) =
+        std::mem::take(all).into_iter().partition(|((at, _), _)| *at == place);
+    *all = kept;
+    all.extend(other.into_iter().map(|(group, it)| ((place, group), it)));
+    taken.into_iter().map(|((_, group), it)| (group, it)).collect()
+}
 
 /// Observes one process of one node.
 pub(crate) struct WitnessOf {
@@ -68,6 +84,8 @@ pub(crate) struct Promises {
     /// More machines may lose power at once than the mode survives. Entries that no voter has any more may
     /// then be lost.
     pub(crate) may_lose: bool,
+    /// Some topics have one or two replicas.
+    pub(crate) few_replicas: bool,
 }
 
 /// Observes all nodes of a simulation.
@@ -83,6 +101,13 @@ struct Inner {
     processes: HashMap<Place, u64>,
     deleted: BTreeSet<GroupId>,
     replicas: BTreeMap<(Place, GroupId), Replica>,
+    /// The replicas and votes on the disk that each machine had before.
+    away: BTreeMap<Place, (OfDisk<Replica>, OfDisk<HardState>)>,
+    /// The number of voters with which each group began.
+    founders: BTreeMap<GroupId, usize>,
+    /// The term in which one replica has last continued a group alone, at the risk of a loss. Logs that end in
+    /// earlier terms may have entries that are given up.
+    given_up_before: BTreeMap<GroupId, Term>,
     votes: Votes,
     holdings: Holdings,
     committed: Committed,
@@ -107,6 +132,10 @@ struct Replica {
     leads: Option<Term>,
     /// Segments of its log were damaged. The log may then end early, if the replica marks it as recovering.
     damaged: bool,
+    /// Its last entry is the first one of a takeover.
+    takes_over: bool,
+    /// Its disk has come back at some time. An operator may have decided without it.
+    has_returned: bool,
 }
 
 /// Whether a node has ended because the cluster uses formats of a later release.
@@ -125,6 +154,9 @@ impl Witness {
             processes: HashMap::new(),
             deleted: BTreeSet::new(),
             replicas: BTreeMap::new(),
+            away: BTreeMap::new(),
+            founders: BTreeMap::new(),
+            given_up_before: BTreeMap::new(),
             votes: Votes::default(),
             holdings: Holdings::default(),
             committed: Committed::default(),
@@ -196,7 +228,10 @@ impl Witness {
         inner.may_fail.remove(&place);
         inner.failed.remove(&place);
         // Crashes of the machine and of the process without a start between them count as one of the machine.
-        for (_, replica) in inner.replicas.iter_mut().filter(|((at, _), _)| *at == place) {
+        let Inner { replicas, away, .. } = &mut *inner;
+        let mounted = replicas.iter_mut().filter(|((at, _), _)| *at == place).map(|(_, replica)| replica);
+        let away = away.get_mut(&place).into_iter().flat_map(|(replicas, _)| replicas);
+        for replica in mounted.chain(away.map(|(_, replica)| replica)) {
             replica.opened = false;
             if replica.crash != Some(Crash::Machine) {
                 replica.crash = Some(crash);
@@ -204,10 +239,15 @@ impl Witness {
         }
     }
 
-    pub(crate) fn disk_lost(&self, place: Place) {
-        let mut inner = self.inner.lock();
-        inner.replicas.retain(|(at, _), _| *at != place);
-        inner.votes.forget_disk(place);
+    /// A machine gets a blank disk, or the one that it had before.
+    pub(crate) fn disk_replaced(&self, place: Place, returns: bool) {
+        let inner = &mut *self.inner.lock();
+        inner.seen.disks_returned += u64::from(returns);
+        let (mut replicas, votes) = inner.away.remove(&place).filter(|_| returns).unwrap_or_default();
+        replicas.iter_mut().for_each(|(_, replica)| replica.has_returned = true);
+        let removed =
+            (exchange(&mut inner.replicas, place, replicas), inner.votes.replace_disk(place, votes));
+        inner.away.insert(place, removed);
     }
 
     /// Old segments were damaged: the logs of the node may come back truncated, but only as recovering.
@@ -227,10 +267,13 @@ impl Witness {
         })
     }
 
-    /// Whether the newest committed configuration of a group has the replica. The first configuration is
+    /// Whether the newest committed configuration of a group has just these voters. The first configuration is
     /// `founders`.
-    pub(crate) fn is_member(&self, group: GroupId, replica: ReplicaId, founders: &[ReplicaId]) -> bool {
-        self.inner.lock().committed.is_member(group, replica, founders)
+    pub(crate) fn has_voters(&self, group: GroupId, founders: &[ReplicaId], voters: &[ReplicaId]) -> bool {
+        let known = self.inner.lock().committed.members(group).cloned();
+        let known = known.unwrap_or_else(|| Membership::of_voters(founders.to_vec()));
+        let is_voter = |voter: &ReplicaId| known.voters.contains(voter);
+        !known.is_joint() && known.members().len() == voters.len() && voters.iter().all(is_voter)
     }
 
     /// Records which groups were deleted according to the metadata, because nodes that were down did not open
@@ -369,7 +412,10 @@ impl Inner {
         through: Index,
         known_incarnations: &[(ReplicaId, Incarnation)],
     ) {
-        let Some(replica) = self.replicas.get(&(place, group)) else { return };
+        self.founders.entry(group).or_insert(known_incarnations.len());
+        let replica =
+            self.replicas.get(&(place, group)).filter(|replica| !self.is_left_behind(group, replica));
+        let Some(replica) = replica else { return };
         let news = self.committed.count(group, through, &replica.log);
         if let Some((last, logged)) = news.last()
             && replica.leads.is_some_and(|term| logged.term < term)
@@ -386,6 +432,11 @@ impl Inner {
         for (index, logged) in news {
             self.check_stored(place, group, index, logged, known_incarnations);
         }
+    }
+
+    /// Whether a replica's log may have entries that are given up. What it commits means nothing.
+    fn is_left_behind(&self, group: GroupId, replica: &Replica) -> bool {
+        self.given_up_before.get(&group).is_some_and(|term| replica.log.last_term() < *term)
     }
 
     fn on_opened(
@@ -407,6 +458,8 @@ impl Inner {
             opened: true,
             leads: None,
             damaged: false,
+            takes_over: false,
+            has_returned: false,
         };
         let replica = self.replicas.entry((place, group)).or_insert_with(fresh);
         replica.applied = applied;
@@ -449,6 +502,9 @@ impl Inner {
     fn on_appended(&mut self, place: Place, group: GroupId, entries: &[Entry<Command>]) {
         let mut logged = Vec::with_capacity(entries.len());
         for entry in entries {
+            if !self.holdings.knows(group, entry.index, entry.term) {
+                self.on_first_append(place, group, entry);
+            }
             let (what, is_the_same) = self.holdings.record(group, entry);
             if !is_the_same {
                 let text = format!(
@@ -473,6 +529,24 @@ impl Inner {
             return self.report_violation(text);
         }
         replica.log.append(logged);
+    }
+
+    /// A leader appends a new entry.
+    fn on_first_append(&mut self, place: Place, group: GroupId, entry: &Entry<Command>) {
+        let takes_over = is_takeover_between(entry.prev_term, entry.term);
+        if takes_over {
+            self.seen.takeovers += 1;
+            self.committed.learn_members(group, entry.term, &entry.body);
+        }
+        let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
+        replica.takes_over = takes_over;
+        let is_old = self.given_up_before.get(&group).is_some_and(|term| entry.term < *term);
+        if is_old && Digest::of(&entry.body).base_offset().is_some() {
+            self.report_violation(format!(
+                "node {}, group {group}: it takes records after a takeover",
+                place + 1
+            ));
+        }
     }
 
     fn on_stored(&mut self, place: Place, group: GroupId, index: Index, term: Term, durability: Durability) {
@@ -500,6 +574,9 @@ impl Inner {
             return self.report_violation(text);
         }
         replica.applied = index;
+        if self.is_left_behind(group, &self.replicas[&(place, group)]) {
+            return;
+        }
         let logged = Logged { term, digest: Digest::of(body) };
         match self.committed.apply(group, index, logged) {
             Ok(true) => self.on_first_commit(place, group, index, term, body),
@@ -527,7 +604,7 @@ impl Inner {
                 place + 1
             ));
         }
-        if self.committed.learn_members(group, body) {
+        if self.committed.learn_members(group, term, body) {
             self.seen.membership_changes += 1;
         }
     }
@@ -547,9 +624,7 @@ impl Inner {
             return;
         }
         let must_be_synced = self.promises.synced || group == METADATA_GROUP || logged.digest.is_membership();
-        let initial_voters =
-            if group == METADATA_GROUP { self.promises.founders } else { REPLICATION_FACTOR };
-        let voters = self.committed.voters(group, initial_voters);
+        let voters = self.voters(group);
         let entry = (index, logged.term);
         let Some(held_by) = self.holdings.holders(group, entry, must_be_synced, known_incarnations) else {
             return;
@@ -561,6 +636,15 @@ impl Inner {
                 logged.term
             );
             self.report_violation(text);
+        }
+    }
+
+    fn voters(&self, group: GroupId) -> usize {
+        match self.committed.members(group) {
+            Some(membership) => membership.voters.len(),
+            None if group == METADATA_GROUP => self.promises.founders,
+            None if self.promises.few_replicas => self.founders.get(&group).copied().unwrap_or(1),
+            None => REPLICATION_FACTOR,
         }
     }
 
@@ -581,7 +665,7 @@ impl Inner {
         }
         let Some((index, logged)) = self.committed.last_before(group, term) else { return };
         let Some(replica) = self.replicas.get(&(place, group)) else { return };
-        if !replica.log.holds(index, logged) {
+        if !replica.log.holds(index, logged) && !self.is_left_behind(group, replica) {
             let text = format!(
                 "node {}, group {group}: it leads in {term} without {index} of {}, which is committed",
                 place + 1,
@@ -591,29 +675,42 @@ impl Inner {
         }
     }
 
-    /// The longest log has won an election of all voters. Entries that no replica has any more are no longer
-    /// committed.
+    /// The longest log has won an election of all voters, or an operator has forced a takeover. Entries that no
+    /// replica has any more are no longer committed.
     fn on_unclean(&mut self, place: Place, group: GroupId) {
-        self.seen.unclean += 1;
-        if !self.promises.may_lose {
+        let Some(winner) = self.replicas.get(&(place, group)) else { return };
+        let (forced, term) = (winner.takes_over, winner.log.last_term());
+        // A sole voter asks nobody, not even the learner that is to join it.
+        let is_alone = self.voters(group) == 1;
+        let was_alone = self.committed.members(group).is_some_and(|members| members.outgoing.len() == 1);
+        self.seen.unclean += u64::from(!forced);
+        self.seen.forced += u64::from(forced);
+        if self.is_left_behind(group, winner) {
+            return;
+        }
+        if !self.promises.may_lose && !is_alone && !was_alone {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);
         }
-        let Some(winner) = self.replicas.get(&(place, group)) else { return };
+        let was_asked = |replica: &Replica| if forced { !replica.has_returned } else { !is_alone };
         for (index, logged) in self.committed.take_back(group, &winner.log) {
-            let holder = self
-                .replicas
-                .iter()
-                .find(|((_, of), replica)| *of == group && replica.log.holds(index, logged));
-            if let Some(((holder, _), _)) = holder {
-                let text = format!(
-                    "node {}, group {group}: an unclean recovery loses {index} of {}, which node {} holds",
-                    place + 1,
-                    logged.term,
-                    holder + 1
-                );
-                self.verdict.get_or_insert(text);
-            }
+            let mut others =
+                self.replicas.iter().filter(|((_, of), replica)| *of == group && was_asked(replica));
+            let holds =
+                |replica: &Replica| replica.log.holds(index, logged) && !self.is_left_behind(group, replica);
+            let why_not = match others.find(|(_, replica)| holds(replica)) {
+                Some(((holder, _), _)) => format!("node {} holds", holder + 1),
+                None if self.promises.synced && !forced => "was synced".to_owned(),
+                None => continue,
+            };
+            let (node, term) = (place + 1, logged.term);
+            let text = format!(
+                "node {node}, group {group}: an unclean recovery loses {index} of {term}, which {why_not}"
+            );
+            self.verdict.get_or_insert(text);
+        }
+        if is_alone {
+            self.given_up_before.insert(group, term);
         }
     }
 }

@@ -8,6 +8,10 @@ pub(crate) struct Seen {
     pub(crate) recovering: u64,
     pub(crate) sound: u64,
     pub(crate) unclean: u64,
+    pub(crate) takeovers: u64,
+    /// Takeovers that an operator has forced.
+    pub(crate) forced: u64,
+    pub(crate) disks_returned: u64,
     pub(crate) installs: u64,
     pub(crate) membership_changes: u64,
     pub(crate) damaged: u64,
@@ -25,6 +29,9 @@ impl std::ops::AddAssign for Seen {
             recovering,
             sound,
             unclean,
+            takeovers,
+            forced,
+            disks_returned,
             installs,
             membership_changes,
             damaged,
@@ -38,6 +45,9 @@ impl std::ops::AddAssign for Seen {
         self.recovering += recovering;
         self.sound += sound;
         self.unclean += unclean;
+        self.takeovers += takeovers;
+        self.forced += forced;
+        self.disks_returned += disks_returned;
         self.installs += installs;
         self.membership_changes += membership_changes;
         self.damaged += damaged;

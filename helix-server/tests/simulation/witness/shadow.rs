@@ -132,6 +132,11 @@ impl Shadow {
         self.doubtful = true;
     }
 
+    /// The term of the last entry that was written.
+    pub(crate) fn last_term(&self) -> Term {
+        self.newest.end().1
+    }
+
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
     }

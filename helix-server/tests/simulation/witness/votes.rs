@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use helix_raft::{GroupId, HardState};
 
+use super::{OfDisk, exchange};
 use crate::network::Place;
 
 /// The last stored term and vote of every replica.
@@ -34,9 +35,9 @@ impl Votes {
         }
     }
 
-    /// A disk is lost, and its replicas with it.
-    pub(super) fn forget_disk(&mut self, place: Place) {
-        self.promised.retain(|(at, _), _| *at != place);
+    /// Exchanges the promises of a machine's disk for those of another one.
+    pub(super) fn replace_disk(&mut self, place: Place, other: OfDisk<HardState>) -> OfDisk<HardState> {
+        exchange(&mut self.promised, place, other)
     }
 
     /// A replica was deleted.

@@ -1,0 +1,115 @@
+//! Records takeovers: which replica continues a partition alone after disks were replaced.
+//!
+//! The metadata group puts them in order, so no two replicas take over from the same state, and a disk that
+//! comes back learns what it has missed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use helix_raft::{GroupId, ReplicaId, Takeover, Term};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::image::{ClusterImage, PartitionImage};
+
+/// The last takeover of each partition that has had one.
+pub(super) type Takeovers = BTreeMap<GroupId, Takeover>;
+
+/// A takeover, with the facts that it rests on. It is ignored if they no longer hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProposedTakeover {
+    /// The partition's topic.
+    pub topic_id: Uuid,
+    /// The partition's number.
+    pub partition: u32,
+    /// The disks that are assigned to the partition.
+    pub assigned: Vec<ReplicaId>,
+    /// The term of its last takeover.
+    pub previous: Option<Term>,
+    /// The new one.
+    pub takeover: Takeover,
+}
+
+impl ClusterImage {
+    /// The last takeover of a partition.
+    pub fn takeover(&self, group: GroupId) -> Option<Takeover> {
+        self.takeovers.get(&group).copied()
+    }
+
+    /// The partitions that have had a takeover since `before`.
+    pub fn taken_over_since(&self, before: &Self) -> Vec<GroupId> {
+        if Arc::ptr_eq(&self.takeovers, &before.takeovers) {
+            return Vec::new();
+        }
+        let is_new = |group: &GroupId| self.takeover(*group) != before.takeover(*group);
+        self.takeovers.keys().copied().filter(is_new).collect()
+    }
+
+    pub(super) fn take_over(&mut self, proposed: &ProposedTakeover) {
+        let topic = self.topics.get(proposed.topic_id);
+        let Some(partition) = topic.and_then(|topic| topic.partitions.get(proposed.partition as usize))
+        else {
+            return;
+        };
+        let previous = self.takeover(partition.group).map(|last| last.term);
+        if partition.target_replicas() == proposed.assigned && previous == proposed.previous {
+            Arc::make_mut(&mut self.takeovers).insert(partition.group, proposed.takeover);
+        }
+    }
+
+    pub(super) fn forget_takeovers(&mut self, deleted: &[PartitionImage]) {
+        for partition in deleted {
+            if self.takeovers.contains_key(&partition.group) {
+                Arc::make_mut(&mut self.takeovers).remove(&partition.group);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::commands::MetadataCommand;
+    use crate::controller::image::tests::topic;
+    use crate::controller::registration::tests::node;
+    use crate::levels::Level;
+
+    /// Two nodes with a partition, and a takeover of it by the first disk.
+    fn proposed() -> (ClusterImage, GroupId, ProposedTakeover) {
+        let mut image = ClusterImage::empty();
+        for command in [node(1, 100, 1, Level::FIFTH), node(2, 200, 1, Level::FIFTH), topic("a", 1, 2)] {
+            image.apply(command).unwrap();
+        }
+        let topic = Arc::clone(image.topic_named("a").unwrap());
+        let proposed = ProposedTakeover {
+            topic_id: topic.topic_id,
+            partition: 0,
+            assigned: topic.partitions[0].target_replicas(),
+            previous: None,
+            takeover: Takeover { term: Term(100_001), replica: ReplicaId(100), forced: false },
+        };
+        (image, topic.partitions[0].group, proposed)
+    }
+
+    #[test]
+    fn only_the_first_of_two_takeovers_from_the_same_state_counts() {
+        let (mut image, group, first) = proposed();
+        let before = image.clone();
+        let takeover = Takeover { replica: ReplicaId(200), ..first.takeover };
+        let second = ProposedTakeover { takeover, ..first.clone() };
+        image.apply(MetadataCommand::TakeOver(vec![first.clone(), second])).unwrap();
+        assert_eq!(image.takeover(group), Some(first.takeover));
+        assert_eq!((image.taken_over_since(&before), image.taken_over_since(&image)), (vec![group], vec![]));
+        image.apply(MetadataCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
+        image.apply(MetadataCommand::TakeOver(vec![first])).unwrap();
+        assert_eq!(image.takeover(group), None);
+    }
+
+    #[test]
+    fn a_takeover_is_ignored_if_a_disk_has_changed_since() {
+        let (mut image, group, late) = proposed();
+        image.apply(node(2, 201, 1, Level::FIFTH)).unwrap();
+        image.apply(MetadataCommand::TakeOver(vec![late])).unwrap();
+        assert_eq!(image.takeover(group), None);
+    }
+}

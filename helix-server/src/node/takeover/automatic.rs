@@ -1,0 +1,102 @@
+//! Continues partitions with two replicas once the other disk is replaced, and names in the log those that need
+//! an operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_raft::{GroupId, ReplicaId, Takeover};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::{Hosted, record};
+use crate::broker::Broker;
+use crate::controller::image::ClusterImage;
+use crate::controller::takeover_rules::next_term;
+use crate::levels::Level;
+
+/// Time between two checks, while some partition's voters are not the assigned disks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// After this long, the other replica would have taken over if it could.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+/// The partitions with one or two replicas whose voters may not be the assigned disks.
+struct Unsettled {
+    /// The disks of all nodes when the partitions were listed.
+    disks: Vec<ReplicaId>,
+    partitions: BTreeMap<GroupId, Hosted>,
+    /// `None` after the warning.
+    warn_at: Option<Instant>,
+}
+
+fn disks(image: &ClusterImage) -> Vec<ReplicaId> {
+    image.brokers().map(|broker| broker.replica).collect()
+}
+
+/// Runs until it is dropped.
+pub(in crate::node) async fn run(broker: Arc<Broker>, me: ReplicaId) {
+    let mut applied = broker.parts.metadata_applied.clone();
+    let mut unsettled = Unsettled::list(&broker.image(), me);
+    loop {
+        applied.mark_unchanged();
+        let image = broker.image();
+        if unsettled.disks != disks(&image) {
+            unsettled = Unsettled::list(&image, me);
+        }
+        if !unsettled.partitions.is_empty() {
+            unsettled.check(&broker, &image, me).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        } else if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Unsettled {
+    fn list(image: &ClusterImage, me: ReplicaId) -> Self {
+        let mut partitions = Hosted::all(image, me);
+        partitions.retain(|_, partition| partition.replicas.len() <= 2);
+        Self { disks: disks(image), partitions, warn_at: Some(Instant::now() + WARN_AFTER) }
+    }
+
+    async fn check(&mut self, broker: &Broker, image: &ClusterImage, me: ReplicaId) {
+        self.partitions.retain(|_, partition| image.topic(partition.topic_id).is_some());
+        let groups: BTreeSet<GroupId> = self.partitions.keys().copied().collect();
+        let (mut proposed, mut stranded) = (Vec::new(), Vec::new());
+        for status in broker.parts.shards.standings(Some(&groups), false).await {
+            let (group, last) = (status.group, image.takeover(status.group));
+            let Some((standing, partition)) = status.standing.zip(self.partitions.get(&group)) else {
+                continue;
+            };
+            let assigned = partition.assigned();
+            if standing.is_settled(&assigned) {
+                self.partitions.remove(&group);
+            } else if image.levels().helix() >= Level::FIFTH
+                && standing.survives(me, &assigned, last)
+                && let Ok(term) = next_term([standing.term])
+            {
+                proposed.push(partition.propose(last, Takeover { term, replica: me, forced: false }));
+            } else if !standing.is_electable(&assigned) && broker.running_leader(group).is_none() {
+                stranded.push(partition.name.clone());
+            }
+        }
+        if let Some(first) = stranded.first()
+            && self.warn_at.take_if(|due| *due <= Instant::now()).is_some()
+        {
+            let count = stranded.len();
+            warn!(
+                count,
+                first, "partitions have had no leader since a disk was replaced: run `helix-server recover`"
+            );
+        }
+        if !proposed.is_empty() {
+            info!(
+                count = proposed.len(),
+                "continuing partitions with two replicas whose other disk was replaced"
+            );
+            if let Err(error) = record(broker, &proposed).await {
+                warn!(%error, "the takeovers were not recorded; trying again");
+            }
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Takes groups over at an operator's request, after asking every other replica what it holds.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::{GroupId, Index, ReplicaId, Takeover, Term};
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::{GROUPS_PER_MESSAGE, Hosted, record};
+use crate::broker::Broker;
+use crate::controller::image::{ClusterImage, ReplicaAssignment};
+use crate::controller::takeover_rules::{Answer, Standing, TakeoverError, check_forced, next_term};
+use crate::ids::{METADATA_GROUP, NodeId};
+use crate::ops::force_election::Forced;
+
+/// How long the other nodes may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Standings = BTreeMap<(NodeId, GroupId), Standing>;
+
+/// The operator's request on this node.
+pub(in crate::node) struct Request<'a> {
+    pub(in crate::node) broker: &'a Broker,
+    pub(in crate::node) image: &'a ClusterImage,
+    pub(in crate::node) me: ReplicaId,
+}
+
+impl Request<'_> {
+    /// Takes over these partitions, whose replicas here can't be elected.
+    pub(in crate::node) async fn take_over(
+        &self,
+        partitions: &[(GroupId, &Hosted, Standing)],
+        may_be_empty: bool,
+    ) -> Vec<(GroupId, Forced)> {
+        let standings = self.ask(partitions.iter().map(|(group, it, _)| (*group, &it.replicas[..]))).await;
+        let (mut outcomes, mut proposed, mut decided) = (Vec::new(), Vec::new(), Vec::new());
+        for (group, partition, own) in partitions {
+            match self.decide(*group, &partition.replicas, own, &standings, may_be_empty) {
+                Ok(takeover) => {
+                    proposed.push(partition.propose(self.image.takeover(*group), takeover));
+                    decided.push((*group, &partition.name, takeover, own.last.1 == Index::ZERO));
+                }
+                Err(refused) => outcomes.push((*group, Forced::Refused(refused.to_string()))),
+            }
+        }
+        let failure = record(self.broker, &proposed).await.err().map(|error| error.to_string());
+        let image = self.broker.image();
+        for (group, name, takeover, is_empty) in decided {
+            let outcome = if image.takeover(group) == Some(takeover) {
+                warn!(
+                    partition = name,
+                    is_empty, "an operator forces a takeover: records that only replaced disks have are lost"
+                );
+                if is_empty { Forced::StartedEmpty } else { Forced::TookOver }
+            } else {
+                Forced::Refused(
+                    failure.clone().unwrap_or_else(|| "its replicas have just changed: try again".to_owned()),
+                )
+            };
+            outcomes.push((group, outcome));
+        }
+        outcomes
+    }
+
+    /// Takes over the metadata group. `disks` are those with which the nodes run.
+    pub(in crate::node) async fn take_over_metadata(
+        &self,
+        disks: &[ReplicaAssignment],
+        own: &Standing,
+    ) -> Forced {
+        let standings = self.ask([(METADATA_GROUP, disks)].into_iter()).await;
+        match self.decide(METADATA_GROUP, disks, own, &standings, false) {
+            Ok(takeover) => {
+                warn!(
+                    "an operator forces a takeover of the metadata: changes that only replaced disks have are lost"
+                );
+                self.broker.parts.shards.take_over_metadata(takeover);
+                Forced::TookOver
+            }
+            Err(refused) => Forced::Refused(refused.to_string()),
+        }
+    }
+
+    fn decide(
+        &self,
+        group: GroupId,
+        replicas: &[ReplicaAssignment],
+        own: &Standing,
+        standings: &Standings,
+        may_be_empty: bool,
+    ) -> Result<Takeover, TakeoverError> {
+        let answer = |&ReplicaAssignment { node, replica }: &ReplicaAssignment| Answer {
+            node,
+            replica,
+            standing: standings.get(&(node, group)).cloned(),
+        };
+        let last = self.image.takeover(group);
+        let known = check_forced(own, &replicas.iter().map(answer).collect::<Vec<_>>(), last, may_be_empty)?;
+        // The term of a sole voter on a lost disk has grown by one with each start.
+        let starts = self.image.disks().map(|(_, incarnation)| incarnation.0).max().unwrap_or(0);
+        let of_lost_disks = Term(last.map_or(0, |last| last.term.0).saturating_add(starts));
+        Ok(Takeover {
+            term: next_term(known.into_iter().chain([of_lost_disks]))?,
+            replica: self.me,
+            forced: true,
+        })
+    }
+
+    /// Asks the nodes of these replicas, this one included.
+    async fn ask<'a>(&self, groups: impl Iterator<Item = (GroupId, &'a [ReplicaAssignment])>) -> Standings {
+        let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for (group, replicas) in groups {
+            replicas.iter().for_each(|place| by_node.entry(place.node).or_default().push(group));
+        }
+        let (requests, until) = (&self.broker.parts.leader_requests, Instant::now() + ANSWER_TIMEOUT);
+        let mut questions = Vec::new();
+        for (&node, groups) in &by_node {
+            for part in groups.chunks(GROUPS_PER_MESSAGE) {
+                questions.push(async move { (node, requests.standings(node, part.to_vec(), until).await) });
+            }
+        }
+        let mut standings = Standings::new();
+        for (node, found) in join_all(questions).await {
+            standings.extend(found.into_iter().map(|(group, standing)| ((node, group), standing)));
+        }
+        standings
+    }
+}
