@@ -36,9 +36,9 @@ fn every_row_can_be_measured_without_errors() {
     let results = compare::run(&options, Progress::detect());
     assert_eq!(results.faults(), [""; 0]);
     for row in &results.rows {
-        for target in row.row.targets {
-            let figure = row.figure(System::Helix, target.figure);
-            assert!(figure.is_some(), "{} was not measured: {}", row.row.name, target.figure);
+        let targets = row.row.targets.iter().map(|target| target.figure);
+        for name in targets.chain(row.row.summary.iter().copied()) {
+            assert!(row.figure(System::Helix, name).is_some(), "{} was not measured: {name}", row.row.name);
         }
         assert!(row.figure(System::Helix, row.row.plotted).is_some(), "{} has no plot", row.row.name);
     }

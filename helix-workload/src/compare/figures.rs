@@ -108,6 +108,11 @@ pub(super) const KEPT_P99_MS: &str = "p99 ms, nothing removed";
 /// The same, 99.9th percentile.
 pub(super) const KEPT_P999_MS: &str = "p99.9 ms, nothing removed";
 
+/// Whether a figure is a throughput. All others are costs or delays, of which less is better.
+pub(super) fn more_is_better(name: &str) -> bool {
+    [MB_PER_S, MESSAGES_PER_S, REQUESTS_PER_S].iter().any(|unit| name.starts_with(unit))
+}
+
 /// The figures of one measurement, by name.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures(BTreeMap<Cow<'static, str>, f64>);

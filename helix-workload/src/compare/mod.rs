@@ -1,5 +1,5 @@
-//! Measures a table of workloads on Helix and on Apache Kafka in turn, in one run, and compares the figures
-//! with targets.
+//! Measures a table of workloads on Helix and on Apache Kafka in turn, in one run. The page shows the figures
+//! of that run alone. The terminal also shows how they compare with the developers' targets.
 //!
 //! * `row` defines what a row is, `rows` lists all rows, and the modules `rows_*` measure them;
 //! * `clusters` runs the clusters to measure, and `producer_load` runs librdkafka producers on them;

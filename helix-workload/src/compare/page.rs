@@ -1,15 +1,25 @@
-//! Writes the page: the table of targets, and the figures and plot of each row.
+//! Writes the page: a summary of one run, and the figures and plot of each row.
 
 use std::fmt::Write;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::figures::Figures;
+use super::figures::{Figures, more_is_better};
 use super::plot;
-use super::results::{Results, RowResults};
-use super::row::Target;
+use super::results::{Results, RowResults, Spread};
+use super::row::Basis;
+use super::rows::ROWS;
 use super::system::System;
+
+const METHOD: &str = "`scripts/bench` writes this page from one run, in which it measures Helix and Apache \
+    Kafka in turn. A figure is the median of all rounds, followed by the smallest and the largest. Ratios \
+    are taken within a round, because the speed of a machine changes over time. A system is called better \
+    only if it was better in every round.";
+const LOADS: &str = "Unless said otherwise: RF 3, acks=all, messages of 1 KiB, 12 partitions. The load \
+    generator and the three nodes of each system share one machine. `flood` is a load generator that sends \
+    prebuilt requests without a client library. A *floor* is a program that only copies the bytes over TCP \
+    into three files, which is the least that a broker has to do.";
 
 /// The page could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +43,7 @@ pub enum PageError {
 }
 
 /// Writes the page to `path`, and the plots and all figures as JSON to a directory with the same name but no
-/// extension. Rows that only an earlier run measured keep their figures.
+/// extension. Nothing of an earlier run stays, because figures of different runs are not comparable.
 pub fn write(results: &Results, path: &Path) -> Result<(), PageError> {
     let io_error = |path: &Path| {
         let path = path.to_owned();
@@ -42,8 +52,12 @@ pub fn write(results: &Results, path: &Path) -> Result<(), PageError> {
     let directory = path.with_extension("");
     fs::create_dir_all(&directory).map_err(io_error(&directory))?;
     let json = directory.join("results.json");
-    let mut results = results.clone();
-    results.add_unmeasured(&json).map_err(io_error(&json))?;
+    for row in ROWS {
+        let path = directory.join(format!("{}.svg", row.name));
+        if path.exists() {
+            fs::remove_file(&path).map_err(io_error(&path))?;
+        }
+    }
     for row in &results.rows {
         let svg = plot::draw(row).map_err(|reason| PageError::Plot { row: row.row.name, reason })?;
         let path = directory.join(format!("{}.svg", row.row.name));
@@ -51,26 +65,19 @@ pub fn write(results: &Results, path: &Path) -> Result<(), PageError> {
     }
     results.save(&json).map_err(io_error(&json))?;
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
-    fs::write(path, render(&results, &name)).map_err(io_error(path))
+    fs::write(path, render(results, &name)).map_err(io_error(path))
 }
 
 /// Renders the page as Markdown. Its plots are in `directory`, next to the page.
 fn render(results: &Results, directory: &str) -> String {
-    let mut page = String::from(
-        "# Benchmarks\n\n\
-         This page is written by `scripts/bench`. It measures Helix and Apache Kafka in turn in one run and takes ratios \
-         between figures of the same round, because the speed of a machine changes over time. A figure is the median of all rounds, \
-         followed by the smallest and the largest. Unless said otherwise: RF 3, acks=all, messages of 1 KiB, 12 partitions. The load \
-         generator and the three nodes of each system share one machine.\n\n",
-    );
+    let mut page = format!("# Benchmarks\n\n{METHOD}\n\n{LOADS}\n\n");
     for line in &results.about {
         let _ = writeln!(page, "* {line}");
     }
-    page.push_str("\n| workload | expected | reached | |\n|--|--|--|--|\n");
+    page.push_str("\n| workload | figure | Helix | Apache Kafka | Helix / Apache Kafka | better |\n");
+    page.push_str("|--|--|--|--|--|--|\n");
     for row in &results.rows {
-        for target in row.row.targets {
-            let _ = writeln!(page, "{}", target_line(row, target));
-        }
+        summary_lines(&mut page, row);
     }
     let _ = write!(page, "\nEvery figure is in [results.json]({directory}/results.json).\n");
     for row in &results.rows {
@@ -79,22 +86,36 @@ fn render(results: &Results, directory: &str) -> String {
     page
 }
 
-fn target_line(row: &RowResults, target: &Target) -> String {
-    let (reached, verdict) = match row.reached(target) {
-        _ if !row.faults.is_empty() => ("failed, see below".to_owned(), "**wrong**"),
-        None => ("not measured".to_owned(), ""),
-        Some(reached) if target.bound.holds(reached.median) => (reached.to_string(), "met"),
-        Some(reached) => (reached.to_string(), "**not met**"),
-    };
-    format!("| [{}](#{}) | {target} | {reached} | {verdict} |", row.row.title, row.row.name)
+fn summary_lines(page: &mut String, row: &RowResults) {
+    let mut workload = format!("[{}](#{})", row.row.title, row.row.name);
+    if !row.faults.is_empty() {
+        let _ = writeln!(page, "| {workload} | **failed** | | | | |");
+        return;
+    }
+    for figure in row.row.summary {
+        let ratio = row.quotient(figure, Basis::Kafka);
+        let winner = ratio.map_or_else(String::new, |ratio| better(figure, ratio));
+        let [helix, kafka, ratio] =
+            [row.figure(System::Helix, figure), row.figure(System::Kafka, figure), ratio]
+                .map(|spread| spread.map_or_else(|| "-".to_owned(), |spread| spread.to_string()));
+        let _ = writeln!(page, "| {workload} | {figure} | {helix} | {kafka} | {ratio} | {winner} |");
+        workload.clear();
+    }
+}
+
+/// Names the system that was better in every round. `ratio` is Helix's figure divided by Apache Kafka's.
+fn better(figure: &str, ratio: Spread) -> String {
+    let helix_has_more = ratio.least > 1.0;
+    if !helix_has_more && ratio.most >= 1.0 {
+        return "neither".to_owned();
+    }
+    let system = if helix_has_more == more_is_better(figure) { System::Helix } else { System::Kafka };
+    system.to_string()
 }
 
 fn row_section(page: &mut String, row: &RowResults, directory: &str) {
     let name = row.row.name;
     let _ = write!(page, "\n## {name}\n\n{}: {}.\n\n", row.row.title, row.row.method);
-    if !row.earlier_run.is_empty() {
-        let _ = write!(page, "Measured in an earlier run: {}.\n\n", row.earlier_run.join("; "));
-    }
     for fault in &row.faults {
         let _ = write!(page, "**Wrong**: {fault}\n\n");
     }
@@ -135,28 +156,66 @@ mod tests {
         let mut round = Round::new();
         round.insert(System::Helix, Figures::default().with("MB/s", 100.0).with("broker CPU s/GB", 3.0));
         round.insert(System::Kafka, Figures::default().with("MB/s", 40.0).with("broker CPU s/GB", 5.0));
-        let row = RowResults {
-            row: Row::named("six-producers").unwrap(),
-            rounds: vec![round],
-            faults,
-            earlier_run: Vec::new(),
-        };
+        let row = RowResults { row: Row::named("six-producers").unwrap(), rounds: vec![round], faults };
         Results { about: vec!["a machine".into()], rows: vec![row] }
     }
 
     #[test]
-    fn the_table_shows_which_targets_were_met() {
+    fn the_summary_shows_measurements_and_no_targets() {
         let page = render(&results(Vec::new()), "benchmarks");
-        assert!(page.contains("| MB/s / Apache Kafka's at least 2.00 | 2.50 | met |"), "{page}");
-        assert!(page.contains("at most 0.30 | 0.60 | **not met** |"), "{page}");
-        assert!(page.contains("* a machine\n") && page.contains("| MB/s | 100 | 40.0 |"), "{page}");
+        assert!(page.contains("| MB/s | 100 | 40.0 | 2.50 | Helix |"), "{page}");
+        assert!(page.contains("| broker CPU s/GB | 3.00 | 5.00 | 0.60 | Helix |"), "{page}");
+        assert!(page.contains("* a machine\n") && !page.contains("met |"), "{page}");
     }
 
     #[test]
-    fn a_failed_row_meets_no_target() {
+    fn a_system_is_better_only_if_it_wins_every_round() {
+        let winner = |figure: &str, ratios: [f64; 2]| better(figure, Spread::of(ratios).unwrap());
+        assert_eq!(winner("MB/s, from disk", [0.5, 0.9]), "Apache Kafka");
+        assert_eq!(winner("broker CPU s/GB", [1.1, 2.0]), "Apache Kafka");
+        assert_eq!(winner("MB/s", [0.9, 2.0]), "neither");
+        assert_eq!(winner("p99 ms", [1.0, 1.0]), "neither");
+    }
+
+    #[test]
+    fn a_failed_row_has_no_figures_in_the_summary() {
         let page = render(&results(vec!["round 1: lost".into()]), "benchmarks");
         assert!(page.contains("**Wrong**: round 1: lost"), "{page}");
-        assert!(!page.contains("| met |"), "{page}");
+        assert!(page.contains("| **failed** |") && !page.contains("2.50"), "{page}");
+    }
+
+    #[test]
+    fn nothing_of_an_earlier_run_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("page.md");
+        write(&results(Vec::new()), &path).unwrap();
+        write(&Results::new(Vec::new()), &path).unwrap();
+        assert!(!directory.path().join("page/six-producers.svg").exists());
+        for file in [path, directory.path().join("page/results.json")] {
+            assert!(!fs::read_to_string(file).unwrap().contains("six-producers"));
+        }
+    }
+
+    /// With `HELIX_REWRITE` set, this writes the page again from the stored figures.
+    #[test]
+    fn the_page_of_the_manual_is_up_to_date() {
+        let reports = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reports");
+        let json = fs::read(reports.join("benchmarks/results.json")).unwrap();
+        let stored: serde_json::Value = serde_json::from_slice(&json).unwrap();
+        let mut results = Results::new(serde_json::from_value(stored["about"].clone()).unwrap());
+        for row in stored["rows"].as_array().unwrap() {
+            results.add(
+                Row::named(row["row"].as_str().unwrap()).unwrap(),
+                serde_json::from_value(row["rounds"].clone()).unwrap(),
+                serde_json::from_value(row["faults"].clone()).unwrap(),
+            );
+        }
+        let (path, page) = (reports.join("benchmarks.md"), render(&results, "benchmarks"));
+        if std::env::var_os("HELIX_REWRITE").is_some() {
+            fs::write(&path, &page).unwrap();
+        }
+        let is_current = fs::read_to_string(&path).unwrap() == page;
+        assert!(is_current, "run HELIX_REWRITE=1 cargo test -p helix-workload --lib up_to_date");
     }
 
     #[test]

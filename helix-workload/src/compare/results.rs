@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::figures::{Figures, format_value};
 use super::row::{Basis, Row, Target};
-use super::rows::ROWS;
 use super::system::System;
 
 /// One round of a row.
@@ -24,9 +23,6 @@ pub struct RowResults {
     pub rounds: Vec<BTreeMap<System, Figures>>,
     /// Errors; if there are any, the figures are invalid.
     pub faults: Vec<String>,
-    /// Text about the run that measured this row, if it was an earlier one.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub earlier_run: Vec<String>,
 }
 
 fn name_of<S: serde::Serializer>(row: &&'static Row, serializer: S) -> Result<S::Ok, S::Error> {
@@ -40,31 +36,6 @@ pub struct Results {
     pub about: Vec<String>,
     /// In the order in which they were measured.
     pub rows: Vec<RowResults>,
-}
-
-/// Results as they are stored. The row may have another name today.
-#[derive(Deserialize)]
-struct StoredResults {
-    about: Vec<String>,
-    rows: Vec<StoredRow>,
-}
-
-#[derive(Deserialize)]
-struct StoredRow {
-    row: String,
-    rounds: Vec<Round>,
-    faults: Vec<String>,
-    #[serde(default)]
-    earlier_run: Vec<String>,
-}
-
-impl StoredRow {
-    /// `None` if there is no such row any more.
-    fn of_run(self, about: &[String]) -> Option<RowResults> {
-        let Self { row, rounds, faults, earlier_run } = self;
-        let earlier_run = if earlier_run.is_empty() { about.to_vec() } else { earlier_run };
-        Some(RowResults { row: Row::named(&row)?, rounds, faults, earlier_run })
-    }
 }
 
 /// The median of several values, and their range.
@@ -107,16 +78,21 @@ impl RowResults {
         Spread::of(self.rounds.iter().filter_map(|round| round.get(&system)?.get(name)))
     }
 
-    /// The values to compare with a target. Quotients are taken between figures of the same round.
+    /// The values to compare with a target.
     pub fn reached(&self, target: &Target) -> Option<Spread> {
+        self.quotient(target.figure, target.basis)
+    }
+
+    /// A figure of Helix, divided by a figure of the same round.
+    pub(super) fn quotient(&self, figure: &str, basis: Basis) -> Option<Spread> {
         Spread::of(self.rounds.iter().filter_map(|round| {
             let helix = round.get(&System::Helix)?;
-            let basis = match target.basis {
+            let basis = match basis {
                 Basis::One => Some(1.0),
-                Basis::Kafka => round.get(&System::Kafka)?.get(target.figure),
+                Basis::Kafka => round.get(&System::Kafka)?.get(figure),
                 Basis::Own(name) => helix.get(name),
             };
-            Some(helix.get(target.figure)? / basis?)
+            Some(helix.get(figure)? / basis?)
         }))
     }
 }
@@ -127,7 +103,7 @@ impl Results {
     }
 
     pub(super) fn add(&mut self, row: &'static Row, rounds: Vec<Round>, faults: Vec<String>) {
-        self.rows.push(RowResults { row, rounds, faults, earlier_run: Vec::new() });
+        self.rows.push(RowResults { row, rounds, faults });
     }
 
     /// The errors of all rows.
@@ -136,23 +112,6 @@ impl Results {
             row.faults.iter().map(|fault| format!("{}: {fault}", row.row.name)).collect::<Vec<_>>()
         };
         self.rows.iter().flat_map(of_row).collect()
-    }
-
-    /// Adds the rows of a saved run that were not measured in this one. Nothing happens if there is no such
-    /// file.
-    pub(super) fn add_unmeasured(&mut self, saved: &Path) -> std::io::Result<()> {
-        let json = match std::fs::read(saved) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-            read => read?,
-        };
-        let StoredResults { about, rows } = serde_json::from_slice(&json)?;
-        for stored in rows.into_iter().filter_map(|row| row.of_run(&about)) {
-            if self.rows.iter().all(|measured| measured.row.name != stored.row.name) {
-                self.rows.push(stored);
-            }
-        }
-        self.rows.sort_by_key(|results| ROWS.iter().position(|row| row.name == results.row.name));
-        Ok(())
     }
 
     /// Writes all results to a file as JSON.
@@ -183,6 +142,7 @@ impl fmt::Display for Results {
 #[cfg(test)]
 mod tests {
     use super::super::row::Bound;
+    use super::super::rows::ROWS;
     use super::*;
 
     fn round(helix: f64, floor: f64, kafka: Option<f64>) -> Round {
@@ -202,7 +162,7 @@ mod tests {
             round(80.0, 80.0, Some(80.0)),
             round(70.0, 70.0, None),
         ];
-        let row = RowResults { row: &ROWS[0], rounds, faults: Vec::new(), earlier_run: Vec::new() };
+        let row = RowResults { row: &ROWS[0], rounds, faults: Vec::new() };
         let reached = |basis| {
             let target = Target { figure: "MB/s", basis, bound: Bound::AtLeast(2.0) };
             row.reached(&target).unwrap()
@@ -212,31 +172,6 @@ mod tests {
         assert_eq!(reached(Basis::One), Spread { median: 90.0, least: 70.0, most: 300.0 });
         assert_eq!(row.figure(System::Kafka, "MB/s").unwrap().median, 80.0);
         assert_eq!(row.figure(System::Kafka, "floor"), None);
-    }
-
-    #[test]
-    fn rows_that_were_not_measured_again_keep_their_figures() {
-        let saved = tempfile::NamedTempFile::new().unwrap();
-        let run = |about: &str, rows: &[&'static Row], helix| {
-            let mut results = Results::new(vec![about.to_owned()]);
-            rows.iter().for_each(|row| results.add(row, vec![round(helix, 1.0, None)], Vec::new()));
-            results
-        };
-        run("first", &[&ROWS[0], &ROWS[2]], 1.0).save(saved.path()).unwrap();
-        let mut second = run("second", &[&ROWS[1]], 2.0);
-        second.add_unmeasured(saved.path()).unwrap();
-        second.save(saved.path()).unwrap();
-        let mut third = run("third", &[&ROWS[0]], 3.0);
-        third.add_unmeasured(saved.path()).unwrap();
-        let shown: Vec<_> = third
-            .rows
-            .iter()
-            .map(|row| {
-                (row.row.name, row.figure(System::Helix, "MB/s").unwrap().median, row.earlier_run.concat())
-            })
-            .collect();
-        let expected = [(ROWS[0].name, 3.0, ""), (ROWS[1].name, 2.0, "second"), (ROWS[2].name, 1.0, "first")];
-        assert_eq!(shown, expected.map(|(name, value, run)| (name, value, run.to_owned())));
     }
 
     #[test]

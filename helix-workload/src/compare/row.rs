@@ -18,9 +18,11 @@ pub struct Row {
     pub method: &'static str,
     /// What it uses of Apache Kafka.
     pub kafka: KafkaPart,
+    /// The figures in the table at the top of the page.
+    pub summary: &'static [&'static str],
     /// The figure that the plot shows.
     pub plotted: &'static str,
-    /// The targets for its figures.
+    /// The targets for its figures. A run prints them for developers; the page does not show them.
     pub targets: &'static [Target],
     /// Measures the workload once.
     pub(super) measure: fn(&mut Clusters, System) -> Result<Figures, CompareError>,

@@ -1,10 +1,10 @@
 //! The list of all rows.
 
 use super::figures::{
-    ALONE_P99_MS, COLD_CPU_PER_GB, CPU_PER_GB, CPU_PER_MILLION, DISK_BOUND_MB, ELECTIONS, FIRST_ACK_S, FLOOR,
-    GROUPS_AGAIN_S, GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, IDLE_PERCENT, KEEPING_FLOOR,
-    KEPT_P99_MS, KIB_PER_PARTITION, LOAD_50, LONGEST_MS, MB_PER_S, MESSAGES_PER_S, P99_MS, P999_MS,
-    PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, WRITABLE_S,
+    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CPU_PER_GB, CPU_PER_MILLION, DISK_BOUND_MB, ELECTIONS,
+    FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S,
+    IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LOAD_50, LONGEST_MS, MB_PER_S,
+    MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
@@ -34,6 +34,7 @@ pub static ROWS: &[Row] = &[
         title: "1 librdkafka producer, 12 partitions",
         method: "throughput profile: 2000 messages of 1 KiB in flight, linger 5 ms; everything that Helix acknowledged is read back",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, CPU_PER_GB],
         plotted: MB_PER_S,
         targets: &[target(MB_PER_S, Kafka, AtLeast(2.0)), target(CPU_PER_GB, Kafka, AtMost(0.3))],
         measure: rows_load::one_producer,
@@ -41,8 +42,10 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "six-producers",
         title: "6 librdkafka producers, 12 partitions",
-        method: "as above, six of them in one process",
+        method: "all in one process, each with 2000 messages in flight and linger 5 ms; everything that \
+                 Helix acknowledged is read back",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, P99_MS, CPU_PER_GB, PEAK_MB],
         plotted: MB_PER_S,
         targets: SIX_PRODUCERS_TARGETS,
         measure: rows_load::six_producers,
@@ -50,9 +53,10 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "java-producers",
         title: "6 Java producers, 12 partitions",
-        method: "as above with Apache Kafka's own client, idempotent, with batches of up to 256 KiB; measured after \
-                 the client has written 1.5 GB",
+        method: "Apache Kafka's own client, idempotent, each with 2000 messages in flight, linger 5 ms and \
+                 batches of up to 256 KiB; measured after the client has written 1.5 GB",
         kafka: KafkaPart::BrokerAndClient,
+        summary: &[MB_PER_S, CPU_PER_GB, PEAK_MB],
         plotted: MB_PER_S,
         targets: SIX_PRODUCERS_TARGETS,
         measure: rows_java::java_producers,
@@ -63,6 +67,7 @@ pub static ROWS: &[Row] = &[
         method: "`flood`: 6 connections, 5 requests of 100 messages of 1 KiB in flight on each; both floors are \
                  measured before and after: one overwrites a file in a circle, one keeps what it writes, as a log must",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, P99_MS],
         plotted: MB_PER_S,
         targets: &[
             target(MB_PER_S, Own(FLOOR), AtLeast(0.6)),
@@ -73,8 +78,10 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "tls",
         title: "own load generator over TLS, 12 partitions",
-        method: "as above, on connections with TLS 1.3; nodes talk to each other without it",
+        method: "`flood`: 6 connections, 5 requests of 100 messages of 1 KiB in flight on each, with TLS \
+                 1.3; nodes talk to each other without it",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, CPU_PER_GB],
         plotted: CPU_PER_GB,
         targets: &[target(CPU_PER_GB, Kafka, AtMost(0.5))],
         measure: rows_load::tls,
@@ -84,6 +91,7 @@ pub static ROWS: &[Row] = &[
         title: "stress profile: 12 librdkafka producers, 4000 messages in flight each",
         method: "peak memory of a process since the start of the row",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, PEAK_MB],
         plotted: PEAK_MB,
         targets: &[
             target(PEAK_MB, Kafka, AtMost(0.2)),
@@ -95,8 +103,10 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "sustained",
         title: "full load for minutes while retention deletes",
-        method: "`flood` as above on a topic that keeps 50 MB of each partition; retention and reclaiming run every 5 s",
+        method: "`flood`: 6 connections, 5 requests of 100 messages of 1 KiB in flight on each; the topic \
+                 keeps 50 MB of each partition; retention and reclaiming run every 5 s",
         kafka: KafkaPart::Nothing,
+        summary: &[MB_PER_S, P999_MS, LONGEST_MS],
         plotted: P999_MS,
         targets: &[
             target(P999_MS, One, AtMost(60.0)),
@@ -110,6 +120,7 @@ pub static ROWS: &[Row] = &[
         title: "5,000 messages/s, linger 0",
         method: "4 librdkafka producers; latency from handing a message to the client until its acknowledgement",
         kafka: KafkaPart::Broker,
+        summary: &[P50_MS, P99_MS],
         plotted: P99_MS,
         targets: &[target(P99_MS, Kafka, AtMost(1.0 / 3.0)), target(P999_MS, Kafka, AtMost(1.0 / 3.0))],
         measure: rows_latency::latency,
@@ -120,6 +131,7 @@ pub static ROWS: &[Row] = &[
         method: "Helix with `--write-durability fsync`, Apache Kafka with `flush.messages=1`; the floor here waits for an \
                  fdatasync on each of three replicas, which covers everything that has arrived by then",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, P99_MS],
         plotted: MB_PER_S,
         targets: &[target(MB_PER_S, Kafka, AtLeast(3.0)), target(MB_PER_S, Own(FLOOR), AtLeast(0.6))],
         measure: rows_load::fsync,
@@ -129,15 +141,17 @@ pub static ROWS: &[Row] = &[
         title: "latency at 5 %, 50 % and 80 % of the maximum load",
         method: LOADS_METHOD,
         kafka: KafkaPart::Broker,
+        summary: &[LOAD_50.p50_ms, LOAD_50.p99_ms],
         plotted: LOAD_50.p99_ms,
         targets: &[],
         measure: rows_latency::loads,
     },
     Row {
         name: "loads-fsync",
-        title: "the same in fsync mode",
+        title: "latency at 5 %, 50 % and 80 % of the maximum load, in fsync mode",
         method: LOADS_METHOD,
         kafka: KafkaPart::Broker,
+        summary: &[LOAD_50.p50_ms, LOAD_50.p99_ms],
         plotted: LOAD_50.p99_ms,
         targets: &[],
         measure: rows_latency::loads_fsync,
@@ -147,6 +161,7 @@ pub static ROWS: &[Row] = &[
         title: "100-byte messages, 200 connections, linger 0",
         method: "`flood`: one message per request, one request in flight on each connection",
         kafka: KafkaPart::Broker,
+        summary: &[REQUESTS_PER_S, P99_MS],
         plotted: REQUESTS_PER_S,
         targets: &[target(REQUESTS_PER_S, Kafka, AtLeast(2.0))],
         measure: rows_load::small,
@@ -156,6 +171,7 @@ pub static ROWS: &[Row] = &[
         title: "100-byte messages over 1,000 partitions, linger 5 ms",
         method: "`flood`: 6 connections, 5 requests in flight on each; a request has one message for each of 100 partitions",
         kafka: KafkaPart::Broker,
+        summary: &[MESSAGES_PER_S, P99_MS],
         plotted: MESSAGES_PER_S,
         targets: &[
             target(MESSAGES_PER_S, One, AtLeast(105_000.0)),
@@ -169,6 +185,7 @@ pub static ROWS: &[Row] = &[
         method: "`flood`: 200 requests/s of one message of 1 KiB on 4 connections, first alone, then with 6 requests/s of 8 MiB on \
                  2 other connections; latency counts from when a request was due",
         kafka: KafkaPart::Broker,
+        summary: &[P99_MS],
         plotted: P99_MS,
         targets: &[target(P99_MS, Own(ALONE_P99_MS), AtMost(3.0))],
         measure: rows_load::mixed,
@@ -178,6 +195,7 @@ pub static ROWS: &[Row] = &[
         title: "reading back what was written, 2 librdkafka readers",
         method: "once right after writing, and once after removing everything from the page cache",
         kafka: KafkaPart::Broker,
+        summary: &[HOT_MB_PER_S, COLD_MB_PER_S, HOT_CPU_PER_GB, COLD_CPU_PER_GB],
         plotted: HOT_CPU_PER_GB,
         targets: &[target(HOT_CPU_PER_GB, Kafka, AtMost(1.0)), target(COLD_CPU_PER_GB, Kafka, AtMost(0.7))],
         measure: rows_read::fetch,
@@ -188,6 +206,7 @@ pub static ROWS: &[Row] = &[
         method: "200 requests/s of one message of 1 KiB on 4 connections, first alone, then while 2 librdkafka readers read a topic \
                  repeatedly, each time after it was removed from the page cache",
         kafka: KafkaPart::Broker,
+        summary: &[COLD_MB_PER_S, P99_MS],
         plotted: P99_MS,
         targets: &[],
         measure: rows_read::catching_up,
@@ -197,6 +216,7 @@ pub static ROWS: &[Row] = &[
         title: "50 consumers on one topic",
         method: "50 librdkafka clients at once; each reads the whole topic repeatedly",
         kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, CPU_PER_GB],
         plotted: MB_PER_S,
         targets: &[],
         measure: rows_read::consumers,
@@ -207,6 +227,7 @@ pub static ROWS: &[Row] = &[
         method: "15 connections, each with 20 fetches of everything whose responses are not read; 200 requests/s of one message of 1 KiB \
                  before and during this, and then 2 librdkafka readers that do read",
         kafka: KafkaPart::Broker,
+        summary: &[P99_MS],
         plotted: P99_MS,
         targets: &[],
         measure: rows_read::slow_consumers,
@@ -216,6 +237,7 @@ pub static ROWS: &[Row] = &[
         title: "10,000 partitions on each of three nodes, idle",
         method: "a restart lasts from the start of the process until `/health/ready` succeeds",
         kafka: KafkaPart::Nothing,
+        summary: &[IDLE_PERCENT, KIB_PER_PARTITION, RESTART_S],
         plotted: IDLE_PERCENT,
         targets: &[
             target(IDLE_PERCENT, One, AtMost(5.0)),
@@ -229,6 +251,7 @@ pub static ROWS: &[Row] = &[
         title: "a leader killed with 10,000 partitions",
         method: "kill -9 of one node of three; then a message to every partition, retried until each is acknowledged",
         kafka: KafkaPart::Nothing,
+        summary: &[WRITABLE_S],
         plotted: WRITABLE_S,
         targets: &[target(WRITABLE_S, One, AtMost(3.0))],
         measure: rows_partitions::failover,
@@ -238,6 +261,7 @@ pub static ROWS: &[Row] = &[
         title: "start of a single node with 10 GB stored, until its first acknowledgement",
         method: "the node was stopped with SIGTERM, and its files were removed from the page cache",
         kafka: KafkaPart::Nothing,
+        summary: &[FIRST_ACK_S],
         plotted: FIRST_ACK_S,
         targets: &[target(FIRST_ACK_S, One, AtMost(1.0))],
         measure: rows_start::cold_start,
@@ -250,6 +274,7 @@ pub static ROWS: &[Row] = &[
                  retention; retention and reclaiming run every second; the disk space of all data directories is sampled ten times a second; the \
                  bound is explained in operations.md",
         kafka: KafkaPart::Nothing,
+        summary: &[PEAK_DISK_MB, P99_MS],
         plotted: PEAK_DISK_MB,
         targets: &[
             target(PEAK_DISK_MB, Own(DISK_BOUND_MB), AtMost(1.0)),
@@ -266,6 +291,7 @@ pub static ROWS: &[Row] = &[
                  45 s. After one unmeasured run: the time from the first member's start until all groups are stable; a minute of heartbeats; and \
                  the time from killing the node that coordinates the most groups until all of its members have failed over and all groups are stable",
         kafka: KafkaPart::Broker,
+        summary: &[GROUPS_STABLE_S, GROUPS_CPU_PERCENT, GROUPS_AGAIN_S],
         plotted: GROUPS_AGAIN_S,
         targets: &[
             target(GROUPS_STABLE_S, Kafka, AtMost(1.0)),
