@@ -1,4 +1,4 @@
-//! Writes the tables of metrics and alerts in docs/operations.md from what a node exports and from the alert
+//! Writes the tables of metrics and alerts in docs/metrics.md from what a node exports and from the alert
 //! rules, and tests that they are up to date.
 
 use std::collections::BTreeMap;
@@ -233,6 +233,6 @@ fn table() -> String {
 /// One test, because both tables are in the same file.
 #[test]
 fn tables_of_metrics_and_alerts_are_up_to_date() {
-    crate::manual::check_table("operations.md", "alerts", &alerts());
-    crate::manual::check_table("operations.md", "metrics", &table());
+    crate::manual::check_table("metrics.md", "alerts", &alerts());
+    crate::manual::check_table("metrics.md", "metrics", &table());
 }
