@@ -18,32 +18,52 @@ as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
 }
 
-# Installs those of the named Debian packages that are missing.
+# A script that must install nothing sets this to no.
+may_install=yes
+
+# need_packages [--for REASON] PACKAGE...
+# Installs those of the Debian packages that are missing. If it can't, it tells the user what to install.
 need_packages() {
-    local missing=() package
+    local missing=() package reason="for ${0#"$root"/}" advice
+    [ "${1:-}" != --for ] || { reason="for $2" && shift 2; }
     for package in "$@"; do
         dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
     done
     [ ${#missing[@]} = 0 ] && return
-    say "installing ${missing[*]}"
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+    advice="packages are missing $reason. On Debian, run as root: apt-get install ${missing[*]}"
+    [ "$may_install" = yes ] || fail "$advice"
+    command -v apt-get >/dev/null || fail "$advice"
+    [ "$(id -u)" = 0 ] || command -v sudo >/dev/null || fail "$advice"
+    say "installing as root, $reason: ${missing[*]}"
+    as_root apt-get update -qq || fail "$advice"
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null ||
+        fail "$advice"
 }
 
 need_cargo() {
     command -v cargo >/dev/null || fail "cargo is missing; install Rust from https://rustup.rs"
 }
 
-# Build dependencies of the broker, and those of the load generator, which compiles librdkafka.
+# These two print the missing build dependencies of the broker and of the load generator.
+missing_for_server() {
+    command -v cc >/dev/null || echo gcc libc6-dev
+}
+missing_for_workload() {
+    missing_for_server
+    command -v g++ >/dev/null || echo g++
+    command -v make >/dev/null || echo make
+    [ -e /usr/include/zlib.h ] || echo zlib1g-dev
+}
+
+# shellcheck disable=SC2046 # one word for each package
 need_server_build() {
     need_cargo
-    command -v cc >/dev/null || need_packages gcc libc6-dev
+    need_packages --for "compiling the broker" $(missing_for_server)
 }
+# shellcheck disable=SC2046 # one word for each package
 need_workload_build() {
-    need_server_build
-    local tool
-    for tool in gcc g++ make; do command -v $tool >/dev/null || need_packages gcc g++ make; done
-    [ -e /usr/include/zlib.h ] || need_packages zlib1g-dev
+    need_cargo
+    need_packages --for "compiling librdkafka" $(missing_for_workload)
 }
 
 # Sets server to the optimised broker, built if needed.
