@@ -1,11 +1,12 @@
-//! The served APIs: one row each, with the versions, the schema by which the guard checks requests, and the
-//! handler. The rest of the broker, `ApiVersions` included, uses this table.
+//! The served APIs: one row each, with the versions, the place of the throttle time, the schema by which the
+//! guard checks requests, and the handler. The rest of the broker, `ApiVersions` included, uses it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 
+use self::ThrottleTime::{Absent, First, Later};
 use super::audit;
 use super::context::{Context, Services};
 use super::permissions::{self, Amendment, Checked};
@@ -14,6 +15,17 @@ use crate::wire::guard::{
     Body, GuardError, GuardLimits, GuardReport, Schema, cluster, configs, describe, groups, log, security,
     topics,
 };
+
+/// Where a response tells its client for how long it is held back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ThrottleTime {
+    /// In the first four bytes of the body, from this version on. The connection writes it there.
+    First(i16),
+    /// After other fields, so only the handler can write it.
+    Later,
+    /// Nowhere.
+    Absent,
+}
 
 /// One API.
 #[derive(Debug)]
@@ -26,6 +38,7 @@ pub struct ServedApi {
     pub max: i16,
     /// Lowest version that `ApiVersions` reports. Differs from `min` only for Produce (see [`SERVED`]).
     pub advertised_min: i16,
+    pub(crate) throttle_time: ThrottleTime,
     /// The fields of its requests.
     pub(crate) schema: &'static Schema,
     /// Decodes a request and handles it.
@@ -36,10 +49,11 @@ const fn api(
     key: ApiKey,
     min: i16,
     max: i16,
+    throttle_time: ThrottleTime,
     schema: &'static Schema,
     start: fn(Arc<Services>, Request) -> Started,
 ) -> ServedApi {
-    ServedApi { key, min, max, advertised_min: min, schema, start }
+    ServedApi { key, min, max, advertised_min: min, throttle_time, schema, start }
 }
 
 fn amended<R>(mut response: R, amendment: Option<Amendment<R>>) -> R {
@@ -135,40 +149,51 @@ macro_rules! interruptible {
 /// Produce reports version 0 although versions below 3 are refused: librdkafka before 2.8 concludes from a
 /// higher minimum that the broker does not support compression (KAFKA-18659; Apache Kafka 4 does the same).
 pub static SERVED: &[ServedApi] = &[
-    ServedApi { advertised_min: 0, ..api(ApiKey::Produce, 3, 13, &log::PRODUCE, super::produce::start) },
-    api(ApiKey::Fetch, 4, 17, &log::FETCH, super::fetch::start),
-    api(ApiKey::ListOffsets, 1, 10, &log::LIST_OFFSETS, answer!(list_offsets)),
-    api(ApiKey::Metadata, 0, 13, &cluster::METADATA, answer!(metadata)),
-    api(ApiKey::OffsetCommit, 2, 9, &groups::OFFSET_COMMIT, answer!(offset_commit)),
-    api(ApiKey::OffsetFetch, 1, 9, &groups::OFFSET_FETCH, answer!(offset_fetch)),
-    api(ApiKey::FindCoordinator, 0, 6, &groups::FIND_COORDINATOR, answer!(find_coordinator)),
-    api(ApiKey::JoinGroup, 0, 9, &groups::JOIN_GROUP, interruptible!(join_group)),
-    api(ApiKey::Heartbeat, 0, 4, &groups::HEARTBEAT, answer!(heartbeat)),
-    api(ApiKey::LeaveGroup, 0, 5, &groups::LEAVE_GROUP, answer!(leave_group)),
-    api(ApiKey::SyncGroup, 0, 5, &groups::SYNC_GROUP, interruptible!(sync_group)),
-    api(ApiKey::DescribeGroups, 0, 6, &groups::DESCRIBE_GROUPS, answer!(describe_groups)),
-    api(ApiKey::ListGroups, 0, 5, &groups::LIST_GROUPS, answer!(list_groups)),
-    api(ApiKey::SaslHandshake, 0, 1, &security::SASL_HANDSHAKE, pure!(sasl_handshake)),
-    api(ApiKey::ApiVersions, 0, 4, &cluster::API_VERSIONS, answer!(api_versions)),
-    api(ApiKey::CreateTopics, 2, 7, &topics::CREATE_TOPICS, audited!(create_topics)),
-    api(ApiKey::DeleteTopics, 1, 6, &topics::DELETE_TOPICS, audited!(delete_topics)),
-    api(ApiKey::DeleteRecords, 0, 2, &log::DELETE_RECORDS, audited!(delete_records)),
-    api(ApiKey::InitProducerId, 0, 5, &cluster::INIT_PRODUCER_ID, answer!(init_producer_id)),
-    api(ApiKey::OffsetForLeaderEpoch, 2, 4, &log::OFFSET_FOR_LEADER_EPOCH, answer!(offset_for_leader_epoch)),
-    api(ApiKey::DescribeAcls, 1, 3, &security::DESCRIBE_ACLS, answer!(describe_acls)),
-    api(ApiKey::CreateAcls, 1, 3, &security::CREATE_ACLS, audited!(create_acls)),
-    api(ApiKey::DeleteAcls, 1, 3, &security::DELETE_ACLS, audited!(delete_acls)),
-    api(ApiKey::DescribeConfigs, 1, 4, &configs::DESCRIBE_CONFIGS, answer!(describe_configs)),
-    api(ApiKey::AlterConfigs, 0, 2, &configs::ALTER_CONFIGS, audited!(alter_configs)),
-    api(ApiKey::DescribeLogDirs, 1, 4, &describe::DESCRIBE_LOG_DIRS, answer!(describe_log_dirs)),
-    api(ApiKey::SaslAuthenticate, 0, 2, &security::SASL_AUTHENTICATE, pure!(sasl_authenticate)),
-    api(ApiKey::CreatePartitions, 0, 3, &topics::CREATE_PARTITIONS, audited!(create_partitions)),
-    api(ApiKey::DeleteGroups, 0, 2, &groups::DELETE_GROUPS, audited!(delete_groups)),
-    api(ApiKey::ElectLeaders, 0, 2, &describe::ELECT_LEADERS, answer!(elect_leaders)),
+    ServedApi {
+        advertised_min: 0,
+        ..api(ApiKey::Produce, 3, 13, Later, &log::PRODUCE, super::produce::start)
+    },
+    api(ApiKey::Fetch, 4, 17, First(0), &log::FETCH, super::fetch::start),
+    api(ApiKey::ListOffsets, 1, 10, First(2), &log::LIST_OFFSETS, answer!(list_offsets)),
+    api(ApiKey::Metadata, 0, 13, First(3), &cluster::METADATA, answer!(metadata)),
+    api(ApiKey::OffsetCommit, 2, 9, First(3), &groups::OFFSET_COMMIT, answer!(offset_commit)),
+    api(ApiKey::OffsetFetch, 1, 9, First(3), &groups::OFFSET_FETCH, answer!(offset_fetch)),
+    api(ApiKey::FindCoordinator, 0, 6, First(1), &groups::FIND_COORDINATOR, answer!(find_coordinator)),
+    api(ApiKey::JoinGroup, 0, 9, First(2), &groups::JOIN_GROUP, interruptible!(join_group)),
+    api(ApiKey::Heartbeat, 0, 4, First(1), &groups::HEARTBEAT, answer!(heartbeat)),
+    api(ApiKey::LeaveGroup, 0, 5, First(1), &groups::LEAVE_GROUP, answer!(leave_group)),
+    api(ApiKey::SyncGroup, 0, 5, First(1), &groups::SYNC_GROUP, interruptible!(sync_group)),
+    api(ApiKey::DescribeGroups, 0, 6, First(1), &groups::DESCRIBE_GROUPS, answer!(describe_groups)),
+    api(ApiKey::ListGroups, 0, 5, First(1), &groups::LIST_GROUPS, answer!(list_groups)),
+    api(ApiKey::SaslHandshake, 0, 1, Absent, &security::SASL_HANDSHAKE, pure!(sasl_handshake)),
+    api(ApiKey::ApiVersions, 0, 4, Later, &cluster::API_VERSIONS, answer!(api_versions)),
+    api(ApiKey::CreateTopics, 2, 7, First(0), &topics::CREATE_TOPICS, audited!(create_topics)),
+    api(ApiKey::DeleteTopics, 1, 6, First(0), &topics::DELETE_TOPICS, audited!(delete_topics)),
+    api(ApiKey::DeleteRecords, 0, 2, First(0), &log::DELETE_RECORDS, audited!(delete_records)),
+    api(ApiKey::InitProducerId, 0, 5, First(0), &cluster::INIT_PRODUCER_ID, answer!(init_producer_id)),
+    api(
+        ApiKey::OffsetForLeaderEpoch,
+        2,
+        4,
+        First(2),
+        &log::OFFSET_FOR_LEADER_EPOCH,
+        answer!(offset_for_leader_epoch),
+    ),
+    api(ApiKey::DescribeAcls, 1, 3, First(0), &security::DESCRIBE_ACLS, answer!(describe_acls)),
+    api(ApiKey::CreateAcls, 1, 3, First(0), &security::CREATE_ACLS, audited!(create_acls)),
+    api(ApiKey::DeleteAcls, 1, 3, First(0), &security::DELETE_ACLS, audited!(delete_acls)),
+    api(ApiKey::DescribeConfigs, 1, 4, First(0), &configs::DESCRIBE_CONFIGS, answer!(describe_configs)),
+    api(ApiKey::AlterConfigs, 0, 2, First(0), &configs::ALTER_CONFIGS, audited!(alter_configs)),
+    api(ApiKey::DescribeLogDirs, 1, 4, First(0), &describe::DESCRIBE_LOG_DIRS, answer!(describe_log_dirs)),
+    api(ApiKey::SaslAuthenticate, 0, 2, Absent, &security::SASL_AUTHENTICATE, pure!(sasl_authenticate)),
+    api(ApiKey::CreatePartitions, 0, 3, First(0), &topics::CREATE_PARTITIONS, audited!(create_partitions)),
+    api(ApiKey::DeleteGroups, 0, 2, First(0), &groups::DELETE_GROUPS, audited!(delete_groups)),
+    api(ApiKey::ElectLeaders, 0, 2, First(0), &describe::ELECT_LEADERS, answer!(elect_leaders)),
     api(
         ApiKey::IncrementalAlterConfigs,
         0,
         1,
+        First(0),
         &configs::INCREMENTAL_ALTER_CONFIGS,
         audited!(incremental_alter_configs),
     ),
@@ -176,22 +201,32 @@ pub static SERVED: &[ServedApi] = &[
         ApiKey::ListPartitionReassignments,
         0,
         0,
+        First(0),
         &describe::LIST_PARTITION_REASSIGNMENTS,
         pure!(list_partition_reassignments),
     ),
-    api(ApiKey::OffsetDelete, 0, 0, &groups::OFFSET_DELETE, audited!(offset_delete)),
+    api(ApiKey::OffsetDelete, 0, 0, Later, &groups::OFFSET_DELETE, audited!(offset_delete)),
     api(
         ApiKey::DescribeClientQuotas,
         0,
         1,
+        First(0),
         &security::DESCRIBE_CLIENT_QUOTAS,
         answer!(describe_client_quotas),
     ),
-    api(ApiKey::AlterClientQuotas, 0, 1, &security::ALTER_CLIENT_QUOTAS, audited!(alter_client_quotas)),
+    api(
+        ApiKey::AlterClientQuotas,
+        0,
+        1,
+        First(0),
+        &security::ALTER_CLIENT_QUOTAS,
+        audited!(alter_client_quotas),
+    ),
     api(
         ApiKey::DescribeUserScramCredentials,
         0,
         0,
+        First(0),
         &security::DESCRIBE_USER_SCRAM_CREDENTIALS,
         answer!(describe_user_scram_credentials),
     ),
@@ -199,21 +234,44 @@ pub static SERVED: &[ServedApi] = &[
         ApiKey::AlterUserScramCredentials,
         0,
         0,
+        First(0),
         &security::ALTER_USER_SCRAM_CREDENTIALS,
         audited!(alter_user_scram_credentials),
     ),
-    api(ApiKey::UpdateFeatures, 0, 2, &cluster::UPDATE_FEATURES, audited!(update_features)),
-    api(ApiKey::DescribeQuorum, 0, 2, &describe::DESCRIBE_QUORUM, answer!(describe_quorum)),
-    api(ApiKey::DescribeCluster, 0, 2, &cluster::DESCRIBE_CLUSTER, answer!(describe_cluster)),
-    api(ApiKey::DescribeProducers, 0, 0, &describe::DESCRIBE_PRODUCERS, answer!(describe_producers)),
-    api(ApiKey::DescribeTransactions, 0, 0, &describe::DESCRIBE_TRANSACTIONS, pure!(describe_transactions)),
+    api(ApiKey::UpdateFeatures, 0, 2, First(0), &cluster::UPDATE_FEATURES, audited!(update_features)),
+    api(ApiKey::DescribeQuorum, 0, 2, Absent, &describe::DESCRIBE_QUORUM, answer!(describe_quorum)),
+    api(ApiKey::DescribeCluster, 0, 2, First(0), &cluster::DESCRIBE_CLUSTER, answer!(describe_cluster)),
+    api(
+        ApiKey::DescribeProducers,
+        0,
+        0,
+        First(0),
+        &describe::DESCRIBE_PRODUCERS,
+        answer!(describe_producers),
+    ),
+    api(
+        ApiKey::DescribeTransactions,
+        0,
+        0,
+        First(0),
+        &describe::DESCRIBE_TRANSACTIONS,
+        pure!(describe_transactions),
+    ),
     // Version 2 adds a regular expression, which is not supported.
-    api(ApiKey::ListTransactions, 0, 1, &describe::LIST_TRANSACTIONS, pure!(list_transactions)),
-    api(ApiKey::ListConfigResources, 0, 1, &configs::LIST_CONFIG_RESOURCES, answer!(list_config_resources)),
+    api(ApiKey::ListTransactions, 0, 1, First(0), &describe::LIST_TRANSACTIONS, pure!(list_transactions)),
+    api(
+        ApiKey::ListConfigResources,
+        0,
+        1,
+        First(0),
+        &configs::LIST_CONFIG_RESOURCES,
+        answer!(list_config_resources),
+    ),
     api(
         ApiKey::DescribeTopicPartitions,
         0,
         0,
+        First(0),
         &describe::DESCRIBE_TOPIC_PARTITIONS,
         answer!(describe_topic_partitions),
     ),

@@ -7,35 +7,16 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 
 use super::request::{Outcome, Response};
-
-/// Whether a response begins with the time. Produce has it at its end, and its handler knows it.
-fn begins_with_it(api: ApiKey, version: i16) -> bool {
-    let since = match api {
-        ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
-        ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::OffsetForLeaderEpoch => 2,
-        ApiKey::FindCoordinator
-        | ApiKey::Heartbeat
-        | ApiKey::LeaveGroup
-        | ApiKey::SyncGroup
-        | ApiKey::DescribeGroups
-        | ApiKey::ListGroups => 1,
-        ApiKey::Produce
-        | ApiKey::ApiVersions
-        | ApiKey::SaslHandshake
-        | ApiKey::SaslAuthenticate
-        | ApiKey::OffsetDelete
-        | ApiKey::DescribeQuorum => return false,
-        _ => 0,
-    };
-    version >= since
-}
+use super::table::{ThrottleTime, served};
 
 /// Puts the time into a response, if the response has a place for it.
 pub(crate) fn announce(outcome: Outcome, api: ApiKey, version: i16, wait: Duration) -> Outcome {
     let Outcome::Response(response) = outcome else { return outcome };
     let header_bytes = if api.response_header_version(version) >= 1 { 5 } else { 4 };
     let Response { mut chunks, permit } = response;
-    if begins_with_it(api, version) {
+    if let Some(ThrottleTime::First(since)) = served(api as i16).map(|served| served.throttle_time)
+        && version >= since
+    {
         let millis = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         overwrite(&mut chunks, header_bytes, millis.to_be_bytes());
     }
@@ -61,45 +42,96 @@ fn overwrite(chunks: &mut [Bytes], position: usize, bytes: [u8; 4]) {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::{
-        CreateTopicsResponse, FetchResponse, HeartbeatResponse, JoinGroupResponse, ListOffsetsResponse,
-        MetadataResponse, OffsetFetchResponse, ResponseHeader,
-    };
-    use kafka_protocol::protocol::{Decodable, Encodable};
+    use kafka_protocol::messages::*;
+    use kafka_protocol::protocol::Encodable;
 
     use super::super::request::Reply;
-    use super::super::table::served;
+    use super::super::table::SERVED;
     use super::*;
 
-    /// The time that clients read from each version of a response.
-    fn read<T: Default + Encodable + Decodable>(api: ApiKey, time: impl Fn(&T) -> i32) -> Vec<i32> {
+    const MILLIS: i32 = 1234;
+
+    fn bytes(outcome: Outcome) -> Vec<u8> {
+        let Outcome::Response(response) = outcome else { panic!("no response") };
+        response.chunks.concat()
+    }
+
+    /// Checks an API's row against the encoder. `told` is its default response with the time, if it has one.
+    fn check<T: Default + Encodable>(api: ApiKey, told: Option<T>) -> ApiKey {
         let served = served(api as i16).unwrap();
-        let read = |version| {
-            let outcome = Reply::new(api, version, 7).whole(&T::default());
-            let announced = announce(outcome, api, version, Duration::from_millis(1234));
-            let Outcome::Response(response) = announced else { panic!("no response") };
-            let mut bytes = Bytes::from(response.chunks.concat());
-            let header = ResponseHeader::decode(&mut bytes, api.response_header_version(version)).unwrap();
-            assert_eq!(header.correlation_id, 7);
-            let decoded = T::decode(&mut bytes, version).unwrap();
-            assert!(bytes.is_empty());
-            time(&decoded)
-        };
-        (served.min..=served.max).map(read).collect()
+        assert_eq!(served.throttle_time == ThrottleTime::Absent, told.is_none(), "{api:?}");
+        for version in served.min..=served.max {
+            let encode = |response: &T| Reply::new(api, version, 7).whole(response);
+            let is_first = |told: &&T| {
+                let mut body = Vec::new();
+                told.encode(&mut body, version).is_ok() && body.starts_with(&MILLIS.to_be_bytes())
+            };
+            let expected = bytes(encode(told.as_ref().filter(is_first).unwrap_or(&T::default())));
+            let announced =
+                announce(encode(&T::default()), api, version, Duration::from_millis(MILLIS as u64));
+            assert_eq!(bytes(announced), expected, "{api:?} version {version}");
+        }
+        api
     }
 
     #[test]
-    fn clients_read_the_time_from_every_version_that_has_it() {
-        let is_told = |times: Vec<i32>, without: usize| {
-            let (before, from) = times.split_at(without);
-            before.iter().all(|time| *time == 0) && from.iter().all(|time| *time == 1234)
+    fn the_time_goes_into_its_own_field_or_nowhere_in_every_served_version() {
+        macro_rules! with_time {
+            ($($api:ident $response:ident),*) => {
+                [$(check(ApiKey::$api, Some($response::default().with_throttle_time_ms(MILLIS)))),*]
+            };
+        }
+        let with = with_time! {
+            Produce ProduceResponse,
+            Fetch FetchResponse,
+            ListOffsets ListOffsetsResponse,
+            Metadata MetadataResponse,
+            OffsetCommit OffsetCommitResponse,
+            OffsetFetch OffsetFetchResponse,
+            FindCoordinator FindCoordinatorResponse,
+            JoinGroup JoinGroupResponse,
+            Heartbeat HeartbeatResponse,
+            LeaveGroup LeaveGroupResponse,
+            SyncGroup SyncGroupResponse,
+            DescribeGroups DescribeGroupsResponse,
+            ListGroups ListGroupsResponse,
+            ApiVersions ApiVersionsResponse,
+            CreateTopics CreateTopicsResponse,
+            DeleteTopics DeleteTopicsResponse,
+            DeleteRecords DeleteRecordsResponse,
+            InitProducerId InitProducerIdResponse,
+            OffsetForLeaderEpoch OffsetForLeaderEpochResponse,
+            DescribeAcls DescribeAclsResponse,
+            CreateAcls CreateAclsResponse,
+            DeleteAcls DeleteAclsResponse,
+            DescribeConfigs DescribeConfigsResponse,
+            AlterConfigs AlterConfigsResponse,
+            DescribeLogDirs DescribeLogDirsResponse,
+            CreatePartitions CreatePartitionsResponse,
+            DeleteGroups DeleteGroupsResponse,
+            ElectLeaders ElectLeadersResponse,
+            IncrementalAlterConfigs IncrementalAlterConfigsResponse,
+            ListPartitionReassignments ListPartitionReassignmentsResponse,
+            OffsetDelete OffsetDeleteResponse,
+            DescribeClientQuotas DescribeClientQuotasResponse,
+            AlterClientQuotas AlterClientQuotasResponse,
+            DescribeUserScramCredentials DescribeUserScramCredentialsResponse,
+            AlterUserScramCredentials AlterUserScramCredentialsResponse,
+            UpdateFeatures UpdateFeaturesResponse,
+            DescribeCluster DescribeClusterResponse,
+            DescribeProducers DescribeProducersResponse,
+            DescribeTransactions DescribeTransactionsResponse,
+            ListTransactions ListTransactionsResponse,
+            ListConfigResources ListConfigResourcesResponse,
+            DescribeTopicPartitions DescribeTopicPartitionsResponse
         };
-        assert!(is_told(read::<FetchResponse>(ApiKey::Fetch, |one| one.throttle_time_ms), 0));
-        assert!(is_told(read::<MetadataResponse>(ApiKey::Metadata, |one| one.throttle_time_ms), 3));
-        assert!(is_told(read::<OffsetFetchResponse>(ApiKey::OffsetFetch, |one| one.throttle_time_ms), 2));
-        assert!(is_told(read::<ListOffsetsResponse>(ApiKey::ListOffsets, |one| one.throttle_time_ms), 1));
-        assert!(is_told(read::<JoinGroupResponse>(ApiKey::JoinGroup, |one| one.throttle_time_ms), 2));
-        assert!(is_told(read::<HeartbeatResponse>(ApiKey::Heartbeat, |one| one.throttle_time_ms), 1));
-        assert!(is_told(read::<CreateTopicsResponse>(ApiKey::CreateTopics, |one| one.throttle_time_ms), 0));
+        let without = [
+            check::<SaslHandshakeResponse>(ApiKey::SaslHandshake, None),
+            check::<SaslAuthenticateResponse>(ApiKey::SaslAuthenticate, None),
+            check::<DescribeQuorumResponse>(ApiKey::DescribeQuorum, None),
+        ];
+        for api in SERVED {
+            assert!(with.contains(&api.key) || without.contains(&api.key), "add {:?} to this test", api.key);
+        }
     }
 }
