@@ -41,9 +41,10 @@ impl Housekeeper {
     }
 }
 
-/// Does one job, if there is one.
-pub(crate) fn step(shared: &Arc<WalShared>) -> bool {
-    shared.take_job().map(|job| do_job(shared, job, Schedule::NewestFirst)).is_some()
+/// Does one job of this thread, or of any, if there is one.
+pub(crate) fn step(shared: &Arc<WalShared>, thread: Option<Housekeeper>) -> bool {
+    let job = shared.take_job(|job| thread.is_none_or(|thread| thread.does(job)));
+    job.map(|job| do_job(shared, job, Schedule::NewestFirst)).is_some()
 }
 
 fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, schedule: Schedule) {

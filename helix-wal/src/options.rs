@@ -18,8 +18,14 @@ pub enum WalTask {
     Syncer,
     /// Syncs all unsynced data.
     BackgroundSync,
-    /// Seals, prepares and recycles segments.
+    /// Does the next job of the following three tasks, which get their work together.
     Housekeeper,
+    /// Seals full segments, and syncs the directory.
+    Sealer,
+    /// Prepares and recycles segments.
+    Preparer,
+    /// Starts writeback, and releases pages.
+    Flusher,
 }
 
 /// Called once, with the error that stopped the log.

@@ -462,8 +462,9 @@ impl WalShared {
         }
     }
 
-    pub(crate) fn take_job(&self) -> Option<HousekeeperJob> {
-        self.jobs.lock().pending.pop_front()
+    pub(crate) fn take_job(&self, wanted: impl Fn(&HousekeeperJob) -> bool) -> Option<HousekeeperJob> {
+        let pending = &mut self.jobs.lock().pending;
+        pending.remove(pending.iter().position(wanted)?)
     }
 
     /// Takes the next job that is `wanted`; waits for one. `None` when the thread has to end.

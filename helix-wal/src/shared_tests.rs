@@ -175,8 +175,8 @@ fn a_refresh_of_the_free_space_is_queued_once() {
     shared.refresh_space_soon();
     shared.refresh_space_soon();
     assert_eq!(*told.lock(), [WalTask::Housekeeper]);
-    assert!(matches!(shared.take_job(), Some(HousekeeperJob::RefreshSpace)));
-    assert!(shared.take_job().is_none());
+    assert!(matches!(shared.take_job(|_| true), Some(HousekeeperJob::RefreshSpace)));
+    assert!(shared.take_job(|_| true).is_none());
     shared.refresh_space_soon();
     assert!(matches!(shared.wait_job(|_| true), Some(HousekeeperJob::RefreshSpace)));
 }
@@ -190,7 +190,7 @@ fn each_thread_takes_its_own_kinds_of_jobs() {
     let is_preparing = |job: &HousekeeperJob| matches!(job, HousekeeperJob::Prepare);
     assert!(matches!(shared.wait_job(is_preparing), Some(HousekeeperJob::Prepare)));
     assert!(matches!(shared.wait_job(|job| !is_preparing(job)), Some(HousekeeperJob::RefreshSpace)));
-    assert!(matches!(shared.take_job(), Some(HousekeeperJob::RefreshSpace)));
+    assert!(matches!(shared.take_job(|_| true), Some(HousekeeperJob::RefreshSpace)));
 }
 
 #[test]

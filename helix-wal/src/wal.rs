@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -93,8 +93,18 @@ impl Wal {
             WalTask::Writer => writer.lock().step(),
             WalTask::Syncer => syncer::step(self.shared(), false),
             WalTask::BackgroundSync => syncer::step(self.shared(), true),
-            WalTask::Housekeeper => housekeeper::step(self.shared()),
+            WalTask::Housekeeper => housekeeper::step(self.shared(), None),
+            WalTask::Sealer => housekeeper::step(self.shared(), Some(Housekeeper::Sealer)),
+            WalTask::Preparer => housekeeper::step(self.shared(), Some(Housekeeper::Preparer)),
+            WalTask::Flusher => housekeeper::step(self.shared(), Some(Housekeeper::Flusher)),
         }
+    }
+
+    /// How long the writer of a log opened with [`Wal::open_stepped`] should wait for the disk before its next
+    /// step, by the caller's clock. A writer with a thread waits by itself.
+    pub fn throttle_delay(&self, now: Instant) -> Option<Duration> {
+        let Engine::Stepped(writer) = &self.handle.engine else { return None };
+        writer.lock().throttle_delay(now)
     }
 
     /// Runs all tasks of a log opened with [`Wal::open_stepped`] until none has work.

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -118,13 +118,16 @@ pub(crate) struct Writer {
     resumed: VecDeque<AppendUnit>,
     /// Headers and padding of the batch; reused between writes.
     scratch: Vec<u8>,
-    /// Only a writer with a thread of its own can wait.
-    throttle: Option<Throttle>,
+    throttle: Throttle,
+    /// Bytes that the throttle has not been asked about yet.
+    unthrottled_bytes: u64,
+    /// Only a writer with a thread of its own can wait by itself.
+    has_thread: bool,
 }
 
 /// Runs the writer until the log is closed.
 pub(crate) fn run(mut writer: Writer) {
-    writer.throttle = Some(Throttle::new(writer.shared.options.throttle_bytes));
+    writer.has_thread = true;
     while let Some(commands) = writer.next_commands() {
         writer.turn(commands);
     }
@@ -138,6 +141,7 @@ impl Writer {
             index.groups.keys().map(|group| (*group, LogTail::of(&index, *group))).chain(deleted).collect()
         };
         Self {
+            throttle: Throttle::new(shared.options.throttle_bytes),
             shared,
             active: None,
             tails,
@@ -149,7 +153,8 @@ impl Writer {
             large: None,
             resumed: VecDeque::new(),
             scratch: Vec::new(),
-            throttle: None,
+            unthrottled_bytes: 0,
+            has_thread: false,
         }
     }
 
@@ -599,11 +604,20 @@ impl Writer {
     }
 
     fn wait_for_disk(&mut self, written_bytes: u64) {
-        let (Some(throttle), stats) = (&mut self.throttle, &self.shared.stats) else { return };
-        if let Some(wait) = throttle.wait_after(written_bytes, stats.unsynced_bytes.get(), Instant::now()) {
-            stats.throttle_latency.record(wait);
+        self.unthrottled_bytes += written_bytes;
+        if self.has_thread
+            && let Some(wait) = self.throttle_delay(Instant::now())
+        {
             std::thread::sleep(wait);
         }
+    }
+
+    /// How long to wait after the writes since the last call.
+    pub(crate) fn throttle_delay(&mut self, now: Instant) -> Option<Duration> {
+        let (bytes, stats) = (std::mem::take(&mut self.unthrottled_bytes), &self.shared.stats);
+        let wait = self.throttle.wait_after(bytes, stats.unsynced_bytes.get(), now)?;
+        stats.throttle_latency.record(wait);
+        Some(wait)
     }
 
     /// Runs the completions that wait for the page cache and hands the others to the syncer.

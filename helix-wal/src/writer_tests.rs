@@ -23,7 +23,7 @@ fn write(wal: &Wal, index: u64) -> Vec<(u64, u64)> {
         HousekeeperJob::Writeback { position, len, .. } => Some((position, len)),
         _ => None,
     };
-    std::iter::from_fn(|| wal.shared().take_job()).filter_map(range).collect()
+    std::iter::from_fn(|| wal.shared().take_job(|_| true)).filter_map(range).collect()
 }
 
 #[test]

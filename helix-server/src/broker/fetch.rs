@@ -103,7 +103,11 @@ fn read_wal(
         let data = matches!(record.kind, RecordKind::Entry { tag } if tag == EntryTag::Data as u8);
         // The log now begins after `offset`. Later records must not be returned as if they were the requested
         // ones.
-        if data && out.bytes == 0 && record.base_offset.0 > offset as u64 && !planted("removed-while-read") {
+        if data
+            && out.bytes == 0
+            && record.base_offset.0 > offset as u64
+            && !planted("later-records-returned")
+        {
             return Ok(out);
         }
         if data && !slices::take_batches(&record.payload, offset, max_bytes, at_least_one, &mut out) {
@@ -115,4 +119,48 @@ fn read_wal(
     // to read.
     out.cut = reached < high_watermark as u64;
     Ok(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use helix_raft::{Body, Entry, GroupId, Index, Term};
+    use helix_wal::disk::FaultyDisk;
+    use helix_wal::{Durability, Offset, Payload, Record, WalOptions};
+
+    use super::*;
+    use crate::entry::{self, Command};
+    use crate::partition::batch::testing::BatchBuilder;
+
+    /// A follower's log is replaced on disk before its readers learn the new log start.
+    #[test]
+    fn a_read_that_the_log_start_has_overtaken_returns_no_later_records() {
+        let options = WalOptions { segment_bytes: 1 << 16, ..WalOptions::default() };
+        let (wal, _) = Wal::open_stepped(Arc::new(FaultyDisk::new(1)), options).unwrap();
+        let append = |record| {
+            wal.append(vec![record], Durability::PageCache, Result::unwrap);
+            wal.step_until_idle();
+        };
+        let record = |offset: u64| {
+            let payload =
+                Payload::from_chunks(vec![BatchBuilder::new().base_offset(offset as i64).records(1).build()]);
+            let command = Command {
+                offset_count: 1,
+                ..Command::without_offsets(EntryTag::Data, Offset(offset), payload)
+            };
+            let entry = Entry {
+                index: Index(offset + 1),
+                term: Term(1),
+                prev_term: Term(offset.min(1)),
+                body: Body::Data(command),
+            };
+            entry::to_record(GroupId(1), &entry, Offset(offset))
+        };
+        let bytes_at = |offset| read_wal(&wal, GroupId(1), offset, 2, 1 << 20, true).unwrap().bytes;
+        append(record(0));
+        append(record(1));
+        assert!(bytes_at(0) > bytes_at(1));
+        append(Record { kind: RecordKind::Snapshot, base_offset: Offset(1), offset_count: 0, ..record(0) });
+        assert!(bytes_at(1) > 0);
+        assert_eq!(bytes_at(0), 0);
+    }
 }

@@ -17,7 +17,7 @@ use super::commands::{
 };
 use super::placement;
 use super::registration::{Disk, NodeDetails};
-use super::takeovers::Takeovers;
+use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::ids::NodeId;
 use crate::levels::Levels;
@@ -100,7 +100,7 @@ pub struct ClusterImage {
     /// Quotas; none below level 4.
     pub(super) quotas: Arc<QuotaTable>,
     /// None below level 5.
-    pub(super) takeovers: Arc<Takeovers>,
+    pub(super) takeovers: Takeovers,
 }
 
 impl ClusterImage {
@@ -188,6 +188,11 @@ impl ClusterImage {
     /// The quotas of clients.
     pub fn quotas(&self) -> &QuotaTable {
         &self.quotas
+    }
+
+    /// The last takeovers of partitions.
+    pub fn takeovers(&self) -> &Takeovers {
+        &self.takeovers
     }
 
     /// How the leader epochs of a partition are numbered.
@@ -311,8 +316,15 @@ impl ClusterImage {
 
     fn delete_topic(&mut self, topic_id: Uuid) -> CommandResult {
         let topic = self.topics.remove(topic_id).ok_or(CommandError::UnknownTopic)?;
-        self.forget_takeovers(&topic.partitions);
+        topic.partitions.iter().for_each(|partition| self.takeovers.forget(partition.group));
         Ok(CommandOutcome::Done)
+    }
+
+    fn take_over(&mut self, proposed: &ProposedTakeover) {
+        let topic = self.topics.get(proposed.topic_id);
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get(proposed.partition as usize)) {
+            self.takeovers.record(partition.group, &partition.target_replicas(), proposed);
+        }
     }
 
     fn alter_configs(&mut self, change: &ConfigChange) -> CommandResult {

@@ -5,7 +5,7 @@ use helix_raft::{Incarnation, ReplicaId};
 use super::commands::{BrokerRegistration, CommandError};
 use super::image::ClusterImage;
 use super::registration::not_supported;
-use crate::durable::founded::FoundedCluster;
+use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels, SupportedLevels};
 
@@ -81,14 +81,16 @@ pub(crate) fn highest(
     (!raised.is_empty()).then_some(raised)
 }
 
-/// Whether all founding nodes are registered and no disk has ever been used by an earlier process. Then there
-/// is no earlier release to go back to.
+/// Whether there is no earlier release to go back to: this one has founded the cluster and has not raised its level
+/// yet, or all founding nodes are registered and no disk has ever been used by an earlier process.
 pub(crate) fn is_new_cluster(image: &ClusterImage, founded: &FoundedCluster) -> bool {
-    founded.members.iter().all(|member| {
-        image
-            .broker(member.node)
+    let is_first_run = |member: &FoundingMember| {
+        let registered = image.broker(member.node);
+        registered
             .is_some_and(|broker| broker.replica == member.replica && broker.incarnation == Incarnation(1))
-    })
+    };
+    (founded.cluster.has_newer_defaults() && image.levels().helix() == Level::FIRST)
+        || founded.members.iter().all(is_first_run)
 }
 
 /// The disks that should hold the metadata: those of the founding nodes. From level 2 on the image lists
@@ -108,7 +110,7 @@ pub(crate) fn metadata_replicas(founded: &FoundedCluster, image: &ClusterImage) 
 mod tests {
     use super::*;
     use crate::controller::commands::{LevelChange, MetadataCommand};
-    use crate::durable::founded::FoundingMember;
+    use crate::env::Env;
     use crate::ids::ClusterId;
     use crate::levels::HELIX_VERSION;
 
@@ -166,13 +168,18 @@ mod tests {
     }
 
     #[test]
-    fn only_first_runs_make_a_new_cluster() {
+    fn a_cluster_is_new_until_an_earlier_release_may_have_run() {
         let member = |node| FoundingMember { node: NodeId(node), replica: ReplicaId(node as u64) };
         let founded =
             FoundedCluster { cluster: ClusterId::from_bytes([1; 16]), members: vec![member(1), member(2)] };
         assert!(is_new_cluster(&image(&[1, 1]), &founded));
         assert!(!is_new_cluster(&image(&[1]), &founded), "node 2 is not registered");
         assert!(!is_new_cluster(&image(&[1, 2]), &founded));
+        let of_this_release = FoundedCluster { cluster: Env::real().random_cluster_id(), ..founded };
+        assert!(
+            is_new_cluster(&image(&[1, 2]), &of_this_release),
+            "a node has restarted before the level was raised"
+        );
     }
 
     /// The founding record names the first disks for ever. If it were asked again, a replaced disk would

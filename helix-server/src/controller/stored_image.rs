@@ -259,7 +259,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         epochs_from_zero,
         access,
         quotas: quotas.into(),
-        takeovers: takeovers.into(),
+        takeovers,
         ..image
     }))
 }
@@ -358,7 +358,10 @@ mod tests {
 
     fn with_takeover() -> ClusterImage {
         let takeover = Takeover { term: Term(100_001), replica: ReplicaId(100), forced: true };
-        ClusterImage { takeovers: Arc::new([(GroupId(1), takeover)].into()), ..raised(Level::FIFTH) }
+        ClusterImage {
+            takeovers: Takeovers(Arc::new([(GroupId(1), takeover)].into())),
+            ..raised(Level::FIFTH)
+        }
     }
 
     #[test]

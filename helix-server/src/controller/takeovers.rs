@@ -10,10 +10,10 @@ use helix_raft::{GroupId, ReplicaId, Takeover, Term};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::image::{ClusterImage, PartitionImage};
-
-/// The last takeover of each partition that has had one.
-pub(super) type Takeovers = BTreeMap<GroupId, Takeover>;
+/// The last takeover of each partition that has had one. Copies share them until one changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Takeovers(pub(super) Arc<BTreeMap<GroupId, Takeover>>);
 
 /// A takeover, with the facts that it rests on. It is ignored if they no longer hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,38 +30,30 @@ pub struct ProposedTakeover {
     pub takeover: Takeover,
 }
 
-impl ClusterImage {
+impl Takeovers {
     /// The last takeover of a partition.
-    pub fn takeover(&self, group: GroupId) -> Option<Takeover> {
-        self.takeovers.get(&group).copied()
+    pub fn of(&self, group: GroupId) -> Option<Takeover> {
+        self.0.get(&group).copied()
     }
 
     /// The partitions that have had a takeover since `before`.
-    pub fn taken_over_since(&self, before: &Self) -> Vec<GroupId> {
-        if Arc::ptr_eq(&self.takeovers, &before.takeovers) {
+    pub fn since(&self, before: &Self) -> Vec<GroupId> {
+        if Arc::ptr_eq(&self.0, &before.0) {
             return Vec::new();
         }
-        let is_new = |group: &GroupId| self.takeover(*group) != before.takeover(*group);
-        self.takeovers.keys().copied().filter(is_new).collect()
+        self.0.keys().copied().filter(|group| self.of(*group) != before.of(*group)).collect()
     }
 
-    pub(super) fn take_over(&mut self, proposed: &ProposedTakeover) {
-        let topic = self.topics.get(proposed.topic_id);
-        let Some(partition) = topic.and_then(|topic| topic.partitions.get(proposed.partition as usize))
-        else {
-            return;
-        };
-        let previous = self.takeover(partition.group).map(|last| last.term);
-        if partition.target_replicas() == proposed.assigned && previous == proposed.previous {
-            Arc::make_mut(&mut self.takeovers).insert(partition.group, proposed.takeover);
+    /// Records a takeover of the partition with this group and these disks, if its facts still hold.
+    pub(super) fn record(&mut self, group: GroupId, assigned: &[ReplicaId], proposed: &ProposedTakeover) {
+        if assigned == proposed.assigned && self.of(group).map(|last| last.term) == proposed.previous {
+            Arc::make_mut(&mut self.0).insert(group, proposed.takeover);
         }
     }
 
-    pub(super) fn forget_takeovers(&mut self, deleted: &[PartitionImage]) {
-        for partition in deleted {
-            if self.takeovers.contains_key(&partition.group) {
-                Arc::make_mut(&mut self.takeovers).remove(&partition.group);
-            }
+    pub(super) fn forget(&mut self, group: GroupId) {
+        if self.0.contains_key(&group) {
+            Arc::make_mut(&mut self.0).remove(&group);
         }
     }
 }
@@ -70,6 +62,7 @@ impl ClusterImage {
 mod tests {
     use super::*;
     use crate::controller::commands::MetadataCommand;
+    use crate::controller::image::ClusterImage;
     use crate::controller::image::tests::topic;
     use crate::controller::registration::tests::node;
     use crate::levels::Level;
@@ -98,11 +91,14 @@ mod tests {
         let takeover = Takeover { replica: ReplicaId(200), ..first.takeover };
         let second = ProposedTakeover { takeover, ..first.clone() };
         image.apply(MetadataCommand::TakeOver(vec![first.clone(), second])).unwrap();
-        assert_eq!(image.takeover(group), Some(first.takeover));
-        assert_eq!((image.taken_over_since(&before), image.taken_over_since(&image)), (vec![group], vec![]));
+        assert_eq!(image.takeovers().of(group), Some(first.takeover));
+        assert_eq!(
+            (image.takeovers().since(before.takeovers()), image.takeovers().since(image.takeovers())),
+            (vec![group], vec![])
+        );
         image.apply(MetadataCommand::DeleteTopic { topic_id: first.topic_id }).unwrap();
         image.apply(MetadataCommand::TakeOver(vec![first])).unwrap();
-        assert_eq!(image.takeover(group), None);
+        assert_eq!(image.takeovers().of(group), None);
     }
 
     #[test]
@@ -110,6 +106,6 @@ mod tests {
         let (mut image, group, late) = proposed();
         image.apply(node(2, 201, 1, Level::FIFTH)).unwrap();
         image.apply(MetadataCommand::TakeOver(vec![late])).unwrap();
-        assert_eq!(image.takeover(group), None);
+        assert_eq!(image.takeovers().of(group), None);
     }
 }

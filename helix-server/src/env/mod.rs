@@ -21,6 +21,7 @@ use std::future::Future;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::thread::JoinHandle as ThreadHandle;
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use helix_wal::{OpenError, Recovered, Wal, WalOptions};
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument;
-use uuid::Uuid;
+use uuid::{Builder, Uuid, Version};
 
 use crate::config::HostPort;
 use crate::durable::layout::{DataDir, OpenDataDirError};
@@ -39,9 +40,11 @@ use crate::durable::state::BootId;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::VoteStore;
 use crate::ids::ClusterId;
+use crate::levels::Level;
 
 pub use observe::{Event, Observer};
 pub use real::OperatingSystem;
+pub use stepped::while_running;
 pub use transport::{PeerConnection, PeerListener, PeerStream, tcp_listener};
 
 /// The platform that a node runs on.
@@ -54,6 +57,11 @@ pub trait Platform: Send + Sync + 'static {
 
     /// The current boot of the machine, if known.
     fn boot(&self) -> Option<BootId>;
+
+    /// The memory that the process may use.
+    fn memory_bytes(&self) -> u64 {
+        memory::available_bytes()
+    }
 
     /// Opens and locks the data directory.
     ///
@@ -83,8 +91,10 @@ pub enum Work {
     WalWrite,
     /// Syncing the WAL.
     WalSync,
-    /// Preparing and sealing segments of the WAL.
+    /// Preparing, sealing or flushing segments of the WAL.
     WalHousekeeping,
+    /// Waiting for the disk, after the delay that the WAL's throttle has asked for.
+    WalThrottle,
     /// Storing terms and votes.
     Votes,
     /// Anything else that waits for the disk.
@@ -98,6 +108,14 @@ pub trait Stepper: Send + Sync + 'static {
 
     /// How long the next step of such work has to wait.
     fn pause_before(&self, work: Work) -> Duration;
+
+    /// Ready unless the process is paused. No task of the node runs meanwhile.
+    fn poll_running(&self, _context: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+
+    /// Chooses sizes of the WAL that no property can set as low as simulated records need.
+    fn tune_wal(&self, _options: &mut WalOptions) {}
 }
 
 /// Access to the platform for one node.
@@ -106,6 +124,7 @@ pub struct Env {
     platform: Arc<dyn Platform>,
     stepper: Option<Arc<dyn Stepper>>,
     observer: Option<Arc<dyn Observer>>,
+    newest: Level,
 }
 
 impl std::fmt::Debug for Env {
@@ -118,7 +137,7 @@ impl Env {
     /// The operating system.
     #[must_use]
     pub fn real() -> Self {
-        Self { platform: Arc::new(OperatingSystem), stepper: None, observer: None }
+        Self { platform: Arc::new(OperatingSystem), stepper: None, observer: None, newest: Level::NEWEST }
     }
 
     /// A simulated platform.
@@ -128,7 +147,7 @@ impl Env {
         stepper: Arc<dyn Stepper>,
         observer: Arc<dyn Observer>,
     ) -> Self {
-        Self { platform, stepper: Some(stepper), observer: Some(observer) }
+        Self { platform, stepper: Some(stepper), observer: Some(observer), newest: Level::NEWEST }
     }
 
     pub(crate) fn platform(&self) -> &dyn Platform {
@@ -148,12 +167,20 @@ impl Env {
     /// A random UUID (version 4).
     pub(crate) fn random_uuid(&self) -> Uuid {
         let (high, low) = (u128::from(self.random_u64()), u128::from(self.random_u64()));
-        uuid::Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
+        Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
+    }
+
+    /// The same for a node that acts as a release with this newest level, as tests of upgrades need.
+    pub(crate) fn of_release(self, newest: Level) -> Self {
+        Self { newest, ..self }
     }
 
     /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].
     pub(crate) fn random_cluster_id(&self) -> ClusterId {
-        ClusterId::random(|| uuid::Builder::from_custom_bytes(self.random_uuid().into_bytes()).into_uuid())
+        let version = if self.newest >= Level::FIFTH { Version::Custom } else { Version::Random };
+        ClusterId::random(|| {
+            Builder::from_bytes(self.random_uuid().into_bytes()).with_version(version).into_uuid()
+        })
     }
 
     /// Reports an event to the observer, if there is one.
@@ -183,7 +210,7 @@ impl Env {
     {
         let Some(stepper) = &self.stepper else { return runtime.spawn(task) };
         // The span names the node in the log, because simulated nodes share one thread.
-        let handle = runtime.spawn(task.in_current_span());
+        let handle = runtime.spawn(while_running(Arc::clone(stepper), Box::pin(task)).in_current_span());
         stepper.adopt(handle.abort_handle());
         handle
     }

@@ -79,6 +79,8 @@ pub enum Event<'a> {
         role: Role,
         /// The term.
         term: Term,
+        /// The leader of that term, if the replica knows it.
+        leader: Option<ReplicaId>,
     },
     /// The replica leads, has applied an entry of its own term, and serves clients.
     Serving {

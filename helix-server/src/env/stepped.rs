@@ -1,26 +1,41 @@
 //! Runs the writers of WAL and votes as tasks for simulations. Before each step they wait for as long as the
 //! [`Stepper`] says.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::ready;
 use std::time::Duration;
 
 use helix_wal::disk::Disk;
 use helix_wal::{OpenError, Recovered, Wal, WalOptions, WalTask};
 use tokio::sync::Notify;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::{Env, Stepper, Work};
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::VoteStore;
 
-const LARGE_RECORD_BYTES: usize = 16 << 10;
-
-/// The parts of the WAL that are notified of work. The background sync has its own timer.
-const PARTS: [(WalTask, Work); 3] = [
-    (WalTask::Writer, Work::WalWrite),
-    (WalTask::Syncer, Work::WalSync),
-    (WalTask::Housekeeper, Work::WalHousekeeping),
+/// The parts of the WAL that are notified of work, each with the task whose notifications it gets. The
+/// background sync has its own timer.
+const PARTS: [(WalTask, WalTask, Work); 5] = [
+    (WalTask::Writer, WalTask::Writer, Work::WalWrite),
+    (WalTask::Syncer, WalTask::Syncer, Work::WalSync),
+    (WalTask::Sealer, WalTask::Housekeeper, Work::WalHousekeeping),
+    (WalTask::Preparer, WalTask::Housekeeper, Work::WalHousekeeping),
+    (WalTask::Flusher, WalTask::Housekeeper, Work::WalHousekeeping),
 ];
+
+/// Runs `task` only while its simulated process is not paused.
+pub fn while_running<F: Future + Unpin>(
+    stepper: Arc<dyn Stepper>,
+    mut task: F,
+) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        ready!(stepper.poll_running(context));
+        Pin::new(&mut task).poll(context)
+    })
+}
 
 pub(super) fn open_wal(
     env: &Env,
@@ -28,22 +43,26 @@ pub(super) fn open_wal(
     disk: Arc<dyn Disk>,
     mut options: WalOptions,
 ) -> Result<(Wal, Recovered), OpenError> {
+    stepper.tune_wal(&mut options);
     let notifiers: [Arc<Notify>; PARTS.len()] = Default::default();
     let background_sync = Duration::from_millis(options.background_sync_ms.max(1));
     options.on_work = Some(Arc::new({
         let notifiers = notifiers.clone();
         move |part| {
-            for (notifier, _) in notifiers.iter().zip(PARTS).filter(|(_, (known, _))| *known == part) {
+            for (notifier, _) in notifiers.iter().zip(PARTS).filter(|(_, (_, told, _))| *told == part) {
                 notifier.notify_one();
             }
         }
     }));
-    // Simulated records are small: some of them go the way of large ones.
-    options.large_record_bytes = LARGE_RECORD_BYTES;
     let (wal, recovered) = Wal::open_stepped(disk, options)?;
-    for (notifier, (part, work)) in notifiers.into_iter().zip(PARTS) {
+    for (notifier, (part, _, work)) in notifiers.into_iter().zip(PARTS) {
         let wal = wal.clone();
-        env.spawn(step_when_notified(notifier, Arc::clone(stepper), work, move || wal.step(part)));
+        let step = move || {
+            let is_writer = part == WalTask::Writer;
+            let delay = || is_writer.then(|| wal.throttle_delay(Instant::now().into_std())).flatten();
+            wal.step(part).then(|| delay().unwrap_or_default())
+        };
+        env.spawn(step_when_notified(notifier, Arc::clone(stepper), work, step));
     }
     env.spawn(sync_in_background(wal.clone(), background_sync));
     Ok((wal, recovered))
@@ -54,15 +73,18 @@ pub(super) fn start_votes(env: &Env, stepper: &Arc<dyn Stepper>, store: VoteStor
     let notified = Arc::clone(&notifier);
     let writer = Arc::new(VoteWriter::stepped(store, move || notified.notify_one()));
     let stepped = Arc::clone(&writer);
-    env.spawn(step_when_notified(notifier, Arc::clone(stepper), Work::Votes, move || stepped.step()));
+    env.spawn(step_when_notified(notifier, Arc::clone(stepper), Work::Votes, move || {
+        stepped.step().then_some(Duration::ZERO)
+    }));
     writer
 }
 
+/// `step` returns how long to wait after it, or `None` if there was no work.
 async fn step_when_notified(
     notifier: Arc<Notify>,
     stepper: Arc<dyn Stepper>,
     work: Work,
-    step: impl Fn() -> bool,
+    step: impl Fn() -> Option<Duration>,
 ) {
     loop {
         notifier.notified().await;
@@ -71,8 +93,9 @@ async fn step_when_notified(
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            if !step() {
-                break;
+            let Some(delay) = step() else { break };
+            if !delay.is_zero() {
+                tokio::time::sleep(delay + stepper.pause_before(Work::WalThrottle)).await;
             }
         }
     }

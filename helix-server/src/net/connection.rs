@@ -140,6 +140,22 @@ pub(crate) async fn serve(
     }
 }
 
+/// Serves a client of a listener over any stream, as `serve` does once it has a socket without TLS.
+pub async fn serve_stream(
+    stream: impl AsyncRead + AsyncWrite,
+    services: Arc<Services>,
+    security: Arc<ListenerSecurity>,
+    stop: watch::Receiver<bool>,
+) {
+    let session = Session { listener: Arc::clone(&security.name), ..Session::default() };
+    let authentication = Authentication::new(&security.mechanisms);
+    let parts = ConnectionParts { services, security, authentication, log: Arc::default(), stop };
+    let (incoming, outgoing) = tokio::io::split(stream);
+    if let Err(error) = exchange(incoming, outgoing, parts, session).await {
+        debug!(%error, "connection lost");
+    }
+}
+
 /// What a connection shares with others.
 struct ConnectionParts {
     services: Arc<Services>,

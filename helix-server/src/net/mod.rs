@@ -2,7 +2,7 @@
 
 mod authentication;
 mod body;
-pub(crate) mod connection;
+pub mod connection;
 mod connection_log;
 pub mod direct;
 mod handshake;

@@ -15,6 +15,8 @@ use crate::durable::founded::FoundingMember;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
 use crate::shard::mailbox::ReplicaStatus;
 
+/// The command names the rest when it runs on their nodes.
+const MAX_NAMED_ELSEWHERE: usize = 100;
 const METADATA_BY_NAME: &str = "most disks with the metadata were replaced. If a volume is only not mounted, mount it. Otherwise use --metadata";
 
 /// Finds groups by name, and asks their shards.
@@ -35,7 +37,11 @@ impl Recovery {
         let member = self.member.get().and_then(|(me, broker)| Some((*me, broker.upgrade()?)));
         let (me, broker) = member.ok_or("the node doesn't know its groups yet: see /health/ready")?;
         let image = broker.image();
-        let selected = select(&image, &request.groups)?;
+        let selected =
+            select(&image, &request.groups).map_err(|unknown| match image.broker_of_replica(me) {
+                Some(_) => unknown,
+                None => format!("this node has not registered yet, so for it {unknown}: see /health/ready"),
+            })?;
         let hosted = Hosted::all(&image, me);
         let running = running_disks(&broker, &image);
         let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
@@ -61,7 +67,7 @@ impl Recovery {
                 reports.entry(group).and_modify(|report| report.forced = Some(outcome));
             }
         }
-        let elsewhere = waiting_elsewhere(&broker, &image, &request.groups, selected.as_ref(), &reports);
+        let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
     }
 }
@@ -100,25 +106,24 @@ fn running_disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaAssignment
     broker.parts.founded.members.iter().map(disk).collect()
 }
 
-/// Names the selected partitions of a topic that have no leader, and no open replica on this node.
+/// Names the first selected partitions that have no leader, and no open replica on this node.
 fn waiting_elsewhere(
     broker: &Broker,
     image: &ClusterImage,
-    selection: &Selection,
     selected: Option<&BTreeSet<GroupId>>,
     here: &BTreeMap<GroupId, GroupReport>,
 ) -> Vec<String> {
-    let (Selection::Topic { name, .. }, Some(selected)) = (selection, selected) else { return Vec::new() };
-    let waits = |group| {
-        selected.contains(&group) && !here.contains_key(&group) && broker.running_leader(group).is_none()
-    };
+    let is_selected = |group| selected.is_none_or(|selected| selected.contains(&group));
+    let waits =
+        |group| is_selected(group) && !here.contains_key(&group) && broker.running_leader(group).is_none();
     let partitions =
-        image.topic_named(name).into_iter().flat_map(|topic| topic.partitions.iter().enumerate());
-    let waiting = partitions.filter(|(_, partition)| waits(partition.group)).map(|(number, partition)| {
+        image.topics().flat_map(|topic| (0..).zip(&topic.partitions).map(|one| (&topic.name, one)));
+    let waiting = partitions.filter(|(_, (_, partition))| waits(partition.group));
+    let lines = waiting.take(MAX_NAMED_ELSEWHERE).map(|(name, (number, partition)): (_, (u32, _))| {
         let nodes: Vec<String> = partition.replicas.iter().map(|place| place.node.to_string()).collect();
         format!("{name}-{number}: waits for a leader; run this command on node {}", nodes.join(" or "))
     });
-    waiting.collect()
+    lines.collect()
 }
 
 fn select(image: &ClusterImage, selection: &Selection) -> Result<Option<BTreeSet<GroupId>>, String> {

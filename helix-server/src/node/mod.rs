@@ -94,6 +94,7 @@ pub async fn run_with(
     config: ServerConfig,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), NodeError> {
+    let env = env.of_release(config.levels.newest());
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;
     let security = Arc::new(Security::open(&config, unix_s(&env))?);

@@ -19,8 +19,9 @@ use crate::controller::commands::{LevelChange, METADATA_GROUP, MetadataCommand};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::durable::founded::FoundedCluster;
-use crate::ids::ReplicaId;
-use crate::levels::Levels;
+use crate::ids::{Index, ReplicaId};
+use crate::levels::{Level, Levels};
+use crate::watch;
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,6 +37,7 @@ pub(super) struct LevelRaiser {
     cluster: ClusterLink,
     controller: Controller,
     founded: Arc<FoundedCluster>,
+    applied: watch::Receiver<Index>,
 }
 
 impl LevelRaiser {
@@ -48,6 +50,7 @@ impl LevelRaiser {
             cluster: engine.cluster.clone(),
             controller: engine.controller.clone(),
             founded: Arc::clone(&broker.parts.founded),
+            applied: engine.metadata_applied.clone(),
         }
     }
 
@@ -55,9 +58,15 @@ impl LevelRaiser {
     pub(super) async fn run(self) {
         let mut possible: Option<(Levels, Instant)> = None;
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
-        let nodes = self.cluster.all_nodes();
+        let (nodes, mut applied) = (self.cluster.all_nodes(), self.applied.clone());
         loop {
-            checks.tick().await;
+            // A new cluster raises its level as soon as its last node registers.
+            let is_first = self.image.load().levels().helix() == Level::FIRST;
+            tokio::select! {
+                biased;
+                _ = checks.tick() => {}
+                Ok(()) = applied.changed(), if is_first => {}
+            }
             let image = self.image.load_full();
             let supported_by = |node| self.cluster.supported_by(node);
             let Some(highest) = levels::highest(&image, &nodes, &self.config.levels, supported_by) else {
@@ -87,6 +96,8 @@ impl LevelRaiser {
         let command = MetadataCommand::SetLevels(LevelChange { levels, voters });
         if let Err(error) = self.controller.submit(command, SUBMIT_TIMEOUT).await {
             warn!(%error, "the feature levels were not raised; trying again");
+            // The refused command has changed the index that wakes this task.
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }

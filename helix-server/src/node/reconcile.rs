@@ -268,7 +268,7 @@ impl Reconciler {
         }
         let changes = image.topics_changed_since(&present.compared);
         // This comes first, so that new target replicas of the same group follow it.
-        for group in image.taken_over_since(&present.compared) {
+        for group in image.takeovers().since(present.compared.takeovers()) {
             let requested = present.created.get(&group);
             difference.reassign.extend(requested.map(|requested| (group, requested.replicas.clone())));
         }

@@ -18,7 +18,7 @@ use crate::durable::state_file::{self, StartError, StateFile, SyncedChangeError}
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::{LoadedVotes, OpenVotesError, VoteStore};
 use crate::entry::ToRaft;
-use crate::env::{Env, memory};
+use crate::env::Env;
 use crate::ops::fatal::Fatal;
 use crate::shard::Shards;
 
@@ -147,14 +147,15 @@ fn wal_options(
     shards: &Shards,
     fatal: &Fatal,
 ) -> WalOptions {
+    let memory_bytes = env.platform().memory_bytes();
     let (env, fatal, shards) = (env.clone(), fatal.clone(), shards.clone());
     WalOptions {
         segment_bytes: config.broker.wal_segment_bytes,
         background_sync_ms: config.broker.background_sync_ms(),
         background_sync_bytes: config.broker.wal_background_sync_bytes,
-        throttle_bytes: config.broker.throttle_bytes(memory::available_bytes()),
+        throttle_bytes: config.broker.throttle_bytes(memory_bytes),
         // The rest is for other programs, and for old records that readers load from disk.
-        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or_else(|| memory::available_bytes() / 4),
+        page_cache_bytes: config.broker.wal_page_cache_bytes.unwrap_or(memory_bytes / 4),
         footer_cache_bytes: config.broker.memory().index_cache_bytes as u64,
         read_cache_bytes: config.broker.memory().read_cache_bytes as u64,
         keep_unread_pages: config.broker.wal_page_cache_bytes.is_some(),

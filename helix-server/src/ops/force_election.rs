@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::admin_client::NodeAddress;
+use crate::ids::METADATA_GROUP;
 
 /// The path of the request.
 pub const RECOVER_PATH: &str = "/admin/recover";
@@ -18,6 +19,10 @@ pub const RECOVER_PATH: &str = "/admin/recover";
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two checks of these elections.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+const TAKEOVER_ADVICE: &str = "If a volume is only not mounted, mount it. Otherwise use `--force` on the node whose \
+    log ends highest (term first, then index): its replica continues alone, and records that only other disks have are \
+    lost, newer ones too. If all logs are empty, `--force --topic NAME` starts the partition again empty.";
 
 /// The groups that a request is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,12 +200,16 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
         writeln!(out, "{line}")?;
     }
     let waiting = response.groups.iter().filter(|report| report.waits()).count();
-    if waiting == 0 && !response.elsewhere.is_empty() {
-        return Ok(false);
-    }
     if waiting == 0 {
-        writeln!(out, "none of {} group(s) waits for a leader", response.groups.len())?;
-        return Ok(true);
+        match response.groups.len() {
+            0 => writeln!(out, "this node has no replica of these partitions")?,
+            count => writeln!(out, "none of {count} group(s){} waits for a leader", here(&response))?,
+        }
+        return Ok(is_done(request, &response));
+    }
+    if !request.force && response.groups.iter().any(|report| report.needs_takeover) {
+        writeln!(out, "{TAKEOVER_ADVICE}")?;
+        return Ok(false);
     }
     if !request.force {
         writeln!(
@@ -234,11 +243,12 @@ fn await_leaders(
             forced = address.request(RECOVER_PATH, request).map_err(io::Error::other)?;
         }
         if waiting.is_empty() {
-            let is_whole = response.elsewhere.is_empty();
-            writeln!(out, "every group{} has a leader", if is_whole { "" } else { " on this node" })?;
-            return Ok(is_whole);
+            writeln!(out, "every group{} has a leader", here(&response))?;
+            return Ok(is_done(request, &response));
         }
-        if waiting.iter().all(|report| is_hopeless(report, &forced)) {
+        let is_blocked =
+            |report: &&GroupReport| report.group == METADATA_GROUP.0 && is_hopeless(report, &forced);
+        if waiting.iter().any(is_blocked) || waiting.iter().all(|report| is_hopeless(report, &forced)) {
             writeln!(out, "{} group(s) still wait for a leader, for the reasons above", waiting.len())?;
             return Ok(false);
         }
@@ -249,13 +259,24 @@ fn await_leaders(
             writeln!(
                 out,
                 "{} group(s) still wait for a leader: too few of their voters are running, or \
-                 another replica's log ends higher; if so, force the election there",
+                 another replica's log ends higher; if so, force the election there. If the metadata has no \
+                 leader, force that first",
                 waiting.len()
             )?;
             return Ok(false);
         }
         std::thread::sleep(CHECK_INTERVAL);
     }
+}
+
+/// Limits a sentence to this node if partitions wait on others.
+const fn here(response: &RecoverResponse) -> &'static str {
+    if response.elsewhere.is_empty() { "" } else { " on this node" }
+}
+
+/// Whether the request is fulfilled once all its groups on this node have leaders. `--all` means no others.
+fn is_done(request: &RecoverRequest, response: &RecoverResponse) -> bool {
+    response.elsewhere.is_empty() || request.groups == Selection::All
 }
 
 /// Whether a group's takeover was refused, so that waiting doesn't help.

@@ -18,7 +18,9 @@ impl Shard {
     /// A replica's role has changed. If it no longer leads, it stops serving clients at once.
     pub(super) fn on_role_changed(&mut self, group: GroupId, change: RoleChange) {
         debug!(%group, role = ?change.role, term = %change.term, leader = ?change.leader, "role changed");
-        self.context.env.show(group, &Event::Role { role: change.role, term: change.term });
+        self.context
+            .env
+            .show(group, &Event::Role { role: change.role, term: change.term, leader: change.leader });
         if change.role == Role::Candidate {
             self.context.metrics.election_started();
         }

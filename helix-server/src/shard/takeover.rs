@@ -9,7 +9,7 @@ impl Shard {
     /// Applies the last takeover of a group. Returns whether this replica has yet to store it, and then keeps
     /// the group among those that change their members, so that a failed write is tried again.
     pub(super) fn follow_takeover(&mut self, group: GroupId) -> bool {
-        let takeover = self.context.image.load().takeover(group);
+        let takeover = self.context.image.load().takeovers().of(group);
         let is_under_way = takeover.is_some_and(|takeover| self.raft.follow_takeover(group, takeover));
         if is_under_way {
             self.reconfiguring.insert(group);

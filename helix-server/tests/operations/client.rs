@@ -1,13 +1,12 @@
 //! A client of one node, for the first partition of topics.
 
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, DescribeQuorumRequest,
-    DescribeQuorumResponse, InitProducerIdRequest, InitProducerIdResponse, ListOffsetsRequest,
-    ListOffsetsResponse, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
+    ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, InitProducerIdRequest,
+    InitProducerIdResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+    ProduceRequest, ProduceResponse, TopicName,
 };
 use kafka_protocol::records::Record;
 use tokio::net::TcpStream;
@@ -82,21 +81,6 @@ impl Client {
             call(&mut self.connection, ApiKey::ListOffsets, 5, &request).await;
         let partition = &response.topics[0].partitions[0];
         if partition.error_code == 0 { Ok(partition.offset) } else { Err(partition.error_code) }
-    }
-
-    /// Whether the metadata group has this many voters, which have all its entries, and no learners.
-    pub(crate) async fn has_voters(&mut self, count: usize) -> Option<()> {
-        let topic = TopicData::default()
-            .with_topic_name(TopicName("__cluster_metadata".into()))
-            .with_partitions(vec![PartitionData::default()]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let response: DescribeQuorumResponse =
-            call(&mut self.connection, ApiKey::DescribeQuorum, 1, &request).await;
-        let quorum = response.topics.first()?.partitions.first()?;
-        let whole =
-            quorum.current_voters.iter().filter(|voter| voter.log_end_offset >= quorum.high_watermark);
-        (whole.count() == count && quorum.current_voters.len() == count && quorum.observers.is_empty())
-            .then_some(())
     }
 
     pub(crate) async fn producer_id(&mut self) -> Option<i64> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
@@ -25,8 +25,14 @@ pub(crate) struct Node {
     process: Child,
 }
 
+/// The file beside the data directories that nodes preload, if it exists.
+const PRELOAD: &str = "preload.so";
+
 fn spawn(arguments: &[String], directory: &Path) -> Child {
-    program(&[]).args(arguments).arg("--data-dir").arg(directory).stderr(Stdio::null()).spawn().unwrap()
+    let mut command = program(&[]);
+    command
+        .envs(Some(directory.with_file_name(PRELOAD)).filter(|it| it.exists()).map(|it| ("LD_PRELOAD", it)));
+    command.args(arguments).arg("--data-dir").arg(directory).stderr(Stdio::null()).spawn().unwrap()
 }
 
 impl Node {
@@ -68,14 +74,34 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts a node for each line of settings, which spaces separate, and waits until all know each other.
     pub(crate) async fn start(settings: &[&str]) -> Self {
-        let (files, cut) = (tempfile::tempdir().unwrap(), watch::Sender::default());
+        Self::start_in(tempfile::tempdir().unwrap(), "127.0.0.1", settings).await
+    }
+
+    /// The same for nodes that know each other by a name whose look-up takes two seconds.
+    pub(crate) async fn with_slow_names(settings: &[&str]) -> Self {
+        let files = tempfile::tempdir().unwrap();
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operations/slow_names.c");
+        let compiled = Command::new("cc")
+            .args(["-shared", "-fPIC", source, "-ldl", "-o"])
+            .arg(files.path().join(PRELOAD))
+            .status();
+        assert!(compiled.unwrap().success());
+        Self::start_in(files, "slow.test", settings).await
+    }
+
+    async fn start_in(files: TempDir, host: &str, settings: &[&str]) -> Self {
+        let cut = watch::Sender::default();
         let peer_addresses: Vec<String> = settings.iter().map(|_| free_address()).collect();
         let mut nodes = Vec::new();
         for (id, settings) in (0..).zip(settings) {
             let mut peers = Vec::new();
             for (other, address) in (0..).zip(&peer_addresses) {
                 let link = [id.min(other), id.max(other)];
-                let way = if other == id { address.clone() } else { relay(address, link, &cut).await };
+                let way = if other == id {
+                    address.clone()
+                } else {
+                    relay(address, link, &cut).await.replace("127.0.0.1", host)
+                };
                 peers.push(format!("{other}@{way}"));
             }
             let (addresses, http) = ([free_address(), free_address()], free_address());

@@ -69,7 +69,8 @@ async fn one_replica_starts_again_empty_only_if_the_operator_names_its_topic() {
 
 #[tokio::test]
 async fn a_disk_that_has_been_away_needs_force_and_gives_way_to_a_longer_log() {
-    let mut cluster = Cluster::start(&[NODE; 3]).await;
+    // With five nodes, the metadata keeps its majority while two disks change.
+    let mut cluster = Cluster::start(&[NODE; 5]).await;
     cluster.nodes[0].client().await.create("two", &[1, 2]).await;
     assert_eq!(write(&cluster, "two").await, 1);
     cluster.mount(1, "blank");
@@ -80,7 +81,6 @@ async fn a_disk_that_has_been_away_needs_force_and_gives_way_to_a_longer_log() {
     cluster.mount(1, "first");
     drop(cluster.nodes[1].client().await);
     let force = ["--force", "--topic", "two"];
-    until("a whole metadata group", async || cluster.nodes[0].client().await.has_voters(3).await).await;
     cluster.mount(2, "blank");
     cluster.cut(&[]);
     assert!(!recover(&cluster, 2, &force, "the replica on node 1 holds more").await);

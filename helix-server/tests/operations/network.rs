@@ -91,3 +91,11 @@ async fn the_command_says_that_two_replicas_need_both_nodes() {
     let [two, three] = tokio::task::spawn_blocking(|| ["2", "3"].map(create)).await.unwrap();
     assert!(two.contains("needs both") && !three.contains("needs both"), "{two} {three}");
 }
+
+#[tokio::test]
+async fn nodes_find_each_other_through_a_slow_name_server() {
+    let cluster = Cluster::with_slow_names(&["listeners=PLAINTEXT://{0}"; 3]).await;
+    let mut client = cluster.nodes[0].client().await;
+    client.create("far", &[0, 1, 2]).await;
+    until("a write", async || (client.produce("far", 10).await == 0).then_some(())).await;
+}

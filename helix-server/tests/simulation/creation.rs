@@ -7,12 +7,8 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 use tokio::time::Instant;
 
-use crate::clients::admin;
 use crate::clients::call::topic_name;
-use crate::clients::ledger::Ledger;
-use crate::network::LinkConditions;
-use crate::plan::Plan;
-use crate::world::World;
+use crate::scripted;
 
 const TOPICS: usize = 50;
 /// The shortest time after which a candidate repeats its vote requests: three ticks of the shards.
@@ -20,14 +16,7 @@ const REPEAT: Duration = Duration::from_millis(150);
 
 /// Creates many topics in one request, and returns how long it took until all had leaders.
 async fn create_many(seed: u64) -> Duration {
-    let conditions = LinkConditions { delay_ms: 1, ..LinkConditions::default() };
-    let mut plan = Plan { nodes: 3, conditions, ..Plan::new(seed, 0) };
-    let mut world = World::new(&mut plan);
-    world.machines.iter_mut().for_each(|machine| machine.start());
-    let ledger = Ledger::new(std::sync::Arc::clone(&world.witness));
-    admin::create(&world.nodes, &ledger, "first", 3, 3).await;
-    // The first heartbeats of new nodes need a moment to agree on the leaders.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let world = scripted::calm_cluster(seed).await;
     let topic = |number| {
         CreatableTopic::default()
             .with_name(topic_name(&format!("many-{number}")))
@@ -48,9 +37,7 @@ async fn create_many(seed: u64) -> Duration {
 #[test]
 fn new_partitions_need_no_repeated_vote_requests() {
     for seed in 0..2 {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        let took =
-            runtime.expect("a runtime without IO needs nothing from the system").block_on(create_many(seed));
+        let took = scripted::block_on(create_many(seed));
         assert!(took < REPEAT, "seed {seed}: {took:?}");
     }
 }

@@ -1,12 +1,15 @@
 //! The program of `scripts/simulate`: runs schedules for a given time.
 
 mod clients;
+mod crowd;
 mod explore;
 mod faults;
 mod machine;
 mod network;
 mod plan;
+mod process;
 mod replay;
+mod sizes;
 mod witness;
 mod world;
 
@@ -25,6 +28,9 @@ use world::Outcome;
 
 /// Without a terminal, a line reports the progress this often.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// This many schedules must reach every path that is counted.
+const ENOUGH_SCHEDULES: u64 = 500;
 
 /// Simulates a cluster of production nodes.
 #[derive(Debug, Parser)]
@@ -71,7 +77,11 @@ fn main() -> ExitCode {
     for (seed, broken) in &summary.broken {
         println!("seed {seed}: {broken}\n    scripts/simulate --seed {seed} --steps {}", arguments.steps);
     }
-    verdict(summary.broken.is_empty())
+    let missing = if summary.schedules < ENOUGH_SCHEDULES { Vec::new() } else { summary.seen.missing() };
+    if !missing.is_empty() {
+        println!("no schedule reaches {missing:?}");
+    }
+    verdict(summary.broken.is_empty() && missing.is_empty())
 }
 
 /// Prints for `scripts/planted` how many schedules and seconds it takes to find a violation, and which one.

@@ -40,7 +40,7 @@ impl Summary {
         self.steps += outcome.steps;
         self.acknowledged += outcome.acknowledged;
         self.simulated += outcome.simulated;
-        self.seen += outcome.seen;
+        self.seen.add(&outcome.seen);
         self.broken.extend(outcome.verdict.map(|verdict| (seed, verdict)));
     }
 }

@@ -23,6 +23,7 @@ enum Later {
     PowerUp(Place),
     Kill(Place),
     LosePower(Place),
+    Resume(Place),
     HealNetwork,
     SlowDisk(Place),
     RepairDisk(Place),
@@ -37,6 +38,8 @@ pub(crate) enum Fault {
     Power,
     PowerEverywhere,
     Restart,
+    /// The process stops for a while, and then continues as if nothing had happened.
+    Pause,
     Cut,
     CutOneWay,
     Isolate,
@@ -84,11 +87,29 @@ pub(crate) const FAULTS: &[(Fault, u32)] = &[
     (Fault::Damage, 4),
     (Fault::Clock, 3),
     (Fault::Release, 6),
+    (Fault::Pause, 6),
+    (Fault::DiskReturns, 15),
+    (Fault::Operator, 15),
 ];
 
-/// Added to [`FAULTS`] in schedules with few replicas.
-const WITH_FEW_REPLICAS: &[(Fault, u32)] =
-    &[(Fault::DiskLost, 20), (Fault::DiskReturns, 15), (Fault::Operator, 15)];
+impl Fault {
+    pub(crate) const fn needs_few_replicas(self) -> bool {
+        matches!(self, Self::DiskReturns | Self::Operator)
+    }
+}
+
+/// The faults of a schedule in which `focus` is the most frequent one.
+pub(crate) fn weights(focus: Fault, few_replicas: bool) -> Vec<(Fault, u32)> {
+    let weight = |&(fault, usual): &(Fault, u32)| match fault {
+        _ if fault == focus => (fault, 40),
+        // Nothing can repair a single replica.
+        Fault::Damage if few_replicas => (fault, 0),
+        Fault::DiskLost if few_replicas => (fault, 25),
+        _ if fault.needs_few_replicas() && !few_replicas => (fault, 0),
+        _ => (fault, usual),
+    };
+    FAULTS.iter().map(weight).collect()
+}
 
 /// Injects faults and ends them.
 pub(crate) struct Faults {
@@ -111,19 +132,13 @@ pub(crate) struct Faults {
 
 impl Faults {
     pub(crate) fn new(plan: &Plan) -> Self {
-        let mut kinds = plan.faults.to_vec();
-        if plan.few_replicas.is_some() && plan.faults == FAULTS {
-            // Nothing can repair a single replica.
-            kinds.retain(|(fault, _)| *fault != Fault::Damage);
-            kinds.extend(WITH_FEW_REPLICAS);
-        }
         Self {
             random: plan.random.clone(),
             pause_ms: plan.pause_ms,
             synced: plan.synced,
             harsh: plan.harsh,
             mixes_releases: plan.releases.is_some(),
-            kinds,
+            kinds: plan.faults.clone(),
             forced_up_to: plan.few_replicas.map_or(0, |few| few.forced_up_to),
             later: Vec::new(),
             lost_disk: None,
@@ -157,6 +172,7 @@ impl Faults {
         world.network.set_conditions(crate::network::LinkConditions { delay_ms: 2, ..Default::default() });
         for place in 0..world.machines.len() {
             let machine = &mut world.machines[place];
+            machine.resume();
             machine.set_slow_disk(0);
             machine.repair_disks();
             if machine.is_stuck() || world.witness.has_failed(place) {
@@ -225,6 +241,7 @@ impl Faults {
                     self.in_ms(1000, Later::Start(place));
                 }
                 Later::LosePower(place) => self.lose_power(world, place),
+                Later::Resume(place) => world.machines[place].resume(),
                 Later::HealNetwork => world.network.heal(),
                 Later::SlowDisk(place) => world.machines[place].set_slow_disk(0),
                 Later::RepairDisk(place) => world.machines[place].repair_disks(),
@@ -266,6 +283,10 @@ impl Faults {
             Fault::Restart => {
                 world.machines[place].ask_to_stop();
                 // `reap` restarts it.
+            }
+            Fault::Pause => {
+                world.machines[place].pause();
+                self.in_ms(4000, Later::Resume(place));
             }
             Fault::Cut | Fault::CutOneWay | Fault::Isolate | Fault::Flap | Fault::SlowLink => {
                 self.disturb_links(world, fault, place);

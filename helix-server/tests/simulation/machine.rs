@@ -5,15 +5,15 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use helix_raft::GroupId;
 use helix_server::api::Services;
 use helix_server::config::{HostPort, ServerConfig};
 use helix_server::durable::file_system::FileSystem;
 use helix_server::durable::layout::{DataDir, OpenDataDirError, STATE_FILE};
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState};
-use helix_server::env::{Env, PeerListener, PeerStream, Platform, Stepper, Work};
+use helix_server::env::{Env, PeerListener, PeerStream, Platform, Stepper};
 use helix_server::levels::{Level, SupportedLevels};
 use helix_server::node::listeners::{ListenError, Listeners};
 use helix_server::node::{self, NodeError};
@@ -25,17 +25,20 @@ use helix_wal::disk::{Crash, Disk, FaultyDisk};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngCore, SeedableRng};
-use tokio::task::{AbortHandle, JoinHandle};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::clients::call::Endpoint;
+use super::clients::call::{Endpoint, Port};
 use super::network::{Network, Place};
-use super::witness::{Witness, WitnessOf};
+use super::process::{Delays, Process};
+use super::sizes::Sizes;
+use super::witness::{self, Witness, WitnessOf};
 
 /// This many bytes at the end of the newest segment may not be synced, or not be known to be: they were
 /// written during one sync, which is slow at times. No frame among them proves that the sync is done.
 const UNCERTAIN_BYTES: usize = 512 << 10;
+const MEMORY_BYTES: u64 = 1 << 30;
 /// A time in 2027.
 const EPOCH_MS: i64 = 1_800_000_000_000;
 
@@ -100,6 +103,10 @@ impl Platform for Hardware {
         Some(*self.boot.lock())
     }
 
+    fn memory_bytes(&self) -> u64 {
+        MEMORY_BYTES
+    }
+
     fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
         let failed = |source| OpenDataDirError::Io { action: "lock", path: path.to_owned(), source };
         let lock = self.root().lock("lock").map_err(failed)?;
@@ -121,6 +128,8 @@ impl Platform for Hardware {
 }
 
 struct SimListeners {
+    process: Arc<Process>,
+    witness: Arc<Witness>,
     hardware: Arc<Hardware>,
 }
 
@@ -145,46 +154,20 @@ impl Listeners for SimListeners {
     fn serve_kafka(
         &mut self,
         services: Arc<Services>,
-        _security: &Security,
+        security: &Security,
         mut stop: watch::Receiver<bool>,
     ) -> Result<BoxFuture<'static, ()>, ListenError> {
         let endpoint = self.hardware.broker.clone();
+        let image = services.broker.image();
+        let next = (0..).map(GroupId).find(|group| !image.was_allocated(*group)).expect("ids remain");
+        self.witness.serves(self.hardware.place, next);
+        let (security, process) = (Arc::clone(&security.listeners()[0]), Arc::clone(&self.process));
+        let port = Port { services, security, process, stop: stop.clone() };
         Ok(Box::pin(async move {
-            endpoint.send_replace(Some(services));
+            endpoint.send_replace(Some(Arc::new(port)));
             let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
             endpoint.send_replace(None);
         }))
-    }
-}
-
-/// The tasks of one process, and the delays of its disk.
-struct Process {
-    tasks: Mutex<Vec<AbortHandle>>,
-    random: Mutex<SmallRng>,
-    slow_disk_ms: Arc<AtomicU64>,
-    steps: Arc<AtomicU64>,
-}
-
-impl Stepper for Process {
-    fn adopt(&self, task: AbortHandle) {
-        let mut tasks = self.tasks.lock();
-        if tasks.len() >= 256 && tasks.len().is_power_of_two() {
-            tasks.retain(|task| !task.is_finished());
-        }
-        tasks.push(task);
-    }
-
-    fn pause_before(&self, work: Work) -> Duration {
-        self.steps.fetch_add(1, Ordering::Relaxed);
-        let mut random = self.random.lock();
-        let base_ms = match work {
-            Work::WalWrite | Work::Blocking => random.random_range(0..12_u64).saturating_sub(9),
-            Work::WalSync | Work::Votes => random.random_range(0..8_u64).saturating_sub(3),
-            Work::WalHousekeeping => random.random_range(0..5),
-        };
-        let slow_ms = self.slow_disk_ms.load(Ordering::Relaxed);
-        let more_ms = if slow_ms == 0 { 0 } else { random.random_range(0..=slow_ms) };
-        Duration::from_millis(base_ms + more_ms)
     }
 }
 
@@ -213,8 +196,8 @@ pub(crate) struct Machine {
     running: Option<Running>,
     /// The disk that the machine had before, if that may come back.
     away: Option<Volume>,
-    slow_disk_ms: Arc<AtomicU64>,
-    steps: Arc<AtomicU64>,
+    delays: Arc<Delays>,
+    sizes: Sizes,
     starts: u64,
     seed: u64,
     bad_disk: bool,
@@ -222,7 +205,14 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(seed: u64, network: Network, config: ServerConfig, witness: Arc<Witness>) -> Self {
+    pub(crate) fn new(
+        seed: u64,
+        network: Network,
+        mut config: ServerConfig,
+        sizes: Sizes,
+        witness: Arc<Witness>,
+    ) -> Self {
+        sizes.configure(&mut config.broker);
         let place = place_of(&config);
         witness.set_old_release(place, config.levels.newest() < Level::NEWEST);
         let mut random = SmallRng::seed_from_u64(seed);
@@ -246,8 +236,8 @@ impl Machine {
             witness,
             running: None,
             away: None,
-            slow_disk_ms: Arc::default(),
-            steps: Arc::default(),
+            delays: Arc::default(),
+            sizes,
             starts: 0,
             seed,
             bad_disk: false,
@@ -265,7 +255,7 @@ impl Machine {
 
     /// Number of disk operations so far.
     pub(crate) fn steps(&self) -> u64 {
-        self.steps.load(Ordering::Relaxed)
+        self.delays.steps.load(Ordering::Relaxed)
             + self.hardware.wal().operations()
             + self.hardware.root().operations()
     }
@@ -377,7 +367,24 @@ impl Machine {
     }
 
     pub(crate) fn set_slow_disk(&self, longest_ms: u64) {
-        self.slow_disk_ms.store(longest_ms, Ordering::Relaxed);
+        self.delays.slow_disk_ms.store(longest_ms, Ordering::Relaxed);
+    }
+
+    /// Makes every read of the log take this much longer.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn set_slow_reads(&self, ms: u64) {
+        self.delays.slow_read_ms.store(ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn pause(&self) {
+        if let Some(running) = &self.running {
+            self.witness.reach(witness::Path::Pause);
+            running.process.pause();
+        }
+    }
+
+    pub(crate) fn resume(&self) {
+        self.running.iter().for_each(|running| running.process.resume());
     }
 
     pub(crate) fn turn_clock(&self, by_ms: i64) {
@@ -402,21 +409,21 @@ impl Machine {
         }
         self.starts += 1;
         self.syncs_failed = self.hardware.wal().fails_syncs();
-        let process = Arc::new(Process {
-            tasks: Mutex::default(),
-            random: Mutex::new(SmallRng::seed_from_u64(self.seed ^ self.starts << 32)),
-            slow_disk_ms: Arc::clone(&self.slow_disk_ms),
-            steps: Arc::clone(&self.steps),
-        });
+        let seed = self.seed ^ self.starts << 32;
+        let process = Process::new(seed, Arc::clone(&self.delays), self.sizes, Arc::clone(&self.witness));
         let (stop, stopped) = watch::channel(false);
         let observer = Arc::new(WitnessOf::new(Arc::clone(&self.witness), self.place()));
         let stepper: Arc<dyn Stepper> = Arc::clone(&process) as Arc<dyn Stepper>;
         let platform: Arc<dyn Platform> = Arc::clone(&self.hardware) as Arc<dyn Platform>;
         let env = Env::simulated(platform, stepper, observer);
         let span = tracing::info_span!("node", id = self.place() + 1);
-        let listeners = Box::new(SimListeners { hardware: Arc::clone(&self.hardware) });
+        let listeners = Box::new(SimListeners {
+            process: Arc::clone(&process),
+            witness: Arc::clone(&self.witness),
+            hardware: Arc::clone(&self.hardware),
+        });
         let main = node::run_with(env, listeners, self.config.clone(), stopped);
-        let main = tokio::spawn(main.instrument(span));
+        let main = process.spawn(main.instrument(span));
         self.running = Some(Running { process, stop, main, expects_end: false });
     }
 
@@ -473,7 +480,7 @@ impl Machine {
         self.kill_process();
         self.repair_disks();
         // The steps of a schedule never decrease.
-        self.steps.store(self.steps(), Ordering::Relaxed);
+        self.delays.steps.store(self.steps(), Ordering::Relaxed);
         std::mem::replace(&mut self.hardware.volume.lock(), volume)
     }
 
@@ -484,19 +491,15 @@ impl Machine {
         };
         let groups = Selection::Topic { name: topic.to_owned(), partition: None };
         let node = self.place() + 1;
-        let asking = tokio::spawn(async move {
+        running.process.spawn(async move {
             let response = recovery(RecoverRequest { groups, force: true }).await;
             tracing::info!(node, ?response, "the operator has used force");
         });
-        running.process.adopt(asking.abort_handle());
     }
 
     fn end(&mut self, crash: Crash) {
         if let Some(running) = self.running.take() {
-            running.main.abort();
-            for task in running.process.tasks.lock().drain(..) {
-                task.abort();
-            }
+            running.process.kill();
         }
         self.hardware.broker.send_replace(None);
         self.witness.crashed(self.place(), crash);
@@ -526,6 +529,7 @@ impl Drop for Machine {
     /// Breaks a cycle: the endpoint refers to the broker, which refers to all of this.
     fn drop(&mut self) {
         self.hardware.broker.send_replace(None);
+        self.running.iter().for_each(|running| running.process.kill());
     }
 }
 

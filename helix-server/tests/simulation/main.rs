@@ -6,22 +6,23 @@
 
 mod clients;
 mod creation;
+mod crowd;
 mod explore;
 mod faults;
 mod machine;
 mod network;
 mod plan;
+mod process;
 mod promise;
+mod scripted;
+mod sizes;
 mod witness;
 mod world;
 
 use std::ops::Range;
 
-/// The seeds of every test run.
-const SEEDS: Range<u64> = 0..60;
-/// Seeds that find bugs that few others do, when they are planted (`scripts/planted`): `metadata-is-suspect`,
-/// `transfer-ends-serving`, `young-is-suspect` and `failed-sync-forgotten`.
-const FOUND: [u64; 4] = [163, 768, 747, 1404];
+/// The seeds of every test run. Each kind of fault is the focus of several.
+const SEEDS: Range<u64> = 0..75;
 /// Number of new seeds in each test run.
 const NEW_SEEDS: u64 = 5;
 
@@ -30,7 +31,7 @@ fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a valid value")))
 }
 
-fn explore(seeds: Range<u64>) {
+fn explore(seeds: Range<u64>) -> explore::Summary {
     let steps = variable("HELIX_STEPS").unwrap_or(explore::STEPS);
     let summary = explore::run_all(seeds, steps, None, |seed, outcome| {
         if let Some(verdict) = &outcome.verdict {
@@ -39,17 +40,20 @@ fn explore(seeds: Range<u64>) {
     });
     eprintln!("{summary}");
     assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
+    summary
 }
 
 #[test]
 fn schedules_break_no_promise() {
     let seeds = variable::<String>("HELIX_SEEDS").map(|text| explore::parse_seeds(&text));
-    explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
-}
-
-#[test]
-fn schedules_that_find_planted_bugs_break_no_promise() {
-    FOUND.iter().for_each(|seed| explore(*seed..seed + 1));
+    let is_standard = seeds.is_none() && variable::<u64>("HELIX_STEPS").is_none();
+    let summary =
+        explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
+    let missing = summary.seen.missing();
+    assert!(
+        !is_standard || missing.is_empty(),
+        "no schedule reaches {missing:?}: make the plans reach them more often"
+    );
 }
 
 #[test]

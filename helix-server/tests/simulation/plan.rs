@@ -5,20 +5,18 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use crate::clients::producer::Habits;
-use crate::faults::{FAULTS, Fault};
+use crate::faults::{self, FAULTS, Fault};
 use crate::network::LinkConditions;
+use crate::sizes::Sizes;
 use crate::witness::Promises;
 
-/// Chosen so that the seeds of `FOUND` have no consumer groups: they found their bugs without them.
-const CONSUMER_GROUPS: u64 = 557;
-/// The same for elections.
-const ELECTIONS: u64 = 36;
-/// The same for nodes of an earlier release.
-const RELEASES: u64 = 2300;
-/// The same for leaderships that return by themselves.
-const LEADER_RETURNS: u64 = 193;
-/// The same for topics with one and two replicas.
-const FEW_REPLICAS: u64 = 4111;
+/// The topic that exists during the whole simulation.
+pub(crate) const TOPIC: &str = "main";
+/// Partitions of the topic with the consumer groups.
+pub(crate) const GROUPS_PARTITIONS: i32 = 2;
+/// The names and replicas of the further topics in schedules with few replicas.
+pub(crate) const SMALL_TOPICS: [(&str, i16); 2] = [("one", 1), ("two", 2)];
+pub(crate) const SMALL_PARTITIONS: i32 = 2;
 
 /// A schedule with topics of one and two replicas, disks that come back, an operator, and new clients.
 #[derive(Debug, Clone, Copy)]
@@ -40,7 +38,7 @@ pub(crate) struct Plan {
     /// Whether more may be lost than is guaranteed.
     pub(crate) may_lose: bool,
     /// The possible faults, with their weights.
-    pub(crate) faults: &'static [(Fault, u32)],
+    pub(crate) faults: Vec<(Fault, u32)>,
     pub(crate) partitions: i32,
     pub(crate) few_replicas: Option<FewReplicas>,
     pub(crate) producers: Vec<Habits>,
@@ -59,37 +57,67 @@ pub(crate) struct Plan {
     pub(crate) leader_return_delay_ms: Option<u64>,
     /// The `retention.bytes` of the topics.
     pub(crate) retention_bytes: Option<u64>,
+    pub(crate) sizes: Sizes,
+    pub(crate) extras: Extras,
     /// The length of the schedule.
     pub(crate) steps: u64,
     pub(crate) random: SmallRng,
 }
 
+/// What clients do besides writing and reading.
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the seed switches each on or off")]
+pub(crate) struct Extras {
+    /// Half of the connections go through the node's connection code, and some are cut.
+    pub(crate) streams: bool,
+    pub(crate) fetch_sessions: bool,
+    pub(crate) lagging_reader: bool,
+    pub(crate) deletes_records: bool,
+    pub(crate) quotas: bool,
+    pub(crate) acls: bool,
+}
+
 impl Plan {
     pub(crate) fn new(seed: u64, steps: u64) -> Self {
-        let mut random = SmallRng::seed_from_u64(seed);
+        let random = &mut SmallRng::seed_from_u64(seed);
+        // Consecutive seeds take turns, so that any few dozen have every kind of fault often.
+        let focus = FAULTS[(seed % FAULTS.len() as u64) as usize].0;
         let synced = random.random_bool(0.5);
-        let harsh = random.random_bool(if synced { 0.5 } else { 0.3 });
-        let producers = (0..random.random_range(1..=3)).map(|_| habits(&mut random)).collect();
+        let harsh = focus == Fault::PowerEverywhere || random.random_bool(if synced { 0.5 } else { 0.3 });
         let nodes = if random.random_bool(0.25) { 5 } else { 3 };
+        let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
+        let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         Self {
             nodes,
-            releases: releases(seed, nodes),
             synced,
             harsh,
             may_lose: harsh && !synced,
-            faults: FAULTS,
-            few_replicas: few_replicas(seed),
+            faults: faults::weights(focus, has_few),
+            few_replicas: has_few
+                .then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 }),
             partitions: random.random_range(1..=3),
-            producers,
-            conditions: conditions(&mut random),
+            producers: (0..random.random_range(1..=3)).map(|_| habits(random)).collect(),
+            conditions: conditions(random),
             pause_ms: random.random_range(50..1500),
-            consumer_groups: consumer_groups(seed),
-            elections_pause_ms: elections_pause_ms(seed),
-            leader_return_delay_ms: leader_return_delay_ms(seed),
+            consumer_groups: if random.random_bool(0.4) { consumer_groups(random) } else { Vec::new() },
+            elections_pause_ms: random.random_bool(0.25).then(|| random.random_range(20..2000)),
+            leader_return_delay_ms: random.random_bool(0.25).then(|| random.random_range(0..300)),
             topics_come_and_go: random.random_bool(0.4),
             retention_bytes: random.random_bool(0.4).then(|| random.random_range(50_000..800_000)),
-            steps,
-            random,
+            sizes: Sizes::new(random),
+            extras: Extras {
+                streams: random.random_bool(0.5),
+                fetch_sessions: random.random_bool(0.5),
+                lagging_reader: random.random_bool(0.4),
+                deletes_records: random.random_bool(0.3),
+                quotas: random.random_bool(0.25),
+                // The first level stores none.
+                acls: releases.is_none() && random.random_bool(0.25),
+            },
+            releases,
+            // More partitions use up more steps.
+            steps: if has_few { 2 * steps } else { steps },
+            random: random.clone(),
         }
     }
 
@@ -99,42 +127,14 @@ impl Plan {
     }
 }
 
-/// Uses random numbers of its own, so that schedules without groups stay the same.
-fn consumer_groups(seed: u64) -> Vec<usize> {
-    let mut random = SmallRng::seed_from_u64(seed ^ CONSUMER_GROUPS);
-    if random.random_bool(0.6) {
-        return Vec::new();
-    }
+fn consumer_groups(random: &mut SmallRng) -> Vec<usize> {
     (0..random.random_range(1..=2)).map(|_| random.random_range(1..=4)).collect()
 }
 
-/// Uses random numbers of its own too.
-fn elections_pause_ms(seed: u64) -> Option<u64> {
-    let mut random = SmallRng::seed_from_u64(seed ^ ELECTIONS);
-    random.random_bool(0.25).then(|| random.random_range(20..2000))
-}
-
-/// Uses random numbers of its own too.
-fn releases(seed: u64, nodes: usize) -> Option<(u64, Vec<Level>)> {
-    let mut random = SmallRng::seed_from_u64(seed ^ RELEASES);
-    if !random.random_bool(0.25) {
-        return None;
-    }
+fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let raise_after_ms = random.random_range(0..10_000);
     let newest = (0..nodes).map(|_| if random.random_bool(0.6) { Level::FIRST } else { Level::NEWEST });
-    Some((raise_after_ms, newest.collect()))
-}
-
-/// Uses random numbers of its own too.
-fn leader_return_delay_ms(seed: u64) -> Option<u64> {
-    let mut random = SmallRng::seed_from_u64(seed ^ LEADER_RETURNS);
-    random.random_bool(0.25).then(|| random.random_range(0..300))
-}
-
-/// Uses random numbers of its own too.
-fn few_replicas(seed: u64) -> Option<FewReplicas> {
-    let mut random = SmallRng::seed_from_u64(seed ^ FEW_REPLICAS);
-    random.random_bool(0.3).then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 })
+    (raise_after_ms, newest.collect())
 }
 
 fn habits(random: &mut SmallRng) -> Habits {

@@ -4,6 +4,7 @@
 use crate::explore::{self, STEPS, Summary};
 use crate::faults::Fault;
 use crate::plan::{FewReplicas, Plan};
+use crate::witness::Path;
 
 /// Schedules for each cell.
 const SEEDS: u64 = 6;
@@ -17,8 +18,14 @@ const EVERY_PROCESS: &[(Fault, u32)] = &[(Fault::KillAll, 1)];
 const EVERY_MACHINE: &[(Fault, u32)] = &[(Fault::PowerEverywhere, 1)];
 
 fn run(synced: bool, harsh: bool, faults: &'static [(Fault, u32)]) -> Summary {
-    let plan =
-        |seed| Plan { synced, harsh, may_lose: false, faults, few_replicas: None, ..Plan::new(seed, STEPS) };
+    let plan = |seed| Plan {
+        synced,
+        harsh,
+        may_lose: false,
+        faults: faults.to_vec(),
+        few_replicas: None,
+        ..Plan::new(seed, STEPS)
+    };
     explore::run_plans(0..SEEDS, plan, None, |seed, outcome| {
         if let Some(verdict) = &outcome.verdict {
             eprintln!("seed {seed}: {verdict}");
@@ -30,7 +37,7 @@ fn is_kept(synced: bool, faults: &'static [(Fault, u32)]) {
     let summary = run(synced, false, faults);
     eprintln!("{summary}");
     assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
-    assert!(summary.acknowledged > 0 && summary.seen.crashes > SEEDS, "{summary}");
+    assert!(summary.acknowledged > 0 && summary.seen.count(Path::Crash) > SEEDS, "{summary}");
 }
 
 #[test]
@@ -70,8 +77,10 @@ fn replication_only_does_not_survive_the_power_loss_of_every_machine() {
 fn two_replicas_continue_by_themselves_after_a_disk_is_replaced() {
     const FAULTS: &[(Fault, u32)] = &[(Fault::DiskLost, 3), (Fault::Kill, 2), (Fault::Isolate, 1)];
     let few_replicas = Some(FewReplicas { of_groups: 2, forced_up_to: 1 });
-    let plan = |seed| Plan { may_lose: false, faults: FAULTS, few_replicas, ..Plan::new(seed, STEPS) };
+    let plan =
+        |seed| Plan { may_lose: false, faults: FAULTS.to_vec(), few_replicas, ..Plan::new(seed, STEPS) };
     let summary = explore::run_plans(0..SEEDS, plan, None, |_, _| {});
     assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
-    assert!(summary.seen.takeovers > summary.seen.forced && summary.seen.forced > 0, "{summary}");
+    let [all, forced] = [Path::Takeover, Path::ForcedTakeover].map(|path| summary.seen.count(path));
+    assert!(all > forced && forced > 0, "{summary}");
 }

@@ -8,38 +8,21 @@ use helix_server::cli::{self, Command};
 use helix_server::config::ServerConfig;
 use helix_server::controller::commands::METADATA_GROUP;
 use helix_server::levels::{Level, SupportedLevels};
-use helix_server::watch;
 use rand::RngCore;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::clients::admin;
 use crate::clients::call::Nodes;
-use crate::clients::ledger::{Ledger, Partition};
-use crate::clients::member::Member;
-use crate::clients::newcomers;
-use crate::clients::offsets::Offsets;
-use crate::clients::producer::Lane;
-use crate::clients::reader::Reader;
+use crate::clients::ledger::Ledger;
+use crate::clients::{access, admin};
+use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::network::{Network, Place};
-use crate::plan::Plan;
+use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 use crate::witness::{Seen, Witness};
 
-/// The topic that exists during the whole simulation.
-const TOPIC: &str = "main";
-/// Partitions of the topic with the consumer groups.
-const GROUPS_PARTITIONS: i32 = 2;
 /// The cluster must recover within this time after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// The first lane number of topics that are created and deleted meanwhile.
-const TEMPORARY_LANES: u32 = 1000;
-/// The first lane number of producers that begin during or after the faults.
-const NEW_LANES: u32 = 1_000_000;
-/// The names and replicas of the further topics in schedules with few replicas.
-const SMALL_TOPICS: [(&str, i16); 2] = [("one", 1), ("two", 2)];
-const SMALL_PARTITIONS: i32 = 2;
 /// Time between two attempts of the operator after the last fault.
 const FORCE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -70,12 +53,18 @@ impl World {
         network.set_conditions(plan.conditions);
         let witness = Witness::new(Plan::promises(plan));
         let configs: Vec<ServerConfig> = (0..plan.nodes).map(|place| config(place, plan)).collect();
+        let (sizes, has_streams) = (plan.sizes, plan.extras.streams);
         let mut seed = || plan.random.next_u64();
         let machines: Vec<Machine> = configs
             .into_iter()
-            .map(|config| Machine::new(seed(), network.clone(), config, Arc::clone(&witness)))
+            .map(|config| Machine::new(seed(), network.clone(), config, sizes, Arc::clone(&witness)))
             .collect();
-        let nodes = Nodes::new(seed(), machines.iter().map(Machine::endpoint).collect());
+        let nodes = Nodes::new(
+            seed(),
+            machines.iter().map(Machine::endpoint).collect(),
+            has_streams,
+            Arc::clone(&witness),
+        );
         Self { machines, network, witness, nodes }
     }
 
@@ -157,7 +146,7 @@ impl World {
     }
 }
 
-/// A node's configuration. Files and memory are small, so that everything that depends on their size happens.
+/// A node's configuration, except for the sizes that the seed chooses.
 fn config(place: Place, plan: &Plan) -> ServerConfig {
     let peers: Vec<String> =
         (0..plan.nodes).map(|other| format!("{}@{}", other + 1, Network::address(other))).collect();
@@ -184,9 +173,6 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     ];
     for setting in [
         "helix.shards=2",
-        "helix.wal.segment.bytes=1048576",
-        "helix.wal.page.cache.bytes=2097152",
-        "helix.tail.max.bytes=1048576",
         "helix.disk.reserve.bytes=1048576",
         "helix.commit.timeout.ms=8000",
         "default.replication.factor=3",
@@ -206,6 +192,13 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         &return_delay,
     ] {
         words.extend(["--set", setting]);
+    }
+    if plan.extras.acls {
+        words.extend([
+            "--set",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ]);
+        words.extend(["--set", "allow.everyone.if.no.acl.found=true"]);
     }
     let (raise_after_ms, newest) = plan.releases.clone().unwrap_or_default();
     let raise_after = format!("helix.levels.raise.after.ms={raise_after_ms}");
@@ -249,13 +242,12 @@ async fn run_phases(
     ledger: &Arc<Ledger>,
 ) -> Result<(), String> {
     found(world, plan, ledger).await?;
-    let mut clients = Clients::start(world, plan, ledger);
+    let mut clients = Clients::start(&world.nodes, plan, ledger);
     while world.steps() < plan.steps && world.witness.verdict().is_none() {
         faults.next(world).await;
     }
     faults.heal(world).await;
-    clients.stop.send_replace(true);
-    clients.write_once_more(world, ledger);
+    clients.finish(&world.nodes, ledger);
     settle(world, faults, ledger, &mut clients).await?;
     ledger.judge();
     Ok(())
@@ -269,96 +261,14 @@ async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String
         for (topic, replicas) in plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS) {
             admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
         }
+        if plan.extras.acls {
+            admin::create(&world.nodes, ledger, access::CLOSED, 1, 3).await;
+            access::create_acls(&world.nodes, TOPIC, plan.nodes).await;
+        }
     };
     tokio::time::timeout(RECOVERY_TIMEOUT, founding)
         .await
         .map_err(|_| "the cluster is not founded in time".to_owned())
-}
-
-struct Clients {
-    tasks: JoinSet<()>,
-    stop: watch::Sender<bool>,
-    readers: Vec<(Partition, watch::Receiver<i64>)>,
-    /// Dropped with the simulation.
-    _reading: JoinSet<()>,
-}
-
-impl Clients {
-    fn start(world: &World, plan: &Plan, ledger: &Arc<Ledger>) -> Self {
-        let stop = watch::Sender::new(false);
-        let (mut tasks, mut reading) = (JoinSet::new(), JoinSet::new());
-        let mut readers = Vec::new();
-        let mut lane = 0;
-        let small = plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS);
-        let small = small.map(|(topic, _)| (topic, SMALL_PARTITIONS, &plan.producers[..1]));
-        let topics = [(TOPIC, plan.partitions, &plan.producers[..])].into_iter().chain(small);
-        let partitions = topics.flat_map(|(topic, count, producers)| {
-            (0..count).map(move |number| (Partition { topic: topic.to_owned(), number }, producers))
-        });
-        for (partition, producers) in partitions {
-            for habits in producers {
-                let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
-                let producer = Lane::new(nodes, ledger, partition.clone(), *habits, lane);
-                tasks.spawn(producer.run(stop.subscribe()));
-                lane += 1;
-            }
-            let (nodes, retention) = (world.nodes.clone(), plan.retention_bytes.is_some());
-            let reader = Reader::new(nodes, Arc::clone(ledger), partition.clone(), retention);
-            readers.push((partition, reader.position()));
-            reading.spawn(reader.run());
-        }
-        let offsets = Offsets::new(Arc::clone(ledger), GROUPS_PARTITIONS);
-        for (number, members) in plan.consumer_groups.iter().enumerate() {
-            for _ in 0..*members {
-                let (nodes, offsets) = (world.nodes.clone(), Arc::clone(&offsets));
-                let member = Member::new(nodes, offsets, &format!("group-{number}"), TOPIC, plan.partitions);
-                tasks.spawn(member.run(stop.subscribe()));
-            }
-        }
-        if let Some(pause_ms) = plan.elections_pause_ms {
-            tasks.spawn(admin::elect(world.nodes.clone(), pause_ms, stop.subscribe()));
-        }
-        if plan.topics_come_and_go {
-            let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
-            tasks.spawn(admin::create_and_delete(nodes, ledger, TEMPORARY_LANES, stop.subscribe()));
-        }
-        if plan.few_replicas.is_some() {
-            let partitions: Vec<Partition> = readers.iter().map(|(partition, _)| partition.clone()).collect();
-            let first_lane = NEW_LANES + partitions.len() as u32;
-            let (nodes, ledger) = (world.nodes.clone(), Arc::clone(ledger));
-            tasks.spawn(newcomers::run(nodes, ledger, partitions, first_lane, stop.subscribe()));
-        }
-        Self { tasks, stop, readers, _reading: reading }
-    }
-
-    /// After the last fault, every partition must take a record from a new producer.
-    fn write_once_more(&mut self, world: &World, ledger: &Arc<Ledger>) {
-        for (lane, (partition, _)) in (NEW_LANES..).zip(&self.readers) {
-            self.tasks.spawn(newcomers::write(
-                world.nodes.clone(),
-                Arc::clone(ledger),
-                partition.clone(),
-                lane,
-            ));
-        }
-    }
-
-    /// Checks that all clients have finished, and names one that has not.
-    fn unfinished(&mut self, ledger: &Ledger) -> Result<(), String> {
-        while let Some(ended) = self.tasks.try_join_next() {
-            ended.map_err(|error| format!("the task of a client failed: {error}"))?;
-        }
-        if !self.tasks.is_empty() {
-            return Err(format!("clients that wait for responses: {}", self.tasks.len()));
-        }
-        for (partition, position) in &self.readers {
-            let (position, end) = (position.get(), ledger.end(partition));
-            if position < end {
-                return Err(format!("{partition:?} is read to {position} of {end}"));
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Waits until all sent messages are acknowledged and read, all replicas agree, and lost disks are replaced.

@@ -1,4 +1,4 @@
-//! The entry point of libFuzzer. `scripts/fuzz` builds and runs it; see `docs/fuzzing.md`.
+//! The entry point of libFuzzer. `scripts/fuzz` builds and runs it; see `docs/development.md`.
 #![cfg(fuzzing)]
 #![no_main]
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.

@@ -64,7 +64,7 @@ impl Unsettled {
         let groups: BTreeSet<GroupId> = self.partitions.keys().copied().collect();
         let (mut proposed, mut stranded) = (Vec::new(), Vec::new());
         for status in broker.parts.shards.standings(Some(&groups), false).await {
-            let (group, last) = (status.group, image.takeover(status.group));
+            let (group, last) = (status.group, image.takeovers().of(status.group));
             let Some((standing, partition)) = status.standing.zip(self.partitions.get(&group)) else {
                 continue;
             };

@@ -10,9 +10,11 @@ use tracing::warn;
 
 use super::{GROUPS_PER_MESSAGE, Hosted, record};
 use crate::broker::Broker;
+use crate::controller::commands::CommandError;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::takeover_rules::{Answer, Standing, TakeoverError, check_forced, next_term};
 use crate::ids::{METADATA_GROUP, NodeId};
+use crate::levels::Level;
 use crate::ops::force_election::Forced;
 
 /// How long the other nodes may take to answer.
@@ -34,12 +36,17 @@ impl Request<'_> {
         partitions: &[(GroupId, &Hosted, Standing)],
         may_be_empty: bool,
     ) -> Vec<(GroupId, Forced)> {
+        let in_force = self.image.levels().helix();
+        if in_force < Level::FIFTH {
+            let too_low = CommandError::AboveLevel { needed: Level::FIFTH, in_force }.to_string();
+            return partitions.iter().map(|(group, ..)| (*group, Forced::Refused(too_low.clone()))).collect();
+        }
         let standings = self.ask(partitions.iter().map(|(group, it, _)| (*group, &it.replicas[..]))).await;
         let (mut outcomes, mut proposed, mut decided) = (Vec::new(), Vec::new(), Vec::new());
         for (group, partition, own) in partitions {
             match self.decide(*group, &partition.replicas, own, &standings, may_be_empty) {
                 Ok(takeover) => {
-                    proposed.push(partition.propose(self.image.takeover(*group), takeover));
+                    proposed.push(partition.propose(self.image.takeovers().of(*group), takeover));
                     decided.push((*group, &partition.name, takeover, own.last.1 == Index::ZERO));
                 }
                 Err(refused) => outcomes.push((*group, Forced::Refused(refused.to_string()))),
@@ -48,7 +55,7 @@ impl Request<'_> {
         let failure = record(self.broker, &proposed).await.err().map(|error| error.to_string());
         let image = self.broker.image();
         for (group, name, takeover, is_empty) in decided {
-            let outcome = if image.takeover(group) == Some(takeover) {
+            let outcome = if image.takeovers().of(group) == Some(takeover) {
                 warn!(
                     partition = name,
                     is_empty, "an operator forces a takeover: records that only replaced disks have are lost"
@@ -96,7 +103,7 @@ impl Request<'_> {
             replica,
             standing: standings.get(&(node, group)).cloned(),
         };
-        let last = self.image.takeover(group);
+        let last = self.image.takeovers().of(group);
         let known = check_forced(own, &replicas.iter().map(answer).collect::<Vec<_>>(), last, may_be_empty)?;
         // The term of a sole voter on a lost disk has grown by one with each start.
         let starts = self.image.disks().map(|(_, incarnation)| incarnation.0).max().unwrap_or(0);

@@ -7,16 +7,18 @@ use std::time::Duration;
 use helix_server::watch;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
-    ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersRequest, ElectLeadersResponse,
+    ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
 };
 use rand::Rng;
 
 use super::call::{Nodes, topic_name};
-use super::ledger::{Ledger, Partition};
+use super::ledger::{Ledger, Partition, TEMPORARY};
 use super::producer::{Habits, Lane};
+use crate::witness::Path;
 
 const CREATE_VERSION: i16 = 6;
 const DELETE_VERSION: i16 = 6;
@@ -94,7 +96,7 @@ pub(crate) async fn create_and_delete(
 ) {
     let mut round = 0;
     while !stop.get() {
-        let topic = format!("passing-{round}");
+        let topic = format!("{TEMPORARY}-{round}");
         let (partitions, pause_ms) =
             nodes.random(|random| (random.random_range(1..=2), random.random_range(0..3000)));
         create(&nodes, &ledger, &topic, partitions, 3).await;
@@ -132,6 +134,37 @@ pub(crate) async fn elect(nodes: Nodes, pause_ms: u64, stop: watch::Receiver<boo
             tracing::debug!(?response, "elected");
         }
         // The pause until the next election.
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+    }
+}
+
+/// Deletes the records of a partition below an offset. Returns whether the leader has confirmed that.
+pub(crate) async fn delete_below(nodes: &Nodes, partition: &Partition, offset: i64) -> bool {
+    let below = DeleteRecordsPartition::default().with_partition_index(partition.number).with_offset(offset);
+    let topic =
+        DeleteRecordsTopic::default().with_name(topic_name(&partition.topic)).with_partitions(vec![below]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2000);
+    let Some(leader) = nodes.connect_to_leader(&partition.topic, partition.number).await else {
+        return false;
+    };
+    let response: Option<DeleteRecordsResponse> = leader.ask(ApiKey::DeleteRecords, 2, &request).await;
+    response.is_some_and(|response| response.topics[0].partitions[0].error_code == 0)
+}
+
+/// Deletes all but the newest records of a partition again and again, until `stop` is true.
+pub(crate) async fn delete_records(
+    nodes: Nodes,
+    ledger: Arc<Ledger>,
+    partition: Partition,
+    stop: watch::Receiver<bool>,
+) {
+    while !stop.get() {
+        let (kept, pause_ms) =
+            nodes.random(|random| (random.random_range(0..30), random.random_range(0..2000)));
+        if delete_below(&nodes, &partition, (ledger.end(&partition) - kept).max(0)).await {
+            ledger.witness().reach(Path::RecordsDeleted);
+        }
+        // The pause until the next deletion.
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
     }
 }

@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use helix_server::api::{Outcome, Services};
 use helix_server::net::direct::DirectClient;
+use helix_server::security::listener::ListenerSecurity;
 use helix_server::watch;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
@@ -17,10 +18,21 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use super::stream::Stream;
 use crate::network::Place;
+use crate::process::Process;
+use crate::witness::{Path, Witness};
 
-/// The services of a node while it accepts clients.
-pub(crate) type Endpoint = watch::Sender<Option<Arc<Services>>>;
+/// The Kafka port of a process.
+pub(crate) struct Port {
+    pub(crate) services: Arc<Services>,
+    pub(crate) security: Arc<ListenerSecurity>,
+    pub(crate) process: Arc<Process>,
+    pub(crate) stop: watch::Receiver<bool>,
+}
+
+/// The port of a node while it accepts clients.
+pub(crate) type Endpoint = watch::Sender<Option<Arc<Port>>>;
 
 /// How long a client waits for a response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -32,13 +44,24 @@ pub(crate) struct Nodes {
     endpoints: Arc<Vec<Endpoint>>,
     random: Arc<Mutex<SmallRng>>,
     calls: Arc<AtomicU64>,
+    /// Whether some connections are streams.
+    has_streams: bool,
+    witness: Arc<Witness>,
+}
+
+/// The way of requests to a node.
+enum Way {
+    /// Straight to the handlers.
+    Direct(DirectClient),
+    /// Through the node's connection code.
+    Stream(Stream),
 }
 
 /// A connection to a node.
 pub(crate) struct Connection {
-    client: DirectClient,
+    way: Way,
     endpoint: Endpoint,
-    services: Arc<Services>,
+    port: Arc<Port>,
     nodes: Nodes,
     /// The process at the other end. While this exists, no other process has its address.
     pub(crate) process: Weak<Services>,
@@ -48,9 +71,9 @@ pub(crate) struct Connection {
 pub(crate) type PendingResponse<T> = BoxFuture<'static, Option<T>>;
 
 impl Nodes {
-    pub(crate) fn new(seed: u64, endpoints: Vec<Endpoint>) -> Self {
+    pub(crate) fn new(seed: u64, endpoints: Vec<Endpoint>, has_streams: bool, witness: Arc<Witness>) -> Self {
         let random = Arc::new(Mutex::new(SmallRng::seed_from_u64(seed)));
-        Self { endpoints: Arc::new(endpoints), random, calls: Arc::default() }
+        Self { endpoints: Arc::new(endpoints), random, calls: Arc::default(), has_streams, witness }
     }
 
     /// Number of requests so far.
@@ -64,20 +87,20 @@ impl Nodes {
 
     /// The nodes that accept clients now.
     pub(crate) fn services(&self) -> Vec<Arc<Services>> {
-        self.endpoints.iter().filter_map(watch::Sender::get).collect()
+        self.endpoints.iter().filter_map(|endpoint| Some(Arc::clone(&endpoint.get()?.services))).collect()
     }
 
     /// Connects to a node, if it accepts clients.
     pub(crate) fn connect(&self, place: Place) -> Option<Connection> {
         let endpoint = self.endpoints.get(place)?;
-        let services = endpoint.get()?;
-        Some(Connection {
-            client: DirectClient::new(Arc::clone(&services)),
-            endpoint: endpoint.clone(),
-            process: Arc::downgrade(&services),
-            services,
-            nodes: self.clone(),
-        })
+        let port = endpoint.get()?;
+        let way = if self.has_streams && self.random(Rng::random) {
+            Way::Stream(Stream::connect(&port))
+        } else {
+            Way::Direct(DirectClient::new(Arc::clone(&port.services)))
+        };
+        let process = Arc::downgrade(&port.services);
+        Some(Connection { way, endpoint: endpoint.clone(), port, nodes: self.clone(), process })
     }
 
     /// Connects to any node that accepts clients.
@@ -129,58 +152,71 @@ impl Connection {
         self.nodes.calls.fetch_add(1, Ordering::Relaxed);
         let mut body = BytesMut::new();
         request.encode(&mut body, version).expect("the request fits its version");
-        let sent = self.client.request(key, version, body.freeze());
-        let outcome = tokio::time::timeout(REQUEST_TIMEOUT, self.while_it_lives(sent)).await.ok()???;
-        let (nodes, endpoint, services) =
-            (self.nodes.clone(), self.endpoint.clone(), Arc::clone(&self.services));
+        // The delay of the request.
+        tokio::time::sleep(self.nodes.delay()).await;
+        let response = self.while_it_lives(self.start(key, version, body.freeze())).await??;
+        let (nodes, endpoint, port) = (self.nodes.clone(), self.endpoint.clone(), Arc::clone(&self.port));
         Some(Box::pin(async move {
-            let answered =
-                tokio::time::timeout(REQUEST_TIMEOUT, while_it_lives(&endpoint, &services, outcome)).await;
-            let Outcome::Response(response) = answered.ok()?? else { return None };
+            let response = while_it_lives(&endpoint, &port, response).await??;
             // The delay of the response.
             tokio::time::sleep(nodes.delay()).await;
             // Some responses are lost with their connection.
             if nodes.random(|random| random.random_range(0..300)) == 0 {
                 return None;
             }
-            Some(decode(key, version, response.chunks))
+            Some(decode(key, version, response))
         }))
     }
 
+    /// Returns once the node has the request. The response begins with its header.
+    async fn start(&self, key: ApiKey, version: i16, body: Bytes) -> Option<PendingResponse<Bytes>> {
+        match &self.way {
+            Way::Direct(client) => {
+                let process = Arc::clone(&self.port.process);
+                let outcome = process.run(client.request(key, version, body)).await?;
+                Some(Box::pin(async move {
+                    let Outcome::Response(response) = process.run(outcome).await else { return None };
+                    Some(Bytes::from(response.chunks.concat()))
+                }))
+            }
+            Way::Stream(stream) if self.nodes.random(|random| random.random_ratio(1, 40)) => {
+                let (share, late_ms) =
+                    self.nodes.random(|random| (random.random_range(0.0..2.0), random.random_range(0..3000)));
+                // Other late requests would undo later ones of their client, in Kafka too.
+                let is_late = key == ApiKey::Produce && share >= 1.0;
+                self.nodes.witness.reach(if is_late { Path::LateRequest } else { Path::ConnectionCut });
+                let delay = Duration::from_millis(if is_late { late_ms } else { 0 });
+                stream.cut(key, version, &body, share, delay).await;
+                None
+            }
+            Way::Stream(stream) => stream.send(key, version, &body).await,
+        }
+    }
+
     async fn while_it_lives<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        // The delay of the request.
-        tokio::time::sleep(self.nodes.delay()).await;
-        while_it_lives(&self.endpoint, &self.services, work).await
+        while_it_lives(&self.endpoint, &self.port, work).await
     }
 }
 
-/// Waits for the work, or until its process has ended.
+/// Waits for the work, until its process has ended or the client gives up.
 async fn while_it_lives<T>(
     endpoint: &Endpoint,
-    services: &Arc<Services>,
+    port: &Arc<Port>,
     work: impl Future<Output = T>,
 ) -> Option<T> {
     let mut endpoint = endpoint.subscribe();
-    let same = |now: &Option<Arc<Services>>| now.as_ref().is_some_and(|now| Arc::ptr_eq(now, services));
+    let same = |now: &Option<Arc<Port>>| now.as_ref().is_some_and(|now| Arc::ptr_eq(now, port));
     if !same(&endpoint.get()) {
         return None;
     }
     tokio::select! {
         biased;
         _ = endpoint.wait_for(|now| !same(now)) => None,
-        done = work => Some(done),
+        done = tokio::time::timeout(REQUEST_TIMEOUT, work) => done.ok(),
     }
 }
 
-fn decode<T: Decodable>(key: ApiKey, version: i16, chunks: Vec<Bytes>) -> T {
-    let mut bytes = match <[Bytes; 1]>::try_from(chunks) {
-        Ok([one]) => one,
-        Err(several) => {
-            let mut whole = BytesMut::new();
-            several.iter().for_each(|chunk| whole.extend_from_slice(chunk));
-            whole.freeze()
-        }
-    };
+fn decode<T: Decodable>(key: ApiKey, version: i16, mut bytes: Bytes) -> T {
     bytes.advance(4);
     if key.response_header_version(version) >= 1 {
         bytes.advance(1);

@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 use super::message::MessageId;
 use crate::witness::Witness;
 
+/// The beginning of the names of topics that are deleted again.
+pub(crate) const TEMPORARY: &str = "passing";
+
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Partition {
@@ -67,6 +70,9 @@ impl Ledger {
     /// Sets the Raft group of a partition.
     pub(crate) fn set_group(&self, partition: &Partition, group: GroupId) {
         self.groups.lock().insert(partition.clone(), group);
+        if !partition.topic.starts_with(TEMPORARY) {
+            self.witness.note_lasting(group);
+        }
     }
 
     /// The first offset of the partition that unclean recoveries have taken. Later offsets are not checked

@@ -4,8 +4,10 @@
 //! When they sleep, simulated time passes: the pauses of a real client between two attempts, and the delay of
 //! the network.
 
+pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod call;
+mod fetch_session;
 pub(crate) mod ledger;
 pub(crate) mod member;
 pub(crate) mod message;
@@ -13,3 +15,4 @@ pub(crate) mod newcomers;
 pub(crate) mod offsets;
 pub(crate) mod producer;
 pub(crate) mod reader;
+mod stream;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::ledger::{Ledger, Partition};
 use super::member::GROUPS_TOPIC;
+use crate::witness::Path;
 
 /// The knowledge of all members of all groups.
 pub(crate) struct Offsets {
@@ -51,7 +52,7 @@ impl Offsets {
 
     /// A member was assigned these partitions.
     pub(crate) fn owns(&self, group: &str, generation: i32, partitions: &[i32], member: &str) {
-        self.ledger.witness().count(|seen| seen.generations += 1);
+        self.ledger.witness().reach(Path::Generation);
         let mut groups = self.groups.lock();
         let history = groups.entry(group.to_owned()).or_default();
         for partition in partitions {
@@ -67,7 +68,7 @@ impl Offsets {
 
     /// A commit was acknowledged.
     pub(crate) fn acknowledged(&self, group: &str, partition: i32, offset: i64) {
-        self.ledger.witness().count(|seen| seen.offset_commits += 1);
+        self.ledger.witness().reach(Path::OffsetCommit);
         self.groups.lock().entry(group.to_owned()).or_default().committed(partition, offset);
     }
 

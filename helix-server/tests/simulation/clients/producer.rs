@@ -17,6 +17,7 @@ use rand::Rng;
 use super::call::{Connection, Nodes, PendingResponse, topic_name};
 use super::ledger::{Ledger, Partition};
 use super::message::{self, MessageId, NOT_IDEMPOTENT, Producer};
+use crate::witness::Path;
 
 const PRODUCE_VERSION: i16 = 11;
 const INIT_VERSION: i16 = 4;
@@ -168,6 +169,9 @@ impl Lane {
                 again.push_back(batch);
                 continue;
             };
+            if response.throttle_time_ms > 0 {
+                self.ledger.witness().reach(Path::ClientThrottled);
+            }
             let verdict = verdict(&response);
             let Batch { first, sequence, .. } = &batch;
             tracing::debug!(lane = self.lane, ?first, sequence, ?verdict, "produced");
@@ -224,13 +228,23 @@ impl Lane {
         let sequence = if self.habits.idempotent { batch.sequence } else { -1 };
         let records: Bytes =
             message::batch(batch.first, batch.count, batch.message_bytes, producer, sequence);
-        let data =
-            PartitionProduceData::default().with_index(self.partition.number).with_records(Some(records));
-        let topic = TopicProduceData::default()
-            .with_name(topic_name(&self.partition.topic))
-            .with_partition_data(vec![data]);
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![topic])
+        request(&self.partition, records)
     }
+}
+
+fn request(partition: &Partition, records: Bytes) -> ProduceRequest {
+    let data = PartitionProduceData::default().with_index(partition.number).with_records(Some(records));
+    let topic =
+        TopicProduceData::default().with_name(topic_name(&partition.topic)).with_partition_data(vec![data]);
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![topic])
+}
+
+/// Sends one message that belongs to no lane. Returns the error code of the response, if one arrives.
+pub(crate) async fn write_plain(connection: &Connection, partition: &Partition) -> Option<i16> {
+    let records = message::batch(MessageId { lane: u32::MAX, number: 0 }, 1, 2000, NOT_IDEMPOTENT, -1);
+    let request = request(partition, records);
+    let response: ProduceResponse = connection.ask(ApiKey::Produce, PRODUCE_VERSION, &request).await?;
+    Some(response.responses.first()?.partition_responses.first()?.error_code)
 }
 
 fn verdict(response: &ProduceResponse) -> Verdict {

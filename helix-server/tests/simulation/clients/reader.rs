@@ -17,13 +17,27 @@ use kafka_protocol::protocol::StrBytes;
 use rand::Rng;
 
 use super::call::{Connection, Nodes, topic_name};
+use super::fetch_session::FetchSession;
 use super::ledger::{Ledger, Partition};
 use super::message;
+use crate::witness::Path;
 
-const FETCH_VERSION: i16 = 12;
+pub(crate) const FETCH_VERSION: i16 = 12;
 const LIST_VERSION: i16 = 7;
 /// The timestamp that stands for the log start offset.
 const EARLIEST: i64 = -2;
+/// The same for the end offset.
+const LATEST: i64 = -1;
+
+/// The settings of a consumer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Habits {
+    /// Whether old records are removed.
+    pub(crate) retention: bool,
+    pub(crate) has_session: bool,
+    /// It falls behind, so that it reads from the disk while the log start moves.
+    pub(crate) lags: bool,
+}
 
 /// A running consumer.
 pub(crate) struct Reader {
@@ -35,15 +49,25 @@ pub(crate) struct Reader {
     connection: Option<Connection>,
     /// The last process that responded, and its high watermark.
     high_watermark: Option<(Weak<Services>, i64)>,
-    /// Whether old records are removed.
-    retention: bool,
+    habits: Habits,
+    session: FetchSession,
 }
 
 impl Reader {
-    pub(crate) fn new(nodes: Nodes, ledger: Arc<Ledger>, partition: Partition, retention: bool) -> Self {
+    pub(crate) fn new(nodes: Nodes, ledger: Arc<Ledger>, partition: Partition, habits: Habits) -> Self {
         let position = watch::Sender::new(0);
         let (epoch, connection, high_watermark) = (0, None, None);
-        Self { nodes, ledger, partition, position, epoch, connection, high_watermark, retention }
+        Self {
+            nodes,
+            ledger,
+            partition,
+            position,
+            epoch,
+            connection,
+            high_watermark,
+            habits,
+            session: FetchSession::default(),
+        }
     }
 
     /// The next offset to read.
@@ -54,6 +78,7 @@ impl Reader {
     pub(crate) async fn run(mut self) {
         loop {
             let pause_ms = if self.round().await { 20 } else { 150 };
+            let pause_ms = if self.habits.lags { 600 } else { pause_ms };
             let pause_ms = self.nodes.random(|random| random.random_range(0..=pause_ms));
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
@@ -62,6 +87,7 @@ impl Reader {
     /// Fetches once, and returns whether the response was useful.
     async fn round(&mut self) -> bool {
         if self.connection.is_none() {
+            self.session.reconnect();
             let Partition { topic, number } = &self.partition;
             self.connection = if self.nodes.random(|random| random.random()) {
                 self.nodes.connect_to_any()
@@ -70,11 +96,31 @@ impl Reader {
             };
         }
         let Some(connection) = self.connection.take() else { return false };
-        let request = self.request();
+        if self.nodes.random(|random| random.random_ratio(1, 8)) {
+            self.check_end(&connection).await;
+        }
+        let mut request =
+            request(&self.partition, self.position.get(), if self.habits.lags { 1 } else { 64 << 10 });
+        if self.habits.has_session {
+            request = self.session.join(request, self.position.get());
+        }
         let response: Option<FetchResponse> = connection.ask(ApiKey::Fetch, FETCH_VERSION, &request).await;
         let Some(mut response) = response else { return false };
+        if self.session.is_open() {
+            let is_lost = response.error_code != 0;
+            self.ledger.witness().reach(if is_lost {
+                Path::FetchSessionLost
+            } else {
+                Path::IncrementalFetch
+            });
+        }
+        self.session.answered(if response.error_code == 0 { response.session_id } else { 0 });
         let data = response.responses.pop().and_then(|mut topic| topic.partitions.pop());
-        let Some(data) = data else { return false };
+        let Some(data) = data else {
+            // In a session, a response without the partition says that nothing has changed.
+            self.connection = (response.error_code == 0 && self.session.is_open()).then_some(connection);
+            return false;
+        };
         match ResponseError::try_from_code(data.error_code) {
             None => {
                 self.take(&data, &connection.process);
@@ -82,7 +128,7 @@ impl Reader {
                 true
             }
             Some(ResponseError::OffsetOutOfRange) => {
-                let log_start = self.fetch_log_start(&connection).await;
+                let log_start = self.list_offset(&connection, EARLIEST).await;
                 self.out_of_range(&data, log_start);
                 false
             }
@@ -95,21 +141,14 @@ impl Reader {
         }
     }
 
-    fn request(&self) -> FetchRequest {
-        let partition = FetchPartition::default()
-            .with_partition(self.partition.number)
-            .with_fetch_offset(self.position.get())
-            .with_partition_max_bytes(64 << 10);
-        let topic = FetchTopic::default()
-            .with_topic(topic_name(&self.partition.topic))
-            .with_partitions(vec![partition]);
-        FetchRequest::default()
-            .with_max_wait_ms(200)
-            .with_min_bytes(1)
-            .with_max_bytes(1 << 20)
-            .with_session_epoch(-1)
-            .with_rack_id(StrBytes::from_static_str("near"))
-            .with_topics(vec![topic])
+    /// No node may report an end before a record that was acknowledged earlier, not even after a pause.
+    async fn check_end(&self, connection: &Connection) {
+        let known = self.ledger.end(&self.partition);
+        let end = self.list_offset(connection, LATEST).await;
+        if let Some(end) = end.filter(|end| *end < known && !self.ledger.has_lost(&self.partition)) {
+            self.ledger
+                .report_violation(format!("{:?}: the end goes back from {known} to {end}", self.partition));
+        }
     }
 
     fn take(&mut self, data: &PartitionData, process: &Weak<Services>) {
@@ -158,10 +197,10 @@ impl Reader {
         }
     }
 
-    async fn fetch_log_start(&self, connection: &Connection) -> Option<i64> {
+    async fn list_offset(&self, connection: &Connection, timestamp: i64) -> Option<i64> {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(self.partition.number)
-            .with_timestamp(EARLIEST);
+            .with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default()
             .with_name(topic_name(&self.partition.topic))
             .with_partitions(vec![partition]);
@@ -175,9 +214,10 @@ impl Reader {
     /// Retention may have removed the next records. Otherwise the log never ends before a record that was
     /// read.
     fn out_of_range(&mut self, data: &PartitionData, log_start: Option<i64>) {
-        if self.retention {
+        if self.habits.retention {
             match log_start {
                 Some(log_start) if log_start > self.position.get() => {
+                    self.ledger.witness().reach(Path::ReaderOvertaken);
                     self.ledger.retired(&self.partition, log_start);
                     self.position.send_replace(log_start);
                     return;
@@ -197,4 +237,20 @@ impl Reader {
         }
         self.position.send_replace(0);
     }
+}
+
+/// A request without a session. The response has at least one batch, whatever `max_bytes` is.
+pub(crate) fn request(partition: &Partition, offset: i64, max_bytes: i32) -> FetchRequest {
+    let wanted = FetchPartition::default()
+        .with_partition(partition.number)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(max_bytes);
+    let topic = FetchTopic::default().with_topic(topic_name(&partition.topic)).with_partitions(vec![wanted]);
+    FetchRequest::default()
+        .with_max_wait_ms(200)
+        .with_min_bytes(1)
+        .with_max_bytes(1 << 20)
+        .with_session_epoch(-1)
+        .with_rack_id(StrBytes::from_static_str("near"))
+        .with_topics(vec![topic])
 }

@@ -12,7 +12,7 @@ pub(super) fn mark(event: &Event<'_>) -> [u64; 3] {
         Event::Applied { index, term, .. } => [4, index.0, term.0],
         Event::SnapshotInstalled { index, term } => [5, index.0, term.0],
         Event::LogStartMoved { index } => [6, index.0, 0],
-        Event::Role { role, term } => [7, *role as u64, term.0],
+        Event::Role { role, term, .. } => [7, *role as u64, term.0],
         Event::Serving { term } => [8, term.0, 0],
         Event::UncleanRecovery => [9, 0, 0],
         Event::Verified => [10, 0, 0],

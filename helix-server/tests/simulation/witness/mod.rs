@@ -4,12 +4,14 @@
 //! * two entries with the same index and term, or a committed entry that changes;
 //! * a log that comes back shorter than it was reported as stored;
 //! * a commit that too few replicas have stored, or that counts copies of an entry of an earlier term;
-//! * a vote that is given twice or forgotten;
+//! * a vote that is given twice or forgotten, or a follower of a replica that has not won its term;
+//! * a log that counts as sound but may lack entries, or the other way round;
 //! * records on a disk that has come back after its group went on without it.
 
 mod brief;
 mod committed;
 mod holdings;
+mod recovering;
 mod seen;
 mod shadow;
 mod votes;
@@ -30,7 +32,7 @@ use parking_lot::Mutex;
 use self::brief::{Brief, mark};
 use self::committed::Committed;
 use self::holdings::Holdings;
-pub(crate) use self::seen::Seen;
+pub(crate) use self::seen::{Path, Seen};
 use self::shadow::{Digest, Logged, Shadow};
 use self::votes::Votes;
 use super::network::Place;
@@ -111,7 +113,10 @@ struct Inner {
     votes: Votes,
     holdings: Holdings,
     committed: Committed,
-    leaders: HashMap<(GroupId, Term), Place>,
+    leaders: HashMap<(GroupId, Term), ReplicaId>,
+    /// For each process that serves clients, the first group that was created after its start.
+    young_from: BTreeMap<Place, GroupId>,
+    lasting: BTreeSet<GroupId>,
     /// Nodes with bad disks: their replicas may give up.
     may_fail: BTreeSet<Place>,
     /// Nodes that run an earlier release.
@@ -161,6 +166,8 @@ impl Witness {
             holdings: Holdings::default(),
             committed: Committed::default(),
             leaders: HashMap::new(),
+            young_from: BTreeMap::new(),
+            lasting: BTreeSet::new(),
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
             seen: Seen::default(),
@@ -187,13 +194,23 @@ impl Witness {
         self.inner.lock().fingerprint
     }
 
-    /// Counts events that clients have seen.
-    pub(crate) fn count(&self, count: impl FnOnce(&mut Seen)) {
-        count(&mut self.inner.lock().seen);
+    /// Counts a path that no event shows.
+    pub(crate) fn reach(&self, path: Path) {
+        self.inner.lock().seen.reach(path);
+    }
+
+    /// The process of a node serves clients. Groups from `next` on are younger than it.
+    pub(crate) fn serves(&self, place: Place, next: GroupId) {
+        self.inner.lock().young_from.insert(place, next);
+    }
+
+    /// The topic of this group is never deleted.
+    pub(crate) fn note_lasting(&self, group: GroupId) {
+        self.inner.lock().lasting.insert(group);
     }
 
     pub(crate) fn seen(&self) -> Seen {
-        self.inner.lock().seen
+        self.inner.lock().seen.clone()
     }
 
     /// The first offset of a group that unclean recoveries have taken.
@@ -223,8 +240,9 @@ impl Witness {
 
     pub(crate) fn crashed(&self, place: Place, crash: Crash) {
         let mut inner = self.inner.lock();
-        inner.seen.crashes += 1;
+        inner.seen.reach(Path::Crash);
         inner.processes.remove(&place);
+        inner.young_from.remove(&place);
         inner.may_fail.remove(&place);
         inner.failed.remove(&place);
         // Crashes of the machine and of the process without a start between them count as one of the machine.
@@ -242,7 +260,9 @@ impl Witness {
     /// A machine gets a blank disk, or the one that it had before.
     pub(crate) fn disk_replaced(&self, place: Place, returns: bool) {
         let inner = &mut *self.inner.lock();
-        inner.seen.disks_returned += u64::from(returns);
+        if returns {
+            inner.seen.reach(Path::DiskReturned);
+        }
         let (mut replicas, votes) = inner.away.remove(&place).filter(|_| returns).unwrap_or_default();
         replicas.iter_mut().for_each(|(_, replica)| replica.has_returned = true);
         let removed =
@@ -253,7 +273,7 @@ impl Witness {
     /// Old segments were damaged: the logs of the node may come back truncated, but only as recovering.
     pub(crate) fn disk_damaged(&self, place: Place) {
         let mut inner = self.inner.lock();
-        inner.seen.damaged += 1;
+        inner.seen.reach(Path::Damage);
         for (_, replica) in inner.replicas.iter_mut().filter(|((at, _), _)| *at == place) {
             replica.damaged = true;
         }
@@ -335,6 +355,7 @@ impl Inner {
         match *event {
             Event::Opened { last, applied, recovering, promised, me, incarnation, .. } => {
                 self.holdings.runs(place, me, incarnation);
+                self.check(self.judge_mark(place, group, last, recovering));
                 self.on_opened(place, group, last, applied, recovering);
                 if !self.deleted.contains(&group) {
                     self.check(self.votes.find(place, group, promised));
@@ -359,17 +380,19 @@ impl Inner {
             }
             Event::SnapshotInstalled { index, term } => self.on_installed(place, group, index, term),
             Event::LogStartMoved { index } => {
-                self.seen.retired += 1;
+                self.seen.reach(Path::LogStartMoved);
                 if let Some(replica) = self.replicas.get_mut(&(place, group)) {
                     replica.log.forget_through(index);
                 }
             }
-            Event::Role { role, term } => {
+            Event::Role { role, term, leader } => {
                 if let Some(replica) = self.replicas.get_mut(&(place, group)) {
                     replica.leads = (role == Role::Leader).then_some(term);
                 }
-                if role == Role::Leader {
-                    self.on_leader(place, group, term);
+                match leader {
+                    Some(me) if role == Role::Leader => self.on_leader(place, group, term, me),
+                    Some(leader) => self.on_follower(place, group, term, leader),
+                    None => {}
                 }
             }
             Event::Serving { .. } => {}
@@ -448,7 +471,7 @@ impl Inner {
         recovering: bool,
     ) {
         if recovering {
-            self.seen.recovering += 1;
+            self.seen.reach(Path::Recovering);
         }
         let fresh = || Replica {
             log: Shadow::default(),
@@ -535,7 +558,7 @@ impl Inner {
     fn on_first_append(&mut self, place: Place, group: GroupId, entry: &Entry<Command>) {
         let takes_over = is_takeover_between(entry.prev_term, entry.term);
         if takes_over {
-            self.seen.takeovers += 1;
+            self.seen.reach(Path::Takeover);
             self.committed.learn_members(group, entry.term, &entry.body);
         }
         let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
@@ -560,7 +583,7 @@ impl Inner {
     }
 
     fn on_sound(&mut self, place: Place, group: GroupId) {
-        self.seen.sound += 1;
+        self.seen.reach(Path::Verified);
         let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
         replica.recovering = false;
         self.holdings.mark_all(place, group, &replica.log);
@@ -597,7 +620,7 @@ impl Inner {
         term: Term,
         body: &Body<Command>,
     ) {
-        self.seen.commits += 1;
+        self.seen.reach(Path::Commit);
         if !self.holdings.knows(group, index, term) {
             self.report_violation(format!(
                 "node {}, group {group}: {index} of {term} is applied, but was never appended",
@@ -605,7 +628,7 @@ impl Inner {
             ));
         }
         if self.committed.learn_members(group, term, body) {
-            self.seen.membership_changes += 1;
+            self.seen.reach(Path::MembershipChanged);
         }
     }
 
@@ -649,19 +672,26 @@ impl Inner {
     }
 
     fn on_installed(&mut self, place: Place, group: GroupId, index: Index, term: Term) {
-        self.seen.installs += 1;
+        self.seen.reach(Path::SnapshotInstalled);
         let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
         replica.log.install(index, term);
         replica.applied = index;
     }
 
-    fn on_leader(&mut self, place: Place, group: GroupId, term: Term) {
-        self.seen.elections += 1;
-        let leader = *self.leaders.entry((group, term)).or_insert(place);
-        if leader != place {
-            let text =
-                format!("group {group}: the nodes {} and {} both lead in {term}", leader + 1, place + 1);
-            self.report_violation(text);
+    fn on_follower(&mut self, place: Place, group: GroupId, term: Term, leader: ReplicaId) {
+        if self.leaders.get(&(group, term)) != Some(&leader) {
+            let node = place + 1;
+            self.report_violation(format!(
+                "node {node}, group {group}: it follows {leader}, which has not won {term}"
+            ));
+        }
+    }
+
+    fn on_leader(&mut self, place: Place, group: GroupId, term: Term, me: ReplicaId) {
+        self.seen.reach(Path::Election);
+        let leader = *self.leaders.entry((group, term)).or_insert(me);
+        if leader != me {
+            self.report_violation(format!("group {group}: {leader} and {me} both lead in {term}"));
         }
         let Some((index, logged)) = self.committed.last_before(group, term) else { return };
         let Some(replica) = self.replicas.get(&(place, group)) else { return };
@@ -683,8 +713,7 @@ impl Inner {
         // A sole voter asks nobody, not even the learner that is to join it.
         let is_alone = self.voters(group) == 1;
         let was_alone = self.committed.members(group).is_some_and(|members| members.outgoing.len() == 1);
-        self.seen.unclean += u64::from(!forced);
-        self.seen.forced += u64::from(forced);
+        self.seen.reach(if forced { Path::ForcedTakeover } else { Path::UncleanRecovery });
         if self.is_left_behind(group, winner) {
             return;
         }

@@ -1,59 +1,67 @@
-//! Counts the events of a schedule.
+//! Counts the paths that schedules reach. A check proves nothing about a path that no schedule takes.
 
-/// Numbers of events, which show that a schedule was not idle.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
-    pub(crate) elections: u64,
-    pub(crate) commits: u64,
-    pub(crate) recovering: u64,
-    pub(crate) sound: u64,
-    pub(crate) unclean: u64,
-    pub(crate) takeovers: u64,
-    /// Takeovers that an operator has forced.
-    pub(crate) forced: u64,
-    pub(crate) disks_returned: u64,
-    pub(crate) installs: u64,
-    pub(crate) membership_changes: u64,
-    pub(crate) damaged: u64,
-    pub(crate) retired: u64,
-    pub(crate) crashes: u64,
-    pub(crate) generations: u64,
-    pub(crate) offset_commits: u64,
+use std::collections::BTreeMap;
+
+macro_rules! paths {
+    ($($path:ident),* $(,)?) => {
+        /// Something that must happen in some schedule of every standard run.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Path {
+            $($path),*
+        }
+
+        const ALL: &[Path] = &[$(Path::$path),*];
+    };
 }
 
-impl std::ops::AddAssign for Seen {
-    fn add_assign(&mut self, other: Self) {
-        let Self {
-            elections,
-            commits,
-            recovering,
-            sound,
-            unclean,
-            takeovers,
-            forced,
-            disks_returned,
-            installs,
-            membership_changes,
-            damaged,
-            retired,
-            crashes,
-            generations,
-            offset_commits,
-        } = other;
-        self.elections += elections;
-        self.commits += commits;
-        self.recovering += recovering;
-        self.sound += sound;
-        self.unclean += unclean;
-        self.takeovers += takeovers;
-        self.forced += forced;
-        self.disks_returned += disks_returned;
-        self.installs += installs;
-        self.membership_changes += membership_changes;
-        self.damaged += damaged;
-        self.retired += retired;
-        self.crashes += crashes;
-        self.generations += generations;
-        self.offset_commits += offset_commits;
+paths! {
+    Election,
+    Commit,
+    Crash,
+    Pause,
+    Recovering,
+    Verified,
+    UncleanRecovery,
+    Takeover,
+    ForcedTakeover,
+    DiskReturned,
+    SnapshotInstalled,
+    MembershipChanged,
+    Damage,
+    LogStartMoved,
+    RecordsDeleted,
+    ReaderOvertaken,
+    IncrementalFetch,
+    FetchSessionLost,
+    ClientThrottled,
+    WriteDenied,
+    ConnectionCut,
+    LateRequest,
+    WriterThrottled,
+    LongJob,
+    Generation,
+    OffsetCommit,
+}
+
+/// How often each path was reached.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Seen(BTreeMap<Path, u64>);
+
+impl Seen {
+    pub(crate) fn reach(&mut self, path: Path) {
+        *self.0.entry(path).or_default() += 1;
+    }
+
+    pub(crate) fn count(&self, path: Path) -> u64 {
+        self.0.get(&path).copied().unwrap_or(0)
+    }
+
+    /// The paths that were never reached.
+    pub(crate) fn missing(&self) -> Vec<Path> {
+        ALL.iter().copied().filter(|path| self.count(*path) == 0).collect()
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        other.0.iter().for_each(|(path, count)| *self.0.entry(*path).or_default() += count);
     }
 }

@@ -137,6 +137,14 @@ impl Shadow {
         self.newest.end().1
     }
 
+    /// Whether a log that now ends with this entry has lost some that were reported as stored.
+    pub(crate) fn has_lost(&self, (index, term): (Index, Term)) -> bool {
+        let stored = self.unsynced.iter().take(self.cached).next_back().map_or(self.synced.end(), Write::end);
+        // A later write may have replaced them by entries of an older term.
+        let was_replaced = self.unsynced.iter().skip(self.cached).any(|write| write.end().1 != stored.1);
+        !self.doubtful && !was_replaced && (term, index) < (stored.1, stored.0)
+    }
+
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
     }

@@ -1,0 +1,124 @@
+//! Starts the clients of a schedule, and finds those that don't finish.
+
+use std::sync::Arc;
+
+use helix_server::watch;
+use tokio::task::JoinSet;
+
+use crate::clients::call::Nodes;
+use crate::clients::ledger::{Ledger, Partition};
+use crate::clients::member::Member;
+use crate::clients::offsets::Offsets;
+use crate::clients::producer::Lane;
+use crate::clients::reader::{self, Reader};
+use crate::clients::{access, admin, newcomers};
+use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
+
+/// The first lane number of topics that are created and deleted meanwhile.
+const TEMPORARY_LANES: u32 = 1000;
+/// The first lane number of producers that begin during or after the faults.
+const NEW_LANES: u32 = 1_000_000;
+
+pub(crate) struct Clients {
+    tasks: JoinSet<()>,
+    stop: watch::Sender<bool>,
+    readers: Vec<(Partition, watch::Receiver<i64>)>,
+    /// Dropped with the simulation.
+    _reading: JoinSet<()>,
+}
+
+impl Clients {
+    pub(crate) fn start(nodes: &Nodes, plan: &Plan, ledger: &Arc<Ledger>) -> Self {
+        let stop = watch::Sender::new(false);
+        let (mut tasks, mut reading) = (JoinSet::new(), JoinSet::new());
+        let mut readers = Vec::new();
+        let mut lane = 0;
+        let small = plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS);
+        let small = small.map(|(topic, _)| (topic, SMALL_PARTITIONS, &plan.producers[..1]));
+        let topics = [(TOPIC, plan.partitions, &plan.producers[..])].into_iter().chain(small);
+        let partitions = topics.flat_map(|(topic, count, producers)| {
+            (0..count).map(move |number| (Partition { topic: topic.to_owned(), number }, producers))
+        });
+        for (partition, producers) in partitions {
+            for habits in producers {
+                let (nodes, ledger) = (nodes.clone(), Arc::clone(ledger));
+                let producer = Lane::new(nodes, ledger, partition.clone(), *habits, lane);
+                tasks.spawn(producer.run(stop.subscribe()));
+                lane += 1;
+            }
+            let habits = reader::Habits {
+                retention: plan.retention_bytes.is_some() || plan.extras.deletes_records,
+                has_session: plan.extras.fetch_sessions,
+                lags: false,
+            };
+            let new_reader =
+                |habits| Reader::new(nodes.clone(), Arc::clone(ledger), partition.clone(), habits);
+            if plan.extras.lagging_reader {
+                reading.spawn(new_reader(reader::Habits { lags: true, ..habits }).run());
+            }
+            let reader = new_reader(habits);
+            readers.push((partition, reader.position()));
+            reading.spawn(reader.run());
+        }
+        let offsets = Offsets::new(Arc::clone(ledger), GROUPS_PARTITIONS);
+        for (number, members) in plan.consumer_groups.iter().enumerate() {
+            for _ in 0..*members {
+                let (nodes, offsets) = (nodes.clone(), Arc::clone(&offsets));
+                let member = Member::new(nodes, offsets, &format!("group-{number}"), TOPIC, plan.partitions);
+                tasks.spawn(member.run(stop.subscribe()));
+            }
+        }
+        let mut clients = Self { tasks, stop, readers, _reading: reading };
+        clients.start_others(nodes, plan, ledger);
+        clients
+    }
+
+    /// Starts administrators, and clients that come and go.
+    fn start_others(&mut self, nodes: &Nodes, plan: &Plan, ledger: &Arc<Ledger>) {
+        let Self { tasks, stop, readers, .. } = self;
+        let partitions: Vec<Partition> = readers.iter().map(|(partition, _)| partition.clone()).collect();
+        let (nodes, ledger, stop) = (|| nodes.clone(), || Arc::clone(ledger), || stop.subscribe());
+        if let Some(pause_ms) = plan.elections_pause_ms {
+            tasks.spawn(admin::elect(nodes(), pause_ms, stop()));
+        }
+        if plan.topics_come_and_go {
+            tasks.spawn(admin::create_and_delete(nodes(), ledger(), TEMPORARY_LANES, stop()));
+        }
+        if plan.extras.deletes_records {
+            tasks.spawn(admin::delete_records(nodes(), ledger(), partitions[0].clone(), stop()));
+        }
+        if plan.extras.quotas {
+            tasks.spawn(access::change_quotas(nodes(), stop()));
+        }
+        if plan.extras.acls {
+            tasks.spawn(access::trespass(nodes(), ledger(), stop()));
+        }
+        let first_lane = NEW_LANES + partitions.len() as u32;
+        tasks.spawn(newcomers::run(nodes(), ledger(), partitions, first_lane, stop()));
+    }
+
+    /// Tells all clients to finish. After the last fault, every partition must take a record from a new producer.
+    pub(crate) fn finish(&mut self, nodes: &Nodes, ledger: &Arc<Ledger>) {
+        self.stop.send_replace(true);
+        for (lane, (partition, _)) in (NEW_LANES..).zip(&self.readers) {
+            self.tasks.spawn(newcomers::write(nodes.clone(), Arc::clone(ledger), partition.clone(), lane));
+        }
+    }
+
+    /// Checks that all clients have finished, and names one that has not.
+    pub(crate) fn unfinished(&mut self, ledger: &Ledger) -> Result<(), String> {
+        while let Some(ended) = self.tasks.try_join_next() {
+            ended.map_err(|error| format!("the task of a client failed: {error}"))?;
+        }
+        if !self.tasks.is_empty() {
+            return Err(format!("clients that wait for responses: {}", self.tasks.len()));
+        }
+        for (partition, position) in &self.readers {
+            let (position, end) = (position.get(), ledger.end(partition));
+            if position < end {
+                return Err(format!("{partition:?} is read to {position} of {end}"));
+            }
+        }
+        Ok(())
+    }
+}

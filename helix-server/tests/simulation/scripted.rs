@@ -1,0 +1,119 @@
+//! Schedules that are written down step by step, for states that random faults hardly ever reach.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse, FetchResponse};
+
+use crate::clients::call::Connection;
+use crate::clients::ledger::{Ledger, Partition};
+use crate::clients::{admin, producer, reader};
+use crate::network::{LinkConditions, Place};
+use crate::plan::{Extras, Plan, TOPIC};
+use crate::world::World;
+
+/// Time passes only while all tasks wait, so waiting costs nothing, and everything else happens before it ends.
+const SETTLED: Duration = Duration::from_secs(1);
+
+pub(crate) fn block_on<T>(script: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime without IO needs nothing from the system").block_on(script)
+}
+
+/// Three nodes on a good network, with a topic. Only the newest records are in memory.
+pub(crate) async fn calm_cluster(seed: u64) -> World {
+    let random = Plan::new(seed, 0);
+    let mut plan = Plan {
+        nodes: 3,
+        conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
+        releases: None,
+        few_replicas: None,
+        retention_bytes: None,
+        leader_return_delay_ms: None,
+        sizes: random.sizes.calm(),
+        extras: Extras::default(),
+        ..random
+    };
+    let mut world = World::new(&mut plan);
+    world.machines.iter_mut().for_each(|machine| machine.start());
+    admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), TOPIC, 1, 3).await;
+    // The first heartbeats of new nodes need a moment to agree on the leaders.
+    tokio::time::sleep(SETTLED).await;
+    world
+}
+
+fn partition() -> Partition {
+    Partition { topic: TOPIC.to_owned(), number: 0 }
+}
+
+/// Whether the node takes a record. Some responses are lost, so it may be asked again.
+async fn takes_records(node: &Connection) -> bool {
+    loop {
+        if let Some(code) = producer::write_plain(node, &partition()).await {
+            return code == 0;
+        }
+    }
+}
+
+async fn leader(world: &World) -> (Place, Connection) {
+    for place in (0..world.machines.len()).cycle().take(1000) {
+        if let Some(node) = world.nodes.connect(place)
+            && takes_records(&node).await
+        {
+            return (place, node);
+        }
+        // The pause before the next attempt.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("no node leads");
+}
+
+#[test]
+fn a_fetch_notices_that_its_records_were_deleted_while_it_read_them() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        let (place, node) = leader(&world).await;
+        for _ in 0..5 {
+            assert!(takes_records(&node).await);
+        }
+        world.machines[place].set_slow_reads(5 * SETTLED.as_millis() as u64);
+        let fetch = async || {
+            let request = reader::request(&partition(), 0, 1 << 20);
+            let response: FetchResponse = node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await?;
+            Some(response.responses[0].partitions[0].error_code)
+        };
+        let delete = async {
+            tokio::time::sleep(SETTLED).await;
+            while !admin::delete_below(&world.nodes, &partition(), 3).await {}
+        };
+        let (code, ()) = futures_util::future::join(fetch(), delete).await;
+        assert!(code.is_none_or(|code| code == ResponseError::OffsetOutOfRange.code()), "{code:?}");
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
+fn a_leader_serves_again_after_a_transfer_has_failed() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let (preferred, _) = leader(&world).await;
+        world.machines[preferred].kill_process();
+        let (place, node) = leader(&world).await;
+        world.machines[preferred].start();
+        tokio::time::sleep(5 * SETTLED).await;
+        // The preferred leader is in sync, but never hears that it is to take over.
+        world.network.cut(place, preferred);
+        let request = ElectLeadersRequest::default().with_topic_partitions(None).with_timeout_ms(10_000);
+        let elect = node.ask::<ElectLeadersResponse>(ApiKey::ElectLeaders, 2, &request);
+        let write = async {
+            tokio::time::sleep(SETTLED / 10).await;
+            takes_records(&node).await
+        };
+        let (_, written) = futures_util::future::join(elect, write).await;
+        assert!(!written, "the record arrives during the transfer");
+        tokio::time::sleep(2 * SETTLED).await;
+        assert!(takes_records(&node).await);
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
