@@ -259,8 +259,8 @@ fn raise_level(cluster: &Cluster, level: i16) -> Result<(), UpgradeError> {
     Ok(())
 }
 
-/// After the level was raised, the earlier release must refuse the data instead of misreading it. The cluster
-/// serves on, and the node continues with the later release.
+/// After the level was raised, the earlier release must never serve clients: it refuses the data, or the other
+/// nodes refuse it. The cluster serves on, and the node continues with the later release.
 fn refuses_earlier_release(
     cluster: &mut Cluster,
     loads: &TwoLoads,
@@ -270,8 +270,19 @@ fn refuses_earlier_release(
     // Without a clean stop, the level is only in the log.
     cluster.kill(NODES)?;
     cluster.set_binary(NODES, options.earlier.binary.clone());
+    let logged_bytes = cluster.log(NODES).len();
     cluster.start_node(NODES)?;
-    cluster.await_end(NODES)?;
+    wait::until("the earlier release to be refused", DEADLINE, || {
+        let has_ended = matches!(cluster.check_alive(), Err(ClusterError::Died { node: NODES, .. }));
+        let log = cluster.log(NODES);
+        let said = log.get(logged_bytes..).unwrap_or_default();
+        match (said.contains("ready: Kafka on"), has_ended || said.contains("does not support")) {
+            (false, true) => Ok(()),
+            (true, _) => Err("it serves clients".to_owned()),
+            (false, false) => Err("it runs, and has logged no refusal".to_owned()),
+        }
+    })?;
+    cluster.kill(NODES)?;
     cluster.set_binary(NODES, options.later.binary.clone());
     cluster.start_node(NODES)?;
     cluster.await_node(NODES, NODES as usize)?;
