@@ -61,6 +61,8 @@ public final class Streams {
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 500);
         settings.put(StreamsConfig.STATE_DIR_CONFIG, directory.toString());
         settings.put(StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest");
+        // A closed instance stays in its group for one session, which begins again if the coordinator moves.
+        settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 10_000);
         KafkaStreams streams = new KafkaStreams(topology(), settings);
         streams.start();
         return streams;
