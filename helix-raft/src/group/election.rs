@@ -121,6 +121,9 @@ impl<P: Payload> Group<P> {
         if let Some(leader) = self.leader.filter(|_| self.has_live_leader(cx)) {
             return Err(ForceRecoverError::HasLeader { leader });
         }
+        if self.leading.is_some() {
+            self.become_follower(cx, self.hard.term, None);
+        }
         self.pre_campaign_for(cx, Election::Forced);
         Ok(())
     }
@@ -131,6 +134,7 @@ impl<P: Payload> Group<P> {
     }
 
     pub(super) fn pre_campaign_for(&mut self, cx: &Context, election: Election) {
+        debug_assert!(self.leading.is_none(), "it would act as the leader of a term that it has not won");
         self.election = election;
         if self.membership().is_sole_voter(cx.me()) {
             self.campaign(cx);
