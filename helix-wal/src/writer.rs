@@ -454,6 +454,7 @@ impl Writer {
             capacity = needed_bytes;
         }
         self.shared.page_cache.expect(&segment);
+        let follows_recovery = self.active.is_none() && self.next_lsn > Lsn(1);
         self.close_active();
         let (previous, previous_end) = self.previous;
         let header = SegmentHeader {
@@ -464,6 +465,10 @@ impl Writer {
             previous,
             previous_end,
         };
+        if follows_recovery && let Err(error) = store_header(&segment, &header) {
+            self.shared.return_next(segment);
+            return Err(self.no_segment(error));
+        }
         let entry = SegmentEntry {
             segment: Arc::clone(&segment),
             contents: SegmentContents::Active(SegmentIndex::default()),
@@ -656,6 +661,13 @@ impl Writer {
             self.shared.push_job(HousekeeperJob::Writeback { segment, position, len: end - position });
         }
     }
+}
+
+/// Makes a header durable before any frame follows it. Recovery skips the LSNs of the frames that it drops,
+/// and only the header says so. If a crash took it, those LSNs would look like synced records that are lost.
+fn store_header(segment: &Segment, header: &SegmentHeader) -> io::Result<()> {
+    segment.file.write_at(&header.encode(), 0)?;
+    segment.file.sync_data()
 }
 
 /// The segment that a batch was written to.

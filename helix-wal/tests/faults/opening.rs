@@ -232,3 +232,27 @@ fn segment_numbers_can_be_unpredictable() {
     disk.crash(Crash::Process);
     assert_eq!(bounds(&open(0), GROUP).last_index, LogIndex(21));
 }
+
+/// The first recovery drops frames and skips their LSNs. They must not count as lost in the second one.
+#[test]
+fn two_machine_crashes_in_a_row_are_no_damage() {
+    let open = |disk: &FaultyDisk| {
+        let options = WalOptions { segment_bytes: 1 << 16, trust_unsynced: false, ..options() };
+        Wal::open_stepped(Arc::new(disk.clone()), options).unwrap()
+    };
+    for seed in 0..200 {
+        let disk = FaultyDisk::new(seed);
+        let (mut wal, _) = open(&disk);
+        append(&wal, vec![entry(GROUP, 1, 10)], Durability::Synced).unwrap();
+        for _ in 0..2 {
+            let next = bounds(&wal, GROUP).last_index.0 + 1;
+            let unsynced = (next..next + 20).map(|index| entry(GROUP, index, 1000)).collect();
+            append(&wal, unsynced, Durability::PageCache).unwrap();
+            drop(wal);
+            disk.crash(Crash::Machine);
+            let recovered;
+            (wal, recovered) = open(&disk);
+            assert_eq!((recovered.damage, recovered.missing), (vec![], vec![]), "seed {seed}");
+        }
+    }
+}
