@@ -30,6 +30,8 @@ struct CachedChunks {
     /// Each with the time of its last use.
     chunks: HashMap<ChunkKey, (Arc<Vec<u8>>, u64)>,
     clock: u64,
+    /// The clock at the last check for use.
+    checked_at: u64,
 }
 
 impl ChunkCache {
@@ -41,6 +43,15 @@ impl ChunkCache {
     /// Reads a segment through the cache. The caller expects to read up to `end`.
     pub(crate) fn reader<'a>(&'a self, segment: &'a Segment, end: u64) -> ChunkReader<'a> {
         ChunkReader { cache: self, segment, end, current: None }
+    }
+
+    /// Frees the memory if nothing was read since the last call.
+    pub(crate) fn clear_if_unused(&self) {
+        let mut cached = self.cached.lock();
+        if cached.checked_at == cached.clock {
+            cached.chunks.clear();
+        }
+        cached.checked_at = cached.clock;
     }
 
     fn find(&self, key: &ChunkKey) -> Option<Arc<Vec<u8>>> {
@@ -199,5 +210,16 @@ mod tests {
         assert_eq!(cached.chunks.len(), 4);
         assert!(!cached.chunks.contains_key(&(SegmentId(1), 0)));
         assert!(cached.chunks.contains_key(&(SegmentId(0), 0)));
+    }
+
+    #[test]
+    fn an_unused_cache_frees_its_memory() {
+        let (disk, cache) = (FaultyDisk::new(1), ChunkCache::new(4 * CHUNK_BYTES));
+        read(&cache, &segment(&disk, 1, &[1]), 0, 1).unwrap();
+        let chunks_after_check = || {
+            cache.clear_if_unused();
+            cache.cached.lock().chunks.len()
+        };
+        assert_eq!([chunks_after_check(), chunks_after_check()], [1, 0]);
     }
 }

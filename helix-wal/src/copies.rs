@@ -113,10 +113,6 @@ impl CopyWriter {
         // The final name means that the copy is complete and durable.
         shared.disk.rename(&temporary, &name).map_err(failed(id))?;
         shared.disk.sync_dir().map_err(failed(id))?;
-        // Only a hint: copied records are old, and readers load again what they need.
-        if let Err(error) = self.segment.file.drop_cached(u64::MAX) {
-            tracing::debug!(%error, segment = %id, "dropping a copy from the page cache");
-        }
         self.segment.close_when_idle();
         Ok(CopiedSegment { segment: Arc::clone(&self.segment), repair, directory, file_bytes })
     }

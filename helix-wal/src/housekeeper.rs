@@ -9,6 +9,7 @@ use crate::concurrent::Schedule;
 use crate::disk::{is_out_of_files, is_out_of_space};
 use crate::entry_index::SegmentEntry;
 use crate::error::FatalError;
+use crate::page_release::write_back;
 use crate::sealer::seal_waiting;
 use crate::segment::{BLOCK_BYTES, FileName, Segment};
 use crate::shared::{HousekeeperJob, SpareFile, WalShared};
@@ -71,16 +72,6 @@ fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, schedule: Schedule) {
         }
         HousekeeperJob::RefreshSpace => shared.space.refresh(&*shared.disk),
     }
-}
-
-/// Starts writing a range to the disk, and gives back the pages of ranges that are on disk by now.
-fn write_back(shared: &WalShared, segment: &Arc<Segment>, position: u64, len: u64) -> io::Result<()> {
-    segment.file.start_writeback(position, len)?;
-    let is_unfinished = |earlier: &Segment, position, len| earlier.file.is_writing_back(position, len);
-    for (written, end) in shared.page_cache.writing_back(segment, position + len, len, is_unfinished) {
-        written.file.drop_cached(end)?;
-    }
-    Ok(())
 }
 
 /// Prepares as many segments as are wanted. The writer may use each of them at once.

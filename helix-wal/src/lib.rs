@@ -68,8 +68,10 @@ mod large_write;
 mod meta;
 mod options;
 mod page_cache;
+mod page_release;
 mod payload;
 mod planted;
+mod read_ahead;
 mod reader;
 mod reclaim;
 mod record;
@@ -85,6 +87,7 @@ mod segment_index;
 mod segment_names;
 mod segment_reader;
 mod shared;
+mod sorting;
 mod space;
 mod space_usage;
 mod stats;
@@ -98,8 +101,11 @@ mod writer;
 pub use error::{
     AppendError, CloseError, FatalError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
 };
-pub use options::{OnFatal, OnSeal, OnWork, SealedSegment, SkippedNumbers, SpaceClass, WalOptions, WalTask};
+pub use options::{
+    FirstUnread, OnFatal, OnSeal, OnWork, SealedSegment, SkippedNumbers, SpaceClass, WalOptions, WalTask,
+};
 pub use payload::Payload;
+pub use read_ahead::ComingRead;
 pub use reader::ReadLimit;
 pub use reclaim::{ReclaimLimits, ReclaimReport};
 pub use record::{Bounds, Durability, Record, RecordKind, StoredRecord, without_timestamps};

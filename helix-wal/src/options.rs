@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::error::FatalError;
-use crate::types::{GroupId, LogIndex, SegmentId};
+use crate::types::{GroupId, LogIndex, Offset, SegmentId};
 
 /// Default of [`WalOptions::large_record_bytes`].
 const LARGE_RECORD_BYTES: usize = 2 << 20;
@@ -34,6 +34,9 @@ pub type OnFatal = Arc<dyn Fn(&FatalError) + Send + Sync>;
 pub type OnSeal = Arc<dyn Fn(SealedSegment) + Send + Sync>;
 /// Called when a task may have work to do.
 pub type OnWork = Arc<dyn Fn(WalTask) + Send + Sync>;
+
+/// The lowest offset of a group that a reader will still ask for; `None` if the group has no readers.
+pub type FirstUnread = Arc<dyn Fn(GroupId) -> Option<Offset> + Send + Sync>;
 
 /// How many segment numbers to leave out before the next one.
 pub type SkippedNumbers = Arc<dyn Fn() -> u32 + Send + Sync>;
@@ -70,6 +73,12 @@ pub struct WalOptions {
     pub page_cache_bytes: u64,
     /// Whether they also stay while the log's files have no readers.
     pub keep_unread_pages: bool,
+    /// Pages with entries from these offsets on stay in the page cache, up to `page_cache_bytes`. Called on
+    /// threads of the log; must not call the log.
+    pub first_unread: FirstUnread,
+    /// Groups whose entries lie among those of others, in pieces smaller than this, are copied together by a
+    /// reclaim once their segment is sealed. With 0, none are.
+    pub sort_below_bytes: u64,
     /// Memory for the footers of sealed segments.
     pub footer_cache_bytes: u64,
     /// Memory for recently read parts of segments.
@@ -102,6 +111,8 @@ impl Default for WalOptions {
             reserve_bytes: 256 << 20,
             page_cache_bytes: 1 << 30,
             keep_unread_pages: false,
+            first_unread: Arc::new(|_| None),
+            sort_below_bytes: 0,
             footer_cache_bytes: 64 << 20,
             read_cache_bytes: 32 << 20,
             trust_unsynced: false,
@@ -127,6 +138,7 @@ impl fmt::Debug for WalOptions {
             .field("reserve_bytes", &self.reserve_bytes)
             .field("page_cache_bytes", &self.page_cache_bytes)
             .field("keep_unread_pages", &self.keep_unread_pages)
+            .field("sort_below_bytes", &self.sort_below_bytes)
             .field("footer_cache_bytes", &self.footer_cache_bytes)
             .field("read_cache_bytes", &self.read_cache_bytes)
             .field("trust_unsynced", &self.trust_unsynced)

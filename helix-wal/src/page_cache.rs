@@ -11,6 +11,9 @@
 //!
 //! A segment counts as being read if the log has read it since the newest segment outside `keep_bytes` was
 //! sealed. A reader at such an old segment is catching up, so all later segments stay too.
+//!
+//! Whatever else holds, segments stay while they await sorting, and up to `keep_bytes` of them while they have
+//! entries that a reader has yet to ask for.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -133,12 +136,10 @@ impl PageCache {
         Ok(())
     }
 
-    /// The segment was sealed. Returns the segments to drop from the page cache.
-    pub(crate) fn sealed(&self, segment: &Arc<Segment>, bytes: u64) -> Vec<Arc<Segment>> {
+    /// The segment was sealed.
+    pub(crate) fn sealed(&self, segment: &Arc<Segment>, bytes: u64) {
         self.round.fetch_add(1, Ordering::Relaxed);
-        segment.cache_state.listed.store(true, Ordering::Relaxed);
         self.enter(segment, bytes);
-        self.take_leaving()
     }
 
     /// The segment was removed.
@@ -146,13 +147,16 @@ impl PageCache {
         self.residents.lock().remove(&segment);
     }
 
-    fn enter(&self, segment: &Arc<Segment>, bytes: u64) {
+    /// The pages of a sealed segment may be in the cache.
+    pub(crate) fn enter(&self, segment: &Arc<Segment>, bytes: u64) {
+        segment.cache_state.listed.store(true, Ordering::Relaxed);
         let since = self.round.load(Ordering::Relaxed);
         let resident = CachedSegment { segment: Arc::clone(segment), bytes, since };
         self.residents.lock().insert(segment.id, resident);
     }
 
-    fn take_leaving(&self) -> Vec<Arc<Segment>> {
+    /// The segments to drop from the page cache now.
+    pub(crate) fn take_leaving(&self, is_unread: impl Fn(SegmentId) -> bool) -> Vec<Arc<Segment>> {
         let mut residents = self.residents.lock();
         let keep_bytes = if self.keeps_new_pages() { self.keep_bytes } else { 0 };
         let (mut kept_bytes, mut read_since) = (0, self.round.load(Ordering::Relaxed));
@@ -170,8 +174,15 @@ impl PageCache {
             read_in.is_some_and(|round| round >= read_since)
         };
         // Oldest first, up to the first one that is being read.
-        let leaving: Vec<SegmentId> = older.into_iter().rev().take_while(|id| !is_read(id)).collect();
-        let taken = leaving.iter().filter_map(|id| residents.remove(id));
+        let unused: Vec<SegmentId> = older.into_iter().rev().take_while(|id| !is_read(id)).collect();
+        let mut stays = |id: &SegmentId| {
+            let CachedSegment { segment, bytes, .. } = &residents[id];
+            let is_kept = kept_bytes + bytes <= self.keep_bytes && is_unread(*id);
+            kept_bytes += if is_kept { *bytes } else { 0 };
+            is_kept || segment.cache_state.awaits_sorting.load(Ordering::Relaxed)
+        };
+        let leaving: Vec<SegmentId> = unused.into_iter().rev().filter(|id| !stays(id)).collect();
+        let taken = leaving.iter().rev().filter_map(|id| residents.remove(id));
         taken
             .map(|resident| {
                 resident.segment.cache_state.listed.store(false, Ordering::Relaxed);
@@ -194,7 +205,19 @@ mod tests {
     }
 
     fn seal(page_cache: &PageCache, segment: &Arc<Segment>) -> Vec<u64> {
-        page_cache.sealed(segment, 100).iter().map(|segment| segment.id.0).collect()
+        page_cache.sealed(segment, 100);
+        page_cache.take_leaving(|_| false).iter().map(|segment| segment.id.0).collect()
+    }
+
+    #[test]
+    fn the_newest_unread_segments_stay_until_they_are_read() {
+        let (page_cache, all) = (PageCache::new(250, false), segments(5));
+        let leaving = |unread: &[u64]| -> Vec<u64> {
+            page_cache.take_leaving(|id| unread.contains(&id.0)).iter().map(|segment| segment.id.0).collect()
+        };
+        all.iter().for_each(|segment| page_cache.sealed(segment, 100));
+        assert_eq!(leaving(&[1, 2, 4]), [1, 3, 5], "there is room for two");
+        assert_eq!((leaving(&[4]), leaving(&[])), (vec![2], vec![4]));
     }
 
     #[test]

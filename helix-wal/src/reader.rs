@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::entry_index::{EntryIndex, Hole, Located, Location, Range};
+use crate::entry_index::{Hole, Located, Location, Range};
 use crate::error::ReadError;
 use crate::footer::load_entries;
 use crate::frame::FrameHeader;
@@ -33,7 +33,7 @@ pub struct ReadLimit {
 const MAX_LOOKED_AT: usize = 16 << 10;
 /// How much of other groups' frames [`read_some`] reads in addition. A caller that reads many groups needs
 /// the same part of the log for each, and finds it in the chunk cache.
-const MAX_FOREIGN_BYTES: u64 = 2 << 20;
+pub(crate) const MAX_FOREIGN_BYTES: u64 = 2 << 20;
 
 /// A range and its segment, which stays readable while this is held.
 struct Place {
@@ -150,6 +150,21 @@ impl Place {
         }
         Ok(Entries::Stored(run, live))
     }
+}
+
+/// Passes the live entries of a range that end above `offset` to `look`, at most `max_count`.
+pub(crate) fn entries_above<T>(
+    shared: &WalShared,
+    range: &Range,
+    offset: Offset,
+    max_count: usize,
+    look: impl FnOnce(&Arc<Segment>, &[EntryMeta]) -> T,
+) -> Result<Option<T>, ReadError> {
+    let group = range.run.group;
+    let from = if range.run.base_offset < offset { index_at_offset(shared, group, offset)? } else { None };
+    let from = from.unwrap_or(range.first).max(range.first);
+    let Some(place) = place_of(shared, group, from, max_count)? else { return Ok(None) };
+    Ok(Some(look(&place.segment, &place.entries(shared, from, max_count)?)))
 }
 
 /// One index entry of a range, from memory or from the footer.
@@ -300,7 +315,7 @@ fn read_along(
 }
 
 /// The first entries that fit, at least one if `need_one`.
-fn within<'a>(entries: &'a [EntryMeta], bytes_left: &mut u64, need_one: bool) -> &'a [EntryMeta] {
+pub(crate) fn within<'a>(entries: &'a [EntryMeta], bytes_left: &mut u64, need_one: bool) -> &'a [EntryMeta] {
     let mut count = 0;
     for entry in entries {
         let bytes = u64::from(entry.payload_len);
@@ -474,16 +489,27 @@ fn until_not_cut<T>(look: impl Fn() -> Result<T, ReadError>) -> Result<T, ReadEr
     }
 }
 
-/// Finds the entry that holds `offset` in a segment whose index is in memory, without copying that index.
+/// Finds the entry that holds `offset` without copying any index, so that the cost does not grow with the log.
 /// `None` means unknown.
-fn dense_index_at_offset(index: &EntryIndex, group: GroupId, offset: Offset) -> Option<LogIndex> {
-    let log = index.groups.get(&group)?;
-    let range = log.ranges.get(log.ranges.partition_point(|range| range.run.next_offset <= offset))?;
-    let run = index.segments.get(&range.segment)?.dense()?.run_of(group, range.first)?;
-    let at = run.entries.partition_point(|entry| entry.next_offset() <= offset);
-    let found = LogIndex(run.first.0 + at as u64);
-    let is_live = (range.first..=range.last).contains(&found);
-    run.get(found).filter(|entry| is_live && entry.base_offset <= offset).map(|_| found)
+fn index_holding(shared: &WalShared, group: GroupId, offset: Offset) -> Option<LogIndex> {
+    let find_in = |range: &Range, first: LogIndex, entries: &[EntryMeta]| {
+        let at = entries.partition_point(|entry| entry.next_offset() <= offset);
+        let found = LogIndex(first.0 + at as u64);
+        let is_live = (range.first..=range.last).contains(&found);
+        entries.get(at).filter(|entry| is_live && entry.base_offset <= offset).map(|_| found)
+    };
+    let (segment, range) = {
+        let index = shared.index.read();
+        let log = index.groups.get(&group)?;
+        let range = log.ranges.get(log.ranges.partition_point(|range| range.run.next_offset <= offset))?;
+        let entry = index.segments.get(&range.segment)?;
+        if let Some(dense) = entry.dense() {
+            let run = dense.run_of(group, range.first)?;
+            return find_in(range, run.first, &run.entries);
+        }
+        (Arc::clone(&entry.segment), *range)
+    };
+    find_in(&range, range.run.first, &stored_run(shared, &segment, &range).ok()?)
 }
 
 pub(crate) fn index_at_offset(
@@ -491,7 +517,7 @@ pub(crate) fn index_at_offset(
     group: GroupId,
     offset: Offset,
 ) -> Result<Option<LogIndex>, ReadError> {
-    if let Some(found) = dense_index_at_offset(&shared.index.read(), group, offset) {
+    if let Some(found) = index_holding(shared, group, offset) {
         return Ok(Some(found));
     }
     find(

@@ -1,5 +1,5 @@
 //! Reclaims disk space. Segments without live records are retired. If too much of a segment is dead, its live
-//! records are copied first.
+//! records are copied first. If nothing is to be freed, segments with scattered groups are sorted.
 //!
 //! The order matters. First it is determined which segments are dead. Then the log is synced, so that the
 //! records that supersede them are durable. Only then are segments removed. A tombstone is kept until the
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::error::{AppendError, ReclaimError};
 use crate::housekeeper::{make_room, release_spare, retire};
+use crate::page_release::release_sealed;
 use crate::rewrite::{Rewrite, RewriteProgress};
 use crate::shared::WalShared;
 use crate::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
@@ -120,7 +121,11 @@ impl Reclaimer {
         self.retire_dead(call, report)?;
         self.continue_rewrite(call, report)?;
         report.unfinished |= !self.condemned.is_empty() || self.rewriting.is_some();
+        report.unfinished |= !call.shared.unsorted.is_empty();
+        // Readers move on without a seal, too.
+        release_sealed(call.shared);
         if *report == ReclaimReport::default() {
+            call.shared.chunks.clear_if_unused();
             self.release_idle_spares(call.shared, report)?;
         }
         Ok(())
@@ -144,6 +149,9 @@ impl Reclaimer {
             if dead.is_empty() {
                 if self.rewriting.is_none() {
                     self.rewriting = self.begin_rewrite(call, &space)?;
+                }
+                if self.rewriting.is_none() {
+                    self.rewriting = begin_sorting(call, &space)?;
                 }
                 return Ok(());
             }
@@ -233,16 +241,19 @@ impl Reclaimer {
         let outcome = rewriting.continue_copying(call.shared, call.limits.copied_bytes);
         let copied_bytes = rewriting.copied_bytes - before_bytes;
         report.copied_bytes += copied_bytes;
-        call.shared.stats.rewritten_bytes.add(copied_bytes);
+        let stats = &call.shared.stats;
+        let counter = if rewriting.is_sorting() { &stats.sorted_bytes } else { &stats.rewritten_bytes };
+        counter.add(copied_bytes);
         match outcome {
             Ok(RewriteProgress::Unfinished) => self.rewriting = Some(rewriting),
             Ok(RewriteProgress::Done) => {
                 self.unreadable.extend(&rewriting.unreadable);
-                self.rewritten.extend(rewriting.sources().filter(|id| !rewriting.unreadable.contains(id)));
+                let is_emptied = |id: &SegmentId| !rewriting.is_partial && !rewriting.unreadable.contains(id);
+                self.rewritten.extend(rewriting.sources().filter(is_emptied));
                 // The sources are dead now; the next measurement finds them.
                 report.unfinished = true;
             }
-            Ok(RewriteProgress::NoSpace) => {}
+            Ok(RewriteProgress::NoSpace) => call.shared.unsorted.clear(),
             Err(error) => {
                 // The first error is more useful than one about the incomplete copy, which recovery removes
                 // anyway.
@@ -278,6 +289,19 @@ impl Reclaimer {
             tracing::debug!(%error, "could not remove an incomplete copy; the next start removes it");
         }
     }
+}
+
+/// Takes the next segment that awaits sorting. It stays as it is if the disk has no room for the copy.
+fn begin_sorting(call: &ReclaimRequest<'_>, space: &SpaceUsage) -> Result<Option<Rewrite>, ReclaimError> {
+    let Some(unsorted) = call.shared.unsorted.take() else { return Ok(None) };
+    // Producers come first, and need a segment or two.
+    let needed_bytes = unsorted.scattered.bytes + 2 * call.shared.options.segment_bytes;
+    if copying_room_bytes(call.shared, false)? < needed_bytes {
+        return Ok(None);
+    }
+    let sorting = Rewrite::sorting(call.shared, unsorted, call.committed, &space.expendable);
+    (call.sync)()?;
+    Ok(Some(sorting))
 }
 
 /// The space that copies may use. If little else is free they may use the reserve, but then only for one

@@ -3,6 +3,8 @@
 //! The copies are sorted by group, so most new segments hold few groups and die as a whole. Each new segment
 //! becomes part of the log as soon as it is complete. After the last one, nothing in the sources is live, and
 //! they are retired like any other dead segment.
+//!
+//! Sorting is a rewrite that may leave some groups where they are.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
@@ -14,16 +16,20 @@ use crate::entry_index::{Range as LogRange, StateRef};
 use crate::error::{ReadError, ReclaimError};
 use crate::frame::FrameHeader;
 use crate::meta::{EntryMeta, STATE_BYTES};
+use crate::page_release::release_copy;
 use crate::reader;
 use crate::record::StoredRecord;
 use crate::segment::Segment;
 use crate::segment_reader::{ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
+use crate::sorting::Unsorted;
 use crate::space_usage::{each_group, stored_bytes};
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// Bytes read at once, unless a single record is longer.
 const READ_BYTES: u64 = 1 << 20;
+/// The records of a read hold the memory of all that lies between them.
+const READ_MODE: ReadMode<'static> = ReadMode { chunks: None, max_foreign_bytes: 4 * READ_BYTES };
 
 /// A live record or range of entries in one of the sources.
 enum Survivor {
@@ -80,6 +86,10 @@ pub(crate) struct Rewrite {
     /// Sources with unreadable live records. These stay where they are until they are repaired.
     pub(crate) unreadable: HashSet<SegmentId>,
     pub(crate) copied_bytes: u64,
+    /// Some live records stay in the sources.
+    pub(crate) is_partial: bool,
+    /// Keeps the pages of the source until it is sorted.
+    sorted: Option<Unsorted>,
 }
 
 impl Rewrite {
@@ -128,7 +138,31 @@ impl Rewrite {
             target_bytes: 0,
             unreadable: HashSet::new(),
             copied_bytes: 0,
+            is_partial: false,
+            sorted: None,
         }
+    }
+
+    /// Copies the scattered groups of a segment. Entries that may still be replaced stay where they are.
+    pub(crate) fn sorting(
+        shared: &WalShared,
+        unsorted: Unsorted,
+        committed: &dyn Fn(GroupId) -> LogIndex,
+        expendable: &HashSet<GroupId>,
+    ) -> Self {
+        let mut rewrite = Self::of(shared, &[unsorted.id], false, expendable);
+        let all = rewrite.survivors.len();
+        rewrite.survivors.retain(|survivor| match survivor {
+            Survivor::State(_) => unsorted.scattered.is_most(),
+            Survivor::Entries(LogRange { run, last, .. }) => {
+                unsorted.scattered.is_copied(run.group) && *last <= committed(run.group)
+            }
+        });
+        Self { is_partial: rewrite.survivors.len() < all, sorted: Some(unsorted), ..rewrite }
+    }
+
+    pub(crate) fn is_sorting(&self) -> bool {
+        self.sorted.is_some()
     }
 
     pub(crate) fn sources(&self) -> impl Iterator<Item = SegmentId> {
@@ -253,6 +287,8 @@ impl Rewrite {
         let mut index = shared.index.write();
         let (id, directory) = copy.enter(&mut index);
         index.move_survivors(&|segment| self.sources.contains_key(&segment), id, &directory);
+        drop(index);
+        release_copy(shared, id);
         Ok(())
     }
 }
@@ -275,9 +311,9 @@ impl Remainder {
         });
         let some = &left[..fit.count()];
         let mut records = Vec::with_capacity(some.len());
-        read_entries(source, self.group, self.next, some, ReadMode::UNCACHED, &mut records)?;
-        self.next = LogIndex(self.next.0 + some.len() as u64);
-        self.left.start += some.len();
+        read_entries(source, self.group, self.next, some, READ_MODE, &mut records)?;
+        self.next = LogIndex(self.next.0 + records.len() as u64);
+        self.left.start += records.len();
         Ok(records)
     }
 }

@@ -12,17 +12,19 @@ use crate::entry_index::SegmentContents;
 use crate::error::FatalError;
 use crate::footer::{Directory, Footer};
 use crate::options::SealedSegment;
+use crate::page_release::release_sealed;
 use crate::segment::Segment;
 use crate::segment_index::SegmentIndex;
 use crate::shared::{FullSegment, WalShared};
+use crate::sorting::Scattered;
 use crate::types::{GroupId, LogIndex};
 
 /// Seals the oldest waiting segments. Whichever footer is durable first, the index learns of them in order.
 pub(crate) fn seal_waiting(shared: &WalShared, schedule: Schedule) {
     let segments = shared.take_full(MAX_AT_ONCE);
-    let report = |FullSegment { segment, .. }: &FullSegment, outcome: io::Result<Option<Footer>>| {
+    let report = |FullSegment { segment, .. }: &FullSegment, outcome: io::Result<Option<Sealed>>| {
         match outcome {
-            Ok(Some(footer)) => publish(shared, segment, &footer),
+            Ok(Some(sealed)) => publish(shared, segment, sealed),
             Ok(None) => {}
             // The frames are durable and the index stays in memory; the next start writes the footer.
             Err(error) if is_out_of_space(&error) => {
@@ -37,8 +39,14 @@ pub(crate) fn seal_waiting(shared: &WalShared, schedule: Schedule) {
     }
 }
 
+/// A segment whose footer is durable.
+struct Sealed {
+    footer: Footer,
+    scattered: Option<Scattered>,
+}
+
 /// `None` if the segment needs no footer any more.
-fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Footer>> {
+fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Sealed>> {
     let FullSegment { segment, data_end } = full;
     let closing = match shared.index.read().segments.get(&segment.id).map(|entry| &entry.contents) {
         Some(SegmentContents::Closing(dense)) => Arc::clone(dense),
@@ -49,7 +57,7 @@ fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Foo
     segment.close_when_idle();
     written?;
     keep_entries(shared, segment, &closing, &footer);
-    Ok(Some(footer))
+    Ok(Some(Sealed { footer, scattered: Scattered::of(&closing, &shared.options) }))
 }
 
 /// To trim a log, the writer needs the index entry that retention has just looked up. If the segment is
@@ -66,22 +74,14 @@ fn keep_entries(shared: &WalShared, segment: &Segment, index: &SegmentIndex, foo
     }
 }
 
-fn publish(shared: &WalShared, segment: &Arc<Segment>, footer: &Footer) {
+fn publish(shared: &WalShared, segment: &Arc<Segment>, Sealed { footer, scattered }: Sealed) {
     shared.index.write().seal(segment.id, &footer.directory, footer.end());
     shared.stats.seals.add(1);
-    give_back_pages(shared, segment, footer.end());
+    shared.page_cache.sealed(segment, footer.end());
+    shared.unsorted.offer(segment, scattered);
+    release_sealed(shared);
     shared.space.refresh(&*shared.disk);
     (shared.options.on_seal)(SealedSegment { sequence: segment.id, groups: last_indexes(&footer.directory) });
-}
-
-/// After a segment was sealed, drops from the page cache those that are unlikely to be read.
-fn give_back_pages(shared: &WalShared, segment: &Arc<Segment>, file_bytes: u64) {
-    for leaving in shared.page_cache.sealed(segment, file_bytes) {
-        // Only a hint; pages left in the cache do no harm.
-        if let Err(error) = leaving.file.drop_cached(u64::MAX) {
-            tracing::debug!(%error, segment = %leaving.id, "dropping a segment from the page cache");
-        }
-    }
 }
 
 fn last_indexes(directory: &Directory) -> Vec<(GroupId, LogIndex)> {

@@ -158,6 +158,8 @@ pub(crate) struct PageCacheState {
     pub(crate) listed: AtomicBool,
     /// The round in which it was last read.
     pub(crate) read_in: AtomicU64,
+    /// Its pages stay, because its small entries are about to be sorted.
+    pub(crate) awaits_sorting: AtomicBool,
 }
 
 /// An open segment file.

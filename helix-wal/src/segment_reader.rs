@@ -39,12 +39,12 @@ impl ReadMode<'_> {
 }
 
 /// Entries that are read together.
-struct Span {
-    position: u64,
-    end: u64,
-    count: usize,
+pub(crate) struct Span {
+    pub(crate) position: u64,
+    pub(crate) end: u64,
+    pub(crate) count: usize,
     /// Bytes of their frames; the rest belongs to other groups.
-    wanted_bytes: u64,
+    pub(crate) wanted_bytes: u64,
     /// The payloads are copied from the chunk cache.
     copied: bool,
 }
@@ -87,7 +87,7 @@ impl Span {
 
 /// Groups consecutive entries into spans, to read them with few calls. Ends early if more than
 /// `max_foreign_bytes` of other groups would be read.
-fn spans(entries: &[EntryMeta], may_copy: bool, max_foreign_bytes: u64) -> Vec<Span> {
+pub(crate) fn spans(entries: &[EntryMeta], may_copy: bool, max_foreign_bytes: u64) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let mut foreign_bytes = 0;
     for entry in entries {

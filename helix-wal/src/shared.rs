@@ -20,6 +20,7 @@ use crate::page_cache::PageCache;
 use crate::record::{Durability, Record};
 use crate::segment::Segment;
 use crate::segment_names::SegmentNames;
+use crate::sorting::SortQueue;
 use crate::space::Space;
 use crate::stats::Stats;
 use crate::types::{Lsn, SegmentId};
@@ -130,6 +131,7 @@ pub(crate) struct WalShared {
     pub(crate) footers: FooterCache,
     pub(crate) chunks: ChunkCache,
     pub(crate) page_cache: PageCache,
+    pub(crate) unsorted: SortQueue,
     pub(crate) space: Space,
     pub(crate) stats: Stats,
     pub(crate) spares: Mutex<Vec<SpareFile>>,
@@ -170,6 +172,7 @@ impl WalShared {
             footers: FooterCache::new(options.footer_cache_bytes),
             chunks: ChunkCache::new(options.read_cache_bytes),
             page_cache: PageCache::new(options.page_cache_bytes, options.keep_unread_pages),
+            unsorted: SortQueue::new(&options),
             disk,
             options,
             index: RwLock::new(foundation.index),

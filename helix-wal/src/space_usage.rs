@@ -21,7 +21,8 @@ const LEAST_DEAD_PARTS: u64 = 8;
 /// The same for a segment that will soon be dead anyway, in a thorough reclaim. Otherwise it would be copied
 /// repeatedly while it dies.
 const LEAST_DEAD_PARTS_OF_DYING: u64 = 2;
-/// This many small segments are merged even if they are fully live.
+/// Small segments are merged even if they are fully live, once they outnumber the others by this. Sorting may
+/// leave a small one beside each of the others, and merging those would copy their records again and again.
 const SMALL_SEGMENTS: usize = 8;
 /// A segment is small if it has less than one part in this many of the full size.
 const SMALL_PARTS: u64 = 4;
@@ -237,7 +238,8 @@ impl SpaceUsage {
             .map(|(id, usage)| (*id, *usage))
             .collect();
         let is_small = |usage: &SegmentUsage| usage.file_bytes < limits.segment_bytes / SMALL_PARTS;
-        let many_small = candidates.iter().filter(|(_, usage)| is_small(usage)).count() >= SMALL_SEGMENTS;
+        let small = candidates.iter().filter(|(_, usage)| is_small(usage)).count();
+        let many_small = small >= SMALL_SEGMENTS + (candidates.len() - small);
         let mut excess_bytes = excess_bytes(candidates.iter().map(|(_, usage)| usage), limits);
         // Of equal candidates the oldest first, so that neighbours stay together.
         candidates.sort_by(|(_, one), (_, other)| other.gain().total_cmp(&one.gain()));

@@ -96,6 +96,9 @@ fn many_small_segments_are_merged() {
     let small = (800, 0);
     assert_eq!(worth(&space(&[small; 7]), false, limits(false)), [0; 0]);
     assert_eq!(worth(&space(&[small; 8]), false, limits(false)).len(), 8);
+    let mut beside_large = [small; 9];
+    beside_large[0] = (3000, 0);
+    assert_eq!(worth(&space(&beside_large), false, limits(false)), [0; 0]);
     let mut not_so_small = [small; 8];
     not_so_small[0] = (900, 0);
     assert_eq!(worth(&space(&not_so_small), false, limits(false)), [0; 0]);

@@ -43,6 +43,8 @@ pub struct WalStats {
     pub segments_retired: u64,
     /// Bytes of live records copied out of mostly dead segments.
     pub rewritten_bytes: u64,
+    /// Bytes of records copied so that the entries of a group lie together.
+    pub sorted_bytes: u64,
     /// How long units waited from their append to the end of their write.
     pub append_latency: LatencyHistogram,
     /// How long vectored writes took.
@@ -139,6 +141,7 @@ pub(crate) struct Stats {
     pub(crate) seals: Counter,
     pub(crate) segments_retired: Counter,
     pub(crate) rewritten_bytes: Counter,
+    pub(crate) sorted_bytes: Counter,
     pub(crate) append_latency: Latencies,
     pub(crate) write_latency: Latencies,
     pub(crate) roll_latency: Latencies,
@@ -167,6 +170,7 @@ impl Stats {
             seals: self.seals.get(),
             segments_retired: self.segments_retired.get(),
             rewritten_bytes: self.rewritten_bytes.get(),
+            sorted_bytes: self.sorted_bytes.get(),
             append_latency: self.append_latency.snapshot(),
             write_latency: self.write_latency.snapshot(),
             roll_latency: self.roll_latency.snapshot(),

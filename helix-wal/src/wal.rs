@@ -12,6 +12,7 @@ use crate::error::{AppendError, CloseError, OpenError, OutOfSpace, ReadError, Re
 use crate::housekeeper::{self, Housekeeper};
 use crate::large_write;
 use crate::options::{SpaceClass, WalOptions, WalTask};
+use crate::read_ahead::{self, ComingRead};
 use crate::reader::{self, ReadLimit};
 use crate::reclaim::{self, ReclaimLimits, ReclaimReport, Reclaimer};
 use crate::record::{Bounds, Durability, Record, StoredRecord};
@@ -202,6 +203,12 @@ impl Wal {
         reader::read_some(self.shared(), group, from, limit)
     }
 
+    /// Has the disk begin these calls of [`Wal::read_some`] together, and those that will continue them. They get
+    /// `max_bytes` in all, in this order. May block on the disk.
+    pub fn will_read(&self, reads: &[ComingRead], max_bytes: u64) {
+        read_ahead::will_read(self.shared(), reads, max_bytes);
+    }
+
     /// The term of the entry at `index`, or the start term if the log begins there. `None` outside the log.
     pub fn term_at(&self, group: GroupId, index: LogIndex) -> Result<Option<Term>, ReadError> {
         reader::term_at(self.shared(), group, index)
@@ -272,6 +279,12 @@ impl Wal {
         limits: ReclaimLimits,
     ) -> Result<ReclaimReport, ReclaimError> {
         reclaim::reclaim(self.shared(), &self.handle.reclaimer, committed, &|| self.sync_now(), limits)
+    }
+
+    /// Whether a reclaim has segments to sort; see [`WalOptions::sort_below_bytes`].
+    #[must_use]
+    pub fn has_unsorted(&self) -> bool {
+        !self.shared().unsorted.is_empty()
     }
 
     /// The damaged entries of a group from `from` on, up to the end of its entries in one segment or of a

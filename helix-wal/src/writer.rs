@@ -25,6 +25,7 @@ use crate::record::{Durability, Record, RecordKind};
 use crate::segment::{BLOCK_BYTES, SEGMENT_HEADER_BYTES, Segment, SegmentHeader, zeros_after};
 use crate::segment_index::SegmentIndex;
 use crate::shared::{AppendUnit, Completion, FullSegment, HousekeeperJob, WalShared, WriterCommand};
+use crate::sorting::PieceCounter;
 use crate::tail::{self, LogTail, TailState};
 use crate::throttle::Throttle;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
@@ -47,6 +48,7 @@ struct ActiveSegment {
     groups: FxHashSet<GroupId>,
     /// Writeback was started up to here.
     writeback_position: u64,
+    pieces: PieceCounter,
 }
 
 impl ActiveSegment {
@@ -348,6 +350,7 @@ impl Writer {
         }
         if let Some(active) = &mut self.active {
             active.add_to_footer(&header);
+            active.pieces.count(&header, &active.segment, &self.shared.options);
         }
         self.push(header, record.payload, false);
         self.tails.insert(header.group, tail);
@@ -484,6 +487,7 @@ impl Writer {
             footer_bytes: TRAILER_BYTES as u64,
             groups: FxHashSet::default(),
             writeback_position: 0,
+            pieces: PieceCounter::default(),
         });
         self.shared.push_job(HousekeeperJob::Prepare);
         Ok(())

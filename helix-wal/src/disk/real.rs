@@ -17,6 +17,8 @@ use super::traits::{Disk, DiskFile, DiskLock};
 
 /// Limit of slices per `pwritev` call.
 const SLICES_PER_CALL: usize = 1024;
+/// The kernel loads no more of an announced range than the disk takes in one request, and few take less.
+const ANNOUNCED_BYTES: u64 = 256 << 10;
 /// Default limit of open idle files.
 const MAX_IDLE_FILES: usize = 64;
 
@@ -219,7 +221,20 @@ impl DiskFile for RealFile {
         if self.direct(&file, position, len).is_some() {
             return Ok(());
         }
-        Ok(rustix::fs::fadvise(&file, position, NonZeroU64::new(len), Advice::WillNeed)?)
+        self.will_read_parts(position, len)
+    }
+
+    fn will_read_parts(&self, position: u64, len: u64) -> io::Result<()> {
+        let (file, end) = (self.handle.get()?, position + len);
+        for from in (position..end).step_by(ANNOUNCED_BYTES as usize) {
+            rustix::fs::fadvise(
+                &file,
+                from,
+                NonZeroU64::new(ANNOUNCED_BYTES.min(end - from)),
+                Advice::WillNeed,
+            )?;
+        }
+        Ok(())
     }
 
     fn drop_cached(&self, end: u64) -> io::Result<()> {

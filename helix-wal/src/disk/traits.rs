@@ -83,6 +83,11 @@ pub trait DiskFile: Send + Sync {
         Ok(())
     }
 
+    /// Announces many small reads within the range, which only the cache can serve together. Only a hint.
+    fn will_read_parts(&self, position: u64, len: u64) -> io::Result<()> {
+        self.will_read(position, len)
+    }
+
     /// Asks the system to drop the file's clean pages before `end` from its cache. Only a hint.
     fn drop_cached(&self, end: u64) -> io::Result<()>;
 

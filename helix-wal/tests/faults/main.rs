@@ -1,7 +1,9 @@
 //! The behaviour of the log on a faulty disk.
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
+mod cached_disk;
 mod large_records;
+mod layout;
 mod open_files;
 mod opening;
 mod reading;

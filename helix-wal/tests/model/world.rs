@@ -75,6 +75,7 @@ fn options(trust_unsynced: bool, has_large: bool) -> WalOptions {
         recycled_segments: 2,
         reserve_bytes: 0,
         footer_cache_bytes: 2000,
+        sort_below_bytes: 1000,
         trust_unsynced,
         ..WalOptions::default()
     }

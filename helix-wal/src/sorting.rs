@@ -1,0 +1,154 @@
+//! Finds the groups whose entries lie scattered over a segment, and queues the segment for sorting.
+//!
+//! Groups share the log in the order of arrival, so a reader of one group needs a disk request for each small
+//! entry. A reclaim copies such groups into a new segment, one after the other (see `rewrite`). Until then the
+//! pages of the segment stay in the page cache, so sorting reads nothing from the disk.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::frame::FrameHeader;
+use crate::options::WalOptions;
+use crate::segment::Segment;
+use crate::segment_index::{Run, SegmentIndex};
+use crate::types::{GroupId, SegmentId};
+
+/// A group in fewer pieces gains little.
+const MIN_PIECES: u64 = 4;
+/// A group that fills one part in this many of the bytes around it is read with them.
+const DENSE_PARTS: u64 = 4;
+/// A segment is worth sorting with one piece for this many of its bytes. Fewer cost a reader no more requests
+/// than the whole file does.
+const BYTES_PER_PIECE: u64 = 512 << 10;
+/// This many segments may wait, even if the page cache has no room for them.
+const MIN_QUEUED: usize = 4;
+
+/// The pieces that make a segment worth sorting.
+fn enough_pieces(options: &WalOptions) -> u64 {
+    (options.segment_bytes / BYTES_PER_PIECE).max(MIN_PIECES)
+}
+
+/// Tells early whether the active segment is likely to be sorted: its first pages would leave the cache before
+/// it is full.
+#[derive(Default)]
+pub(crate) struct PieceCounter {
+    last_group: Option<GroupId>,
+    small_pieces: u64,
+}
+
+impl PieceCounter {
+    pub(crate) fn count(&mut self, header: &FrameHeader, segment: &Segment, options: &WalOptions) {
+        let is_new_piece = self.last_group.replace(header.group) != Some(header.group);
+        if is_new_piece && header.frame_bytes() < options.sort_below_bytes {
+            self.small_pieces += 1;
+            if self.small_pieces == enough_pieces(options) / 4 {
+                segment.cache_state.awaits_sorting.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+}
+
+/// The scattered groups of a segment.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Scattered {
+    /// In order.
+    groups: Vec<GroupId>,
+    /// They have most of its bytes. The rest is then copied too, so that the segment can be retired.
+    is_most: bool,
+    /// Bytes of the copy.
+    pub(crate) bytes: u64,
+}
+
+impl Scattered {
+    /// `None` if the segment is not worth sorting.
+    pub(crate) fn of(index: &SegmentIndex, options: &WalOptions) -> Option<Self> {
+        let (mut found, mut all_pieces, mut all_bytes) = (Self::default(), 0, 0);
+        for (group, contents) in &index.groups {
+            let bytes: u64 = contents.runs.iter().map(|run| run.bytes).sum();
+            let pieces: u64 = contents.runs.iter().map(|run| scattered_pieces(run, options)).sum();
+            all_bytes += bytes;
+            if pieces > 0 {
+                found.groups.push(*group);
+                found.bytes += bytes;
+                all_pieces += pieces;
+            }
+        }
+        if found.bytes >= all_bytes / 2 {
+            (found.is_most, found.bytes) = (true, all_bytes);
+        }
+        (all_pieces >= enough_pieces(options)).then_some(found)
+    }
+
+    pub(crate) fn is_most(&self) -> bool {
+        self.is_most
+    }
+
+    pub(crate) fn is_copied(&self, group: GroupId) -> bool {
+        self.is_most || self.groups.binary_search(&group).is_ok()
+    }
+}
+
+/// In how many pieces a run lies; 0 if it is read well as it is.
+fn scattered_pieces(run: &Run, options: &WalOptions) -> u64 {
+    let (Some(first), Some(last)) = (run.entries.first(), run.entries.last()) else { return 0 };
+    let apart =
+        run.entries.windows(2).filter(|pair| pair[0].position + pair[0].frame_bytes() < pair[1].position);
+    let pieces = apart.count() as u64 + 1;
+    let is_thin = last.position + last.frame_bytes() - first.position > DENSE_PARTS * run.bytes;
+    if pieces >= MIN_PIECES && is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
+}
+
+/// A segment that waits. It does not keep its file: a reclaim may retire it first.
+pub(crate) struct Unsorted {
+    segment: Weak<Segment>,
+    pub(crate) id: SegmentId,
+    pub(crate) scattered: Scattered,
+}
+
+impl Drop for Unsorted {
+    fn drop(&mut self) {
+        if let Some(segment) = self.segment.upgrade() {
+            segment.cache_state.awaits_sorting.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones stay as
+/// they are.
+pub(crate) struct SortQueue {
+    max_segments: usize,
+    waiting: Mutex<VecDeque<Unsorted>>,
+}
+
+impl SortQueue {
+    pub(crate) fn new(options: &WalOptions) -> Self {
+        let cached = usize::try_from(options.page_cache_bytes / options.segment_bytes).unwrap_or(usize::MAX);
+        Self { max_segments: cached.max(MIN_QUEUED), waiting: Mutex::default() }
+    }
+
+    /// A segment has been sealed.
+    pub(crate) fn offer(&self, segment: &Arc<Segment>, scattered: Option<Scattered>) {
+        segment.cache_state.awaits_sorting.store(scattered.is_some(), Ordering::Relaxed);
+        let Some(scattered) = scattered else { return };
+        let mut waiting = self.waiting.lock();
+        waiting.push_back(Unsorted { segment: Arc::downgrade(segment), id: segment.id, scattered });
+        if waiting.len() > self.max_segments {
+            waiting.pop_front();
+        }
+    }
+
+    pub(crate) fn take(&self) -> Option<Unsorted> {
+        self.waiting.lock().pop_front()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.waiting.lock().clear();
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.lock().is_empty()
+    }
+}

@@ -1,0 +1,183 @@
+//! What reads and writes cost the disk: sorting, planned reads, and pages that stay for readers.
+
+use std::ops::Range;
+
+use helix_wal::{ComingRead, ReclaimLimits};
+
+use super::cached_disk::{CachedDisk, Traffic};
+use super::*;
+
+const SEGMENT_BYTES: u64 = 4 << 20;
+const FETCH: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
+const COMMITTED: &dyn Fn(GroupId) -> LogIndex = &|_| LogIndex(u64::MAX);
+
+fn sorting() -> WalOptions {
+    WalOptions { segment_bytes: SEGMENT_BYTES, sort_below_bytes: 8 << 10, ..options() }
+}
+
+/// Group N gets entries of `sizes[N]` bytes, in turns. Reclaims run as a node runs them.
+fn written(options: WalOptions, sizes: &[usize], turns: u64) -> (CachedDisk, Wal, Traffic) {
+    let disk = CachedDisk::new();
+    let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+    let limits = ReclaimLimits { thorough: false, ..ReclaimLimits::NONE };
+    for index in 1..=turns {
+        let records = (0..).zip(sizes).map(|(group, size)| entry(GroupId(group), index, *size));
+        append(&wal, records.collect(), Durability::Synced).unwrap();
+        if wal.has_unsorted() {
+            while wal.reclaim_some(COMMITTED, limits).unwrap().unfinished {}
+        }
+    }
+    let traffic = disk.take_traffic();
+    (disk, wal, traffic)
+}
+
+/// Reads groups to their end as a consumer does, and checks what it gets.
+fn consume(disk: &CachedDisk, wal: &Wal, groups: Range<u64>, turns: u64) -> Traffic {
+    let first = |group| ComingRead { group: GroupId(group), offset: Offset(0), limit: FETCH };
+    let mut reads: Vec<ComingRead> = groups.map(first).collect();
+    while !reads.is_empty() {
+        wal.will_read(&reads, 50 << 20);
+        for read in &mut reads {
+            let from = wal.index_at_offset(read.group, read.offset).unwrap().unwrap();
+            for stored in wal.read_some(read.group, from, FETCH).unwrap() {
+                read.offset = Offset(read.offset.0 + 1);
+                assert!(stored.record == entry(read.group, read.offset.0, stored.record.payload.len()));
+            }
+        }
+        reads.retain(|read| read.offset.0 < turns);
+    }
+    disk.take_traffic()
+}
+
+fn from_disk(options: WalOptions, sizes: &[usize], turns: u64, groups: Range<u64>) -> Traffic {
+    let (disk, wal, _) = written(options, sizes, turns);
+    disk.empty_cache();
+    consume(&disk, &wal, groups, turns)
+}
+
+fn unsorted() -> WalOptions {
+    WalOptions { sort_below_bytes: 0, ..sorting() }
+}
+
+#[test]
+fn large_entries_are_written_once_and_small_ones_twice_without_a_read() {
+    let traffic = |options, sizes: &[usize], turns| written(options, sizes, turns).2;
+    assert_eq!(traffic(sorting(), &[16 << 10; 12], 100), traffic(unsorted(), &[16 << 10; 12], 100));
+    let [sorted, plain] = [sorting(), unsorted()].map(|options| traffic(options, &[3000; 100], 70));
+    assert!(sorted.written_bytes > plain.written_bytes * 3 / 2, "{sorted:?} {plain:?}");
+    assert!(sorted.written_bytes <= 2 * plain.written_bytes, "{sorted:?} {plain:?}");
+    assert_eq!(sorted.requests, 0);
+    let [sorted, plain] = [sorting(), unsorted()].map(|options| traffic(options, &[200, 100_000], 500));
+    let copied_bytes = sorted.written_bytes - plain.written_bytes;
+    assert!(
+        (100_000..200_000).contains(&copied_bytes),
+        "only the small group is copied, once: {copied_bytes}"
+    );
+}
+
+#[test]
+fn one_of_many_groups_takes_a_request_for_each_sorted_segment() {
+    // Five segments, and less than five turns in the active one.
+    let sorted = from_disk(sorting(), &[3000; 100], 70, 7..8);
+    assert!(sorted.requests <= 2 * 5 + 5 && sorted.read_bytes < 70 * 3000 * 3 / 2, "{sorted:?}");
+    assert!(from_disk(unsorted(), &[3000; 100], 70, 7..8).requests >= 70);
+}
+
+#[test]
+fn a_quiet_group_beside_a_busy_one_takes_a_request_for_each_sorted_segment() {
+    let sorted = from_disk(sorting(), &[200, 100_000], 210, 0..1);
+    assert!(sorted.requests <= 2 * 5 + 5 && sorted.read_bytes < 200_000, "{sorted:?}");
+    assert!(from_disk(unsorted(), &[200, 100_000], 210, 0..1).requests >= 200);
+}
+
+#[test]
+fn groups_that_are_read_together_take_few_requests_sorted_or_not() {
+    for options in [sorting(), unsorted()] {
+        let traffic = from_disk(options, &[3000; 100], 70, 0..100);
+        assert!(traffic.requests <= 2 * 6 && traffic.read_bytes < 70 * 100 * 3300, "{traffic:?}");
+    }
+}
+
+#[test]
+fn unread_entries_stay_in_the_page_cache_until_they_are_read() {
+    // More than the writer keeps by itself, in one segment and in several; and entries that are moved.
+    let large = WalOptions { segment_bytes: 80 << 20, ..sorting() };
+    for (options, sizes, turns) in
+        [(large, &[1 << 20][..], 76), (sorting(), &[100_000], 210), (sorting(), &[3000; 20], 340)]
+    {
+        let first_unread = Arc::new(|group| (group == GroupId(0)).then_some(Offset(0)));
+        let (disk, wal, _) = written(WalOptions { first_unread, ..options.clone() }, sizes, turns);
+        assert_eq!(consume(&disk, &wal, 0..1, turns).requests, 0);
+        let (disk, wal, _) = written(options, sizes, turns);
+        assert_ne!(consume(&disk, &wal, 0..1, turns).requests, 0, "without a reader they leave");
+    }
+}
+
+#[test]
+fn pages_leave_once_their_reader_has_passed_them() {
+    let unread = Arc::new(Mutex::new(Offset(0)));
+    let asked = Arc::clone(&unread);
+    let first_unread = Arc::new(move |_| Some(*asked.lock().unwrap()));
+    let (disk, wal, _) = written(WalOptions { first_unread, ..sorting() }, &[100_000], 210);
+    assert!(disk.cached_bytes() > 21_000_000);
+    *unread.lock().unwrap() = Offset(210);
+    wal.reclaim_some(COMMITTED, ReclaimLimits { thorough: false, ..ReclaimLimits::NONE }).unwrap();
+    assert!(disk.cached_bytes() < SEGMENT_BYTES, "{}", disk.cached_bytes());
+}
+
+/// Sorts a segment with a crash after each operation of the disk, then removes the start of the sorted group.
+#[test]
+fn sorting_loses_nothing_and_brings_nothing_back_wherever_it_stops() {
+    let open = |disk: &FaultyDisk| {
+        let options =
+            WalOptions { segment_bytes: 1 << 16, sort_below_bytes: 500, trust_unsynced: false, ..options() };
+        Wal::open_stepped(Arc::new(disk.clone()), options).unwrap()
+    };
+    let limits = ReclaimLimits { thorough: false, ..ReclaimLimits::NONE };
+    // The first group is copied alone, or with all others.
+    for sizes in [&[50, 3000][..], &[300; 8]] {
+        let turn = |index| (0..).zip(sizes).map(move |(group, size)| entry(GroupId(group), index, *size));
+        for stop in 0.. {
+            let disk = FaultyDisk::new(stop);
+            let (wal, _) = open(&disk);
+            append(&wal, (1..=30).flat_map(turn).collect(), Durability::Synced).unwrap();
+            disk.stop_after(stop);
+            while wal.reclaim_some(COMMITTED, limits).is_ok_and(|report| report.unfinished) {}
+            let (is_done, sorted_bytes) = (!disk.is_stopped(), wal.stats().sorted_bytes);
+            drop(wal);
+            disk.crash(if stop % 2 == 0 { Crash::Machine } else { Crash::Process });
+            let (wal, recovered) = open(&disk);
+            assert_eq!((recovered.damage, recovered.missing), (vec![], vec![]), "stop {stop}");
+            for expected in (1..=30).flat_map(turn) {
+                assert_eq!(wal.read(expected.group, expected.index, ALL).unwrap()[0].record, expected);
+            }
+            let start = Record {
+                kind: RecordKind::Snapshot,
+                offset_count: 0,
+                base_offset: Offset(25),
+                ..entry(GroupId(0), 25, 0)
+            };
+            append(&wal, vec![start], Durability::Synced).unwrap();
+            wal.reclaim(COMMITTED).unwrap();
+            wal.close().unwrap();
+            let log = bounds(&open(&disk).0, GroupId(0));
+            assert_eq!((log.start_index, log.last_index), (LogIndex(25), LogIndex(30)), "stop {stop}");
+            if is_done {
+                assert!(stop > 3 && sorted_bytes > 0, "stop {stop}");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn entries_that_may_still_be_replaced_are_not_sorted() {
+    let disk = FaultyDisk::new(1);
+    let options = WalOptions { segment_bytes: 1 << 16, sort_below_bytes: 500, ..options() };
+    let (wal, _) = Wal::open_stepped(Arc::new(disk), options).unwrap();
+    let turn = |index| [entry(GROUP, index, 50), entry(OTHER, index, 3000)];
+    append(&wal, (1..=30).flat_map(turn).collect(), Durability::Synced).unwrap();
+    assert!(wal.has_unsorted());
+    wal.reclaim(&|_| LogIndex(3)).unwrap();
+    assert_eq!((wal.has_unsorted(), wal.stats().sorted_bytes), (false, 0));
+}
