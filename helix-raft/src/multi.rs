@@ -51,6 +51,8 @@ pub struct MultiRaft<P> {
     slots: FxHashMap<GroupId, Box<Slot<P>>>,
     indexes: Indexes,
     ticks_visited: u64,
+    /// If set, only this group tells its followers about commits at once.
+    prompt_group: Option<GroupId>,
 }
 
 impl<P: Payload> MultiRaft<P> {
@@ -61,7 +63,14 @@ impl<P: Payload> MultiRaft<P> {
             slots: FxHashMap::default(),
             indexes: Indexes::default(),
             ticks_visited: 0,
+            prompt_group: None,
         }
+    }
+
+    /// From now on, followers of all other groups learn of commits with the next entries or at the next tick. That
+    /// saves two messages for each entry and follower, where nobody reads from followers.
+    pub const fn defer_commits_except(&mut self, group: GroupId) {
+        self.prompt_group = Some(group);
     }
 
     /// The configuration.
@@ -375,10 +384,11 @@ impl<P: Payload> MultiRaft<P> {
     pub fn take_ready(&mut self) -> Vec<(GroupId, Ready<P>)> {
         let dirty = std::mem::take(&mut self.indexes.dirty);
         // With many groups at work, most commits can travel with the next entries of their group.
-        let tell_commits = dirty.len() < MANY_GROUPS;
+        let are_few = dirty.len() < MANY_GROUPS;
         let mut result = Vec::with_capacity(dirty.len());
         for id in dirty {
             let Some(Slot { group, indexed }) = self.slots.get_mut(&id).map(Box::as_mut) else { continue };
+            let tell_commits = are_few && self.prompt_group.is_none_or(|prompt| prompt == id);
             let ready = group.take_ready(&self.cx, tell_commits);
             self.indexes.update(id, indexed, group, &self.cx);
             indexed.visited();
