@@ -12,6 +12,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval while the process is too large and its size changes.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
+/// A process whose size has not changed in this many checks is idle.
+const IDLE_CHECKS: u32 = 40;
 
 /// Under load, huge pages would hold 60 MB of unused memory.
 pub(crate) fn avoid_huge_pages() {
@@ -19,17 +21,19 @@ pub(crate) fn avoid_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// From now on, returns unused memory to the system whenever the process has more than `kept_bytes`.
+/// From now on, returns unused memory to the system whenever the process has more than `kept_bytes`, or has
+/// become idle.
 ///
 /// Otherwise the allocator keeps it for a second. That saves a fifth of the CPU time under load, because the
 /// buffer of a request would consist of pages that the kernel has to provide again.
 #[allow(unsafe_code)] // The allocator is written in C.
 pub(crate) fn return_unused_memory_above(kept_bytes: usize) -> io::Result<()> {
     let watch = move || {
-        let mut bytes = 0;
+        let (mut bytes, mut unchanged_checks) = (0, 0_u32);
         loop {
             let before = std::mem::replace(&mut bytes, resident_bytes().unwrap_or(0) as usize);
-            if bytes > kept_bytes {
+            unchanged_checks = if bytes == before { unchanged_checks.saturating_add(1) } else { 0 };
+            if bytes > kept_bytes || unchanged_checks == IDLE_CHECKS {
                 // SAFETY: Any thread may call this at any time. It touches only memory that has been freed.
                 unsafe { libmimalloc_sys::mi_collect(true) };
             }

@@ -84,6 +84,7 @@ fn finish(result: Result<bool, Failure>) -> ExitCode {
 }
 
 fn run(config: ServerConfig) -> ExitCode {
+    let config = config.for_machine(Env::real().memory_bytes());
     let log = logging::start(&config);
     logging::announce(&config);
     match open_files::raise_limit() {

@@ -37,8 +37,8 @@ fn topic_name() -> TopicName {
 }
 
 /// Writes one batch with one record to each partition, and returns whether all were accepted.
-async fn write_to_all(connection: &mut TcpStream) -> bool {
-    let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, 88, NOT_IDEMPOTENT, -1);
+async fn write_to_all(connection: &mut TcpStream, record_bytes: usize) -> bool {
+    let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, record_bytes, NOT_IDEMPOTENT, -1);
     let partition =
         |index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
     let topic = TopicProduceData::default()
@@ -87,9 +87,9 @@ async fn reading_small_records_of_many_partitions_needs_little_memory() {
     let _alone = ALONE.lock().await;
     let node = Node::alone(&[ANY_TIME, "num.partitions=50", "helix.tail.max.bytes=1048576"]);
     let mut connection = node.connect_to(TOPIC).await;
-    until("leaders of all partitions", async || write_to_all(&mut connection).await.then_some(())).await;
+    until("leaders of all partitions", async || write_to_all(&mut connection, 88).await.then_some(())).await;
     for _ in 0..RECORDS {
-        assert!(write_to_all(&mut connection).await);
+        assert!(write_to_all(&mut connection, 88).await);
     }
     let before = held();
     take_peak();
@@ -106,6 +106,33 @@ async fn reading_small_records_of_many_partitions_needs_little_memory() {
     let used = take_peak() - before;
     // Each byte is both in the response and in the decoded copy of the client.
     assert!(used < 3 * bytes + 32 * MIB, "{} MiB for {} MiB of records", used / MIB, bytes / MIB);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_large_budget_is_used_only_while_a_consumer_needs_it() {
+    let _alone = ALONE.lock().await;
+    let node = Node::alone(&[ANY_TIME, "num.partitions=50", "helix.memory.bytes=2GiB"]);
+    let mut connection = node.connect_to(TOPIC).await;
+    until("leaders of all partitions", async || write_to_all(&mut connection, 88).await.then_some(())).await;
+    let before = held();
+    let tail_mib = || held().saturating_sub(before) / MIB;
+    // Each round writes 5 MB.
+    for _ in 0..14 {
+        assert!(write_to_all(&mut connection, 100_000).await);
+    }
+    until("a small tail without consumers", async || (tail_mib() < 48).then_some(())).await;
+    let mut offsets = [0; PARTITIONS as usize];
+    let bytes = read_all(&mut connection, &mut offsets).await;
+    assert!((45 * MIB..=50 * MIB).contains(&bytes), "a fetch gets what it asks for, not {bytes} bytes");
+    while read_all(&mut connection, &mut offsets).await > 0 {}
+    for _ in 0..14 {
+        assert!(write_to_all(&mut connection, 100_000).await);
+        read_all(&mut connection, &mut offsets.clone()).await;
+    }
+    assert!(tail_mib() >= 64, "{} MiB are kept for a consumer that lags by 70 MB", tail_mib());
+    while read_all(&mut connection, &mut offsets).await > 0 {}
+    until("a small tail once it has caught up", async || (tail_mib() < 48).then_some(())).await;
     node.end().await;
 }
 

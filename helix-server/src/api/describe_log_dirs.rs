@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use crate::broker::Broker;
 use crate::controller::image::{PartitionImage, TopicImage};
-use crate::entry::ToWal;
+use crate::partition::reader::stored_bytes;
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -79,7 +79,7 @@ fn hosted(
 
 fn describe(broker: &Broker, partition: &PartitionImage, number: i32) -> Option<DescribeLogDirsPartition> {
     let view = broker.partition(partition.group)?;
-    let bytes = broker.wal().bounds(partition.group.to_wal()).map_or(0, |bounds| bounds.bytes);
+    let bytes = stored_bytes(broker.wal(), partition.group).unwrap_or(0);
     Some(
         DescribeLogDirsPartition::default()
             .with_partition_index(number)

@@ -19,8 +19,9 @@ use super::leader_endpoints::leader_endpoints;
 use super::reading_pace::ReadingPace;
 use super::request::{PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
+use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together};
 use crate::broker::fetch_sessions::{PartitionSummary, RequestedPartition, TopicKey};
-use crate::broker::{self, Broker, Budgets};
+use crate::broker::{Broker, Budgets};
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
@@ -29,7 +30,7 @@ use crate::partition::slices::Slice;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
 use crate::watch;
 
-/// A response takes at most this fraction of the memory for fetches (one eighth).
+/// A fetch that waits for memory asks for at most this fraction of all that fetches have (one eighth).
 const BUDGET_SHARE: usize = 8;
 /// So many bytes of new records need no permit: a connection has one such response at a time.
 const SMALL_BYTES: usize = 64 << 10;
@@ -115,6 +116,11 @@ async fn fetch(
         };
     let planned = fetch_plan::resolve(broker, &context.partitions, Rights::of(broker, session).as_ref());
     let begun = Instant::now();
+    for one in &planned {
+        if let Ok(view) = &one.view {
+            view.consumers().note_fetch(pace.consumer, one.requested.fetch_offset, begun);
+        }
+    }
     let mut idle = Duration::ZERO;
     let (partitions, permit) = wait_and_read(broker, &planned, &options, reading, &mut idle).await;
     broker.metrics().fetch_processed(begun.elapsed().saturating_sub(idle));
@@ -214,8 +220,8 @@ async fn read_within_budget(
     let Budgets { fetch, slow_fetch, .. } = broker.budgets();
     let budget = if options.is_slow { slow_fetch } else { fetch };
     let share = (fetch.limit() + slow_fetch.limit()) / BUDGET_SHARE;
-    let (small, most) = (options.max_bytes.min(SMALL_BYTES), options.max_bytes.min(share));
-    let (limit, mut permit) = if let Some(permit) = budget.try_share(small, most) {
+    let small = options.max_bytes.min(SMALL_BYTES);
+    let (limit, mut permit) = if let Some(permit) = budget.try_share(small, options.max_bytes) {
         (permit.amount(), permit)
     } else {
         let round = read_all(broker, planned, small, options, Reach::Tail).await;
@@ -227,7 +233,7 @@ async fn read_within_budget(
             Err(_) => return (Round { countable_bytes: small, ..round }, None),
         }
     };
-    let round = read_all(broker, planned, limit, options, Reach::Log).await;
+    let round = read_all(broker, planned, limit, options, Reach::AnyBatch).await;
     permit.resize(round.bytes);
     (round, Some(permit))
 }
@@ -272,17 +278,6 @@ struct Round {
     redirected: bool,
 }
 
-/// Where a read may take its records from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reach {
-    /// From memory, and only what fits into the limit.
-    Tail,
-    /// From the disk too.
-    Log,
-    /// The same, and the first batch even if it exceeds the limit (KIP-74).
-    AnyBatch,
-}
-
 async fn read_all(
     broker: &Broker,
     planned: &[PlannedPartition],
@@ -290,17 +285,33 @@ async fn read_all(
     options: &FetchOptions,
     reach: Reach,
 ) -> Round {
-    let partitions = Vec::with_capacity(planned.len());
-    let mut round = Round { partitions, limit, ..Round::default() };
-    for one in planned {
+    let mut reads = Vec::new();
+    let mut add_read = |view: &Arc<PartitionView>, requested: &RequestedPartition| {
+        let (offset, max_bytes) = (requested.fetch_offset, requested.max_bytes.max(0) as usize);
+        reads.push(PartitionRead { view: Arc::clone(view), offset, max_bytes });
+    };
+    let decide = |one: &PlannedPartition| {
+        let view = one.view.as_ref().map_err(|error| *error)?;
+        let found = without_reading(broker, view, one.requested.fetch_offset, options)?;
+        if found.is_none() {
+            add_read(view, &one.requested);
+        }
+        Ok(found)
+    };
+    let decided: Vec<Result<Option<Found>, ResponseError>> = planned.iter().map(decide).collect();
+    let mut results = read_together(broker, reads, limit, reach).await.into_iter();
+    let mut round = Round { partitions: Vec::with_capacity(planned.len()), limit, ..Round::default() };
+    for (one, decided) in planned.iter().zip(decided) {
         let mut partition = FetchedPartition::new(one.requested.key.partition, options.read_committed);
-        let remaining = limit - round.bytes.min(limit);
-        let max_bytes = remaining.min(one.requested.max_bytes.max(0) as usize);
-        let reach = if reach == Reach::Log && round.bytes == 0 { Reach::AnyBatch } else { reach };
-        let outcome = match &one.view {
-            Err(error) => Err(*error),
-            Ok(view) => read_one(broker, view, &one.requested, options, max_bytes, reach).await,
-        };
+        let max_bytes = limit.saturating_sub(round.bytes).min(one.requested.max_bytes.max(0) as usize);
+        let outcome = decided.transpose().unwrap_or_else(|| {
+            let view = one.view.as_ref().map_err(|error| *error)?;
+            after_reading(
+                view,
+                one.requested.fetch_offset,
+                results.next().unwrap_or(Err(FetchError::Stopping)),
+            )
+        });
         if let Ok(view) = &one.view {
             partition.high_watermark = view.high_watermark();
             partition.log_start_offset = view.log_start();
@@ -348,39 +359,39 @@ enum Found {
     Redirect(NodeId),
 }
 
-async fn read_one(
+/// What a partition returns without a read; `None` if it has records to read.
+fn without_reading(
     broker: &Broker,
-    view: &Arc<PartitionView>,
-    requested: &RequestedPartition,
+    view: &PartitionView,
+    offset: i64,
     options: &FetchOptions,
-    max_bytes: usize,
-    reach: Reach,
-) -> Result<Found, ResponseError> {
+) -> Result<Option<Found>, ResponseError> {
     // This node may have lost the leadership while the request waited.
     let leads = view.leadership().serving;
     let as_follower = options.rack.is_some() && view.is_following();
     if !leads && !as_follower {
         return Err(ResponseError::NotLeaderOrFollower);
     }
-    let offset = requested.fetch_offset;
     // Offsets past a follower's end are not checked here: the leader did so before it sent the client to
     // this follower.
     if offset < view.log_start() || (leads && offset > view.log_end()) {
-        return out_of_range(view);
+        return out_of_range(view).map(Some);
     }
     if leads
         && let Some(rack) = &options.rack
         && let Some(follower) = broker.preferred_follower(view.group, rack)
     {
-        return Ok(Found::Redirect(follower));
+        return Ok(Some(Found::Redirect(follower)));
     }
-    if options.is_throttled {
-        return Ok(Found::Records(Slice::default()));
-    }
-    let read = match reach {
-        Reach::Tail => Ok(broker::fetch::read_tail(view, offset, max_bytes)),
-        _ => broker::fetch::read(broker, view, offset, max_bytes, reach == Reach::AnyBatch).await,
-    };
+    let has_nothing = options.is_throttled || offset >= view.high_watermark();
+    Ok(has_nothing.then(|| Found::Records(Slice::default())))
+}
+
+fn after_reading(
+    view: &PartitionView,
+    offset: i64,
+    read: Result<Slice, FetchError>,
+) -> Result<Found, ResponseError> {
     let slice = read.map_err(|error| {
         warn!(group = view.group.0, offset, %error, "fetch failed");
         ResponseError::KafkaStorageError

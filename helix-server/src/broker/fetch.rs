@@ -2,18 +2,13 @@
 
 use std::sync::Arc;
 
-use helix_raft::planted;
-use helix_wal::{ReadError, ReadLimit, RecordKind, Wal};
+use helix_wal::{ReadError, Wal};
 use thiserror::Error;
 
 use super::Broker;
-use crate::entry::EntryTag;
-use crate::entry::ToWal;
-use crate::partition::slices::{self, Slice};
+use crate::partition::reader::records::{self, Stored, Wanted};
+use crate::partition::slices::Slice;
 use crate::partition::view::PartitionView;
-
-/// The most entries read from the WAL at a time. The byte limit ends most reads earlier.
-const MAX_RECORDS_PER_READ: usize = 4096;
 
 /// Why stored records could not be read.
 #[derive(Debug, Error)]
@@ -43,124 +38,114 @@ pub async fn read(
     max_bytes: usize,
     at_least_one: bool,
 ) -> Result<Slice, FetchError> {
-    let high_watermark = view.high_watermark();
-    let nothing_fits = max_bytes == 0 && !at_least_one;
-    if offset >= high_watermark || nothing_fits {
-        return Ok(Slice { cut: offset < high_watermark, ..Slice::default() });
-    }
-    if let Some(slice) = view.read_tail(offset, max_bytes, at_least_one) {
-        return Ok(slice.gathered());
-    }
-    let (wal, group) = (broker.wal().clone(), view.group);
-    let read = broker
-        .env()
-        .spawn_blocking(move || {
-            read_wal(&wal, group, offset, high_watermark, max_bytes, at_least_one).map(Slice::gathered)
-        })
-        .await
-        .map_err(|_| FetchError::Stopping)?;
-    if let Err(FetchError::Wal { source, .. }) = &read {
-        broker.repairs().report_failed_read(source);
-    }
-    read
+    let reach = if at_least_one { Reach::AnyBatch } else { Reach::Log };
+    let only = PartitionRead { view: Arc::clone(view), offset, max_bytes };
+    read_together(broker, vec![only], max_bytes, reach).await.pop().unwrap_or(Err(FetchError::Stopping))
 }
 
-/// The same from memory alone, and never more than `max_bytes`.
-pub(crate) fn read_tail(view: &PartitionView, offset: i64, max_bytes: usize) -> Slice {
-    let is_behind = offset < view.high_watermark();
-    let found = is_behind.then(|| view.read_tail(offset, max_bytes, false)).flatten();
-    found.map_or_else(|| Slice { cut: is_behind, ..Slice::default() }, Slice::gathered)
+/// What a client asks of one partition.
+pub(crate) struct PartitionRead {
+    pub(crate) view: Arc<PartitionView>,
+    pub(crate) offset: i64,
+    pub(crate) max_bytes: usize,
 }
 
-fn read_wal(
-    wal: &Wal,
-    group: helix_raft::GroupId,
-    offset: i64,
-    high_watermark: i64,
+impl PartitionRead {
+    fn wanted(&self, max_bytes: usize) -> Wanted {
+        Wanted { group: self.view.group, offset: self.offset, end: self.view.high_watermark(), max_bytes }
+    }
+}
+
+/// Where a read may take its records from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// From memory, and only what fits into the limit.
+    Tail,
+    /// From the disk too.
+    Log,
+    /// The same, and the first batch even if it exceeds the limit (KIP-74).
+    AnyBatch,
+}
+
+/// Reads partitions in this order until they have `max_bytes` in all, and returns a result for each. Those that
+/// need the disk share one blocking job and one plan.
+pub(crate) async fn read_together(
+    broker: &Broker,
+    reads: Vec<PartitionRead>,
     max_bytes: usize,
-    at_least_one: bool,
-) -> Result<Slice, FetchError> {
-    let failed = |source| FetchError::Wal { group, source };
-    let wal_group = group.to_wal();
-    let mut out = Slice::default();
-    let Some(first) = wal.index_at_offset(wal_group, helix_wal::Offset(offset as u64)).map_err(failed)?
-    else {
-        return Ok(out);
-    };
-    let limit = ReadLimit { max_bytes: max_bytes as u64, max_records: MAX_RECORDS_PER_READ };
-    let mut reached = 0;
-    let read = match wal.read_some(wal_group, first, limit) {
-        // The log now begins after this entry. The next fetch gets the error.
-        Err(ReadError::BelowStart { .. }) => return Ok(out),
-        read => read.map_err(failed)?,
-    };
-    for stored in read {
-        let record = stored.record;
-        let end = record.next_offset().0;
-        if end > high_watermark as u64 {
-            return Ok(out);
-        }
-        let data = matches!(record.kind, RecordKind::Entry { tag } if tag == EntryTag::Data as u8);
-        // The log now begins after `offset`. Later records must not be returned as if they were the requested
-        // ones.
-        if data
-            && out.bytes == 0
-            && record.base_offset.0 > offset as u64
-            && !planted("later-records-returned")
-        {
-            return Ok(out);
-        }
-        if data && !slices::take_batches(&record.payload, offset, max_bytes, at_least_one, &mut out) {
-            return Ok(out);
-        }
-        reached = end;
+    reach: Reach,
+) -> Vec<Result<Slice, FetchError>> {
+    let count = reads.len();
+    let mut reading = Reading { results: Vec::with_capacity(count), reads, max_bytes, bytes: 0, reach };
+    reading.continue_from_memory();
+    if reading.results.len() == count {
+        return reading.results;
     }
-    // The WAL's limit counts whole entries, and the first may begin far before `offset`. So there may be more
-    // to read.
-    out.cut = reached < high_watermark as u64;
-    Ok(out)
+    let wal = broker.wal().clone();
+    let Ok(results) = broker.env().spawn_blocking(move || reading.finish(&wal)).await else {
+        return (0..count).map(|_| Err(FetchError::Stopping)).collect();
+    };
+    for result in &results {
+        if let Err(FetchError::Wal { source, .. }) = result {
+            broker.repairs().report_failed_read(source);
+        }
+    }
+    results
 }
 
-#[cfg(test)]
-mod tests {
-    use helix_raft::{Body, Entry, GroupId, Index, Term};
-    use helix_wal::disk::FaultyDisk;
-    use helix_wal::{Durability, Offset, Payload, Record, WalOptions};
+/// Reads of which the first ones have their results.
+struct Reading {
+    reads: Vec<PartitionRead>,
+    results: Vec<Result<Slice, FetchError>>,
+    max_bytes: usize,
+    /// Of the results.
+    bytes: usize,
+    reach: Reach,
+}
 
-    use super::*;
-    use crate::entry::{self, Command};
-    use crate::partition::batch::testing::BatchBuilder;
+impl Reading {
+    /// The next read, its limit, and whether its first batch may exceed that.
+    fn next(&self) -> Option<(&PartitionRead, usize, bool)> {
+        let read = self.reads.get(self.results.len())?;
+        let max_bytes = read.max_bytes.min(self.max_bytes.saturating_sub(self.bytes));
+        Some((read, max_bytes, self.reach == Reach::AnyBatch && self.bytes == 0))
+    }
 
-    /// A follower's log is replaced on disk before its readers learn the new log start.
-    #[test]
-    fn a_read_that_the_log_start_has_overtaken_returns_no_later_records() {
-        let options = WalOptions { segment_bytes: 1 << 16, ..WalOptions::default() };
-        let (wal, _) = Wal::open_stepped(Arc::new(FaultyDisk::new(1)), options).unwrap();
-        let append = |record| {
-            wal.append(vec![record], Durability::PageCache, Result::unwrap);
-            wal.step_until_idle();
-        };
-        let record = |offset: u64| {
-            let payload =
-                Payload::from_chunks(vec![BatchBuilder::new().base_offset(offset as i64).records(1).build()]);
-            let command = Command {
-                offset_count: 1,
-                ..Command::without_offsets(EntryTag::Data, Offset(offset), payload)
+    fn push(&mut self, result: Result<Slice, FetchError>) {
+        self.bytes += result.as_ref().map_or(0, |slice| slice.bytes);
+        self.results.push(result.map(Slice::gathered));
+    }
+
+    /// Stops at the first read that needs the disk.
+    fn continue_from_memory(&mut self) {
+        while let Some((PartitionRead { view, offset, .. }, max_bytes, at_least_one)) = self.next() {
+            let is_behind = *offset < view.high_watermark();
+            let has_room = max_bytes > 0 || at_least_one;
+            let found = (is_behind && has_room).then(|| view.read_tail(*offset, max_bytes, at_least_one));
+            let slice = match found {
+                Some(Some(slice)) => slice,
+                Some(None) if self.reach != Reach::Tail => return,
+                _ => Slice { cut: is_behind, ..Slice::default() },
             };
-            let entry = Entry {
-                index: Index(offset + 1),
-                term: Term(1),
-                prev_term: Term(offset.min(1)),
-                body: Body::Data(command),
+            self.push(Ok(slice));
+        }
+    }
+
+    fn finish(mut self, wal: &Wal) -> Vec<Result<Slice, FetchError>> {
+        let on_disk =
+            self.reads[self.results.len()..].iter().filter(|read| !read.view.is_in_tail(read.offset));
+        let wanted = on_disk.map(|read| read.wanted(read.max_bytes));
+        records::will_read(wal, wanted, self.max_bytes.saturating_sub(self.bytes));
+        while let Some((read, max_bytes, at_least_one)) = self.next() {
+            let result = match records::read(wal, read.wanted(max_bytes), at_least_one) {
+                Ok(Stored::Records(slice)) => Ok(slice),
+                // The view has the new log start by the next read.
+                Ok(Stored::Removed) => Ok(Slice::default()),
+                Err(source) => Err(FetchError::Wal { group: read.view.group, source }),
             };
-            entry::to_record(GroupId(1), &entry, Offset(offset))
-        };
-        let bytes_at = |offset| read_wal(&wal, GroupId(1), offset, 2, 1 << 20, true).unwrap().bytes;
-        append(record(0));
-        append(record(1));
-        assert!(bytes_at(0) > bytes_at(1));
-        append(Record { kind: RecordKind::Snapshot, base_offset: Offset(1), offset_count: 0, ..record(0) });
-        assert!(bytes_at(1) > 0);
-        assert_eq!(bytes_at(0), 0);
+            self.push(result);
+            self.continue_from_memory();
+        }
+        self.results
     }
 }

@@ -1,18 +1,17 @@
-//! Finds offsets by timestamp for ListOffsets: the index first, then the records of the entries that it
-//! names.
+//! Finds offsets by timestamp for ListOffsets, a few searches at a time.
 
 use std::sync::Arc;
 
-use helix_wal::{GroupId, LogIndex, Offset, ReadError, ReadLimit, Wal};
+use helix_wal::{ReadError, Wal};
 
 use super::Broker;
 use super::fetch::FetchError;
-use crate::partition::batch::{self, TimestampedOffset};
-use crate::partition::slices;
+use crate::partition::batch::TimestampedOffset;
+use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 
 /// Concurrent searches. Each decompresses one batch at a time, which may be up to
-/// [`batch::MAX_DECOMPRESSED_BYTES`].
+/// [`MAX_DECOMPRESSED_BYTES`](crate::partition::batch::MAX_DECOMPRESSED_BYTES).
 pub const MAX_SEARCHES: usize = 4;
 /// Produced batches that are decompressed or recompressed concurrently. They have their own limit so that
 /// searches do not delay producers.
@@ -27,75 +26,7 @@ pub async fn first_at_or_after(
     view: &Arc<PartitionView>,
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
-    let (log_start, high_watermark) = (view.log_start(), view.high_watermark());
-    on_blocking_thread(broker, view, move |wal, group| {
-        Since { wal, group, target_ms, log_start, high_watermark }.find()
-    })
-    .await
-}
-
-/// A search for the first record that is not older than a timestamp.
-#[derive(Clone, Copy)]
-struct Since<'a> {
-    wal: &'a Wal,
-    group: GroupId,
-    target_ms: i64,
-    log_start: i64,
-    high_watermark: i64,
-}
-
-impl Since<'_> {
-    fn find(self) -> Result<Option<TimestampedOffset>, ReadError> {
-        let mut from = LogIndex(0);
-        // The index has an upper bound per entry, which includes deleted records.
-        while let Some(index) = self.wal.index_at_timestamp(self.group, from, self.target_ms)? {
-            match self.search_entry(index)? {
-                Search::Found(found) => return Ok(self.find_before(found.offset)?.or(Some(found))),
-                Search::Nothing | Search::Removed => from = index.next(),
-                Search::Uncommitted => break,
-            }
-        }
-        self.find_before(self.high_watermark)
-    }
-
-    fn search_entry(self, index: LogIndex) -> Result<Search, ReadError> {
-        let first_match = |bytes: &_| batch::first_at_or_after(bytes, self.target_ms, self.log_start);
-        search(self.wal, self.group, index, self.high_watermark, first_match)
-    }
-
-    /// The first record before `end` that is new enough although the index says otherwise. Earlier releases
-    /// indexed compressed records with the timestamps that their producers sent, and some clients send lower
-    /// ones than the records have. Timestamps mostly increase along a log. So if the record before `end` is
-    /// too old, nothing was missed; otherwise a binary search finds the first one.
-    fn find_before(self, end: i64) -> Result<Option<TimestampedOffset>, ReadError> {
-        let Some(mut first) = self.search_offset(end - 1)?.filter(|found| found.offset < end) else {
-            return Ok(None);
-        };
-        let (mut low, mut high) = (self.log_start, first.offset);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.search_offset(middle)?.filter(|found| found.offset <= first.offset) {
-                Some(found) if found.offset > middle => return Ok(Some(found)),
-                Some(found) => (first, high) = (found, found.offset),
-                None => low = middle + 1,
-            }
-        }
-        Ok(Some(first))
-    }
-
-    /// Searches the entry that contains the record at `offset`.
-    fn search_offset(self, offset: i64) -> Result<Option<TimestampedOffset>, ReadError> {
-        if offset < self.log_start {
-            return Ok(None);
-        }
-        let Some(index) = self.wal.index_at_offset(self.group, Offset(offset as u64))? else {
-            return Ok(None);
-        };
-        Ok(match self.search_entry(index)? {
-            Search::Found(found) => Some(found),
-            Search::Nothing | Search::Removed | Search::Uncommitted => None,
-        })
-    }
+    on_blocking_thread(broker, view, move |wal, view| by_time::first_at_or_after(wal, view, target_ms)).await
 }
 
 /// The committed record with the largest timestamp.
@@ -106,76 +37,20 @@ pub async fn of_max_timestamp(
     broker: &Broker,
     view: &Arc<PartitionView>,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
-    let high_watermark = view.high_watermark();
-    on_blocking_thread(broker, view, move |wal, group| {
-        let end = Offset(high_watermark as u64);
-        while let Some(index) = wal.index_of_max_timestamp(group, end)? {
-            let mut best: Option<TimestampedOffset> = None;
-            let searched = search(wal, group, index, high_watermark, |bytes| {
-                let found = batch::record_of_max_timestamp(bytes)?;
-                if let Some(found) = found
-                    && best.is_none_or(|b| b.timestamp_ms < found.timestamp_ms)
-                {
-                    best = Some(found);
-                }
-                Ok(None)
-            })?;
-            if !matches!(searched, Search::Removed) {
-                return Ok(best);
-            }
-        }
-        Ok(None)
-    })
-    .await
-}
-
-/// The result of searching an entry.
-enum Search {
-    Found(TimestampedOffset),
-    Nothing,
-    /// The entry is not committed.
-    Uncommitted,
-    /// The entry has been removed: the log now begins after it.
-    Removed,
-}
-
-/// Searches the batches of one entry until `find` returns a record. Skips batches that cannot be decoded.
-fn search(
-    wal: &Wal,
-    group: GroupId,
-    index: LogIndex,
-    high_watermark: i64,
-    mut find: impl FnMut(&bytes::Bytes) -> Result<Option<TimestampedOffset>, batch::BatchError>,
-) -> Result<Search, ReadError> {
-    let one = ReadLimit { max_bytes: 1, max_records: 1 };
-    let read = match wal.read(group, index, one) {
-        Err(ReadError::BelowStart { .. }) => return Ok(Search::Removed),
-        read => read?,
-    };
-    for stored in read {
-        if stored.record.base_offset.0 >= high_watermark as u64 {
-            return Ok(Search::Uncommitted);
-        }
-        for bytes in slices::batches(&stored.record.payload) {
-            if let Ok(Some(found)) = find(&bytes) {
-                return Ok(Search::Found(found));
-            }
-        }
-    }
-    Ok(Search::Nothing)
+    on_blocking_thread(broker, view, by_time::of_max_timestamp).await
 }
 
 async fn on_blocking_thread(
     broker: &Broker,
     view: &Arc<PartitionView>,
-    work: impl FnOnce(&Wal, GroupId) -> Result<Option<TimestampedOffset>, ReadError> + Send + 'static,
+    work: impl FnOnce(&Wal, &PartitionView) -> Result<Option<TimestampedOffset>, ReadError> + Send + 'static,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
-    let (wal, group) = (broker.wal().clone(), view.group);
+    let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
     let permit = broker.budgets().searches.acquire(1).await;
     let search = move || {
         // The thread continues if the caller gives up, so it must keep the permit.
         let _permit = permit;
-        work(&wal, GroupId(group.0))
+        work(&wal, &view)
     };
     broker
         .env()
@@ -184,72 +59,4 @@ async fn on_blocking_thread(
         .map_err(|_| FetchError::Stopping)?
         .inspect_err(|error| broker.repairs().report_failed_read(error))
         .map_err(|source| FetchError::Wal { group, source })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::mpsc;
-
-    use helix_wal::disk::RealDisk;
-    use helix_wal::{Durability, Payload, Record, RecordKind, Term, WalOptions};
-
-    use super::*;
-    use crate::partition::batch::Compression;
-    use crate::partition::batch::testing::{BatchBuilder, SnappyFraming, claiming_max_timestamp};
-
-    const GROUP: GroupId = GroupId(7);
-    const ENTRIES: u64 = 40;
-
-    /// An entry of two compressed records, as earlier releases stored it: with the timestamp that the
-    /// producer sent.
-    fn entry(number: u64, claimed_ms: i64) -> Record {
-        let time_ms = number as i64 * 1000;
-        let batch = BatchBuilder::new()
-            .base_offset(number as i64 * 2)
-            .timestamps_ms(&[time_ms, time_ms + 500])
-            .compression(Compression::Zstd, SnappyFraming::Raw)
-            .build();
-        Record {
-            group: GROUP,
-            kind: RecordKind::Entry { tag: 0 },
-            index: LogIndex(number + 1),
-            term: Term(1),
-            prev_term: Term(u64::from(number > 0)),
-            base_offset: Offset(number * 2),
-            offset_count: 2,
-            max_timestamp_ms: claimed_ms,
-            payload: Payload::from_chunks(vec![claiming_max_timestamp(&batch, claimed_ms)]),
-        }
-    }
-
-    #[test]
-    fn records_with_wrong_timestamps_in_the_index_are_found() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let disk = Arc::new(RealDisk::new(directory.path()).expect("a disk"));
-        let (wal, _) =
-            Wal::open(disk, WalOptions { segment_bytes: 1 << 20, ..WalOptions::default() }).expect("opens");
-        // Some producers send no maximum timestamp, others that of the first record, and some the correct
-        // one.
-        let claims =
-            |number: u64| [-1, number as i64 * 1000, number as i64 * 1000 + 500][number as usize % 3];
-        let (done, written) = mpsc::channel();
-        let records = (0..ENTRIES).map(|number| entry(number, claims(number))).collect();
-        wal.append(records, Durability::PageCache, move |result| done.send(result).expect("the test waits"));
-        written.recv().expect("a result").expect("it is written");
-        for log_start in [0, 11] {
-            for offset in 0..ENTRIES as i64 * 2 {
-                let time_ms = offset * 500;
-                let search = Since {
-                    wal: &wal,
-                    group: GROUP,
-                    target_ms: time_ms - 100,
-                    log_start,
-                    high_watermark: ENTRIES as i64 * 2,
-                };
-                let found = search.find().expect("readable").map(|found| found.offset);
-                assert_eq!(found, Some(offset.max(log_start)), "since {time_ms}");
-            }
-        }
-        wal.close().expect("closes");
-    }
 }

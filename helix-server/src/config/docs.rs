@@ -77,7 +77,9 @@ fn valid_values(property: &Property) -> String {
 }
 
 fn property_row(property: &Property) -> Vec<String> {
-    let default = property.show(&BrokerConfig::default());
+    let follows_machine = property.name == super::memory::MEMORY_BYTES;
+    let default =
+        if follows_machine { "not set".to_owned() } else { property.show(&BrokerConfig::default()) };
     vec![
         format!("`{}`", property.name),
         if default == "not set" { default } else { format!("`{default}`") },

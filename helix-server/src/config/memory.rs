@@ -1,6 +1,12 @@
 //! The memory budget of a node, and the limits that are parts of it.
 
 use super::properties::BrokerConfig;
+use super::settings::ServerConfig;
+
+pub(super) const MEMORY_BYTES: &str = "helix.memory.bytes";
+const MIB: u64 = 1 << 20;
+/// The tail keeps at least this much whoever reads it, if its limit allows: followers read it too.
+const MIN_KEPT_TAIL_BYTES: usize = 24 << 20;
 
 /// The budget is divided into this many parts.
 const PARTS: usize = 32;
@@ -10,6 +16,8 @@ const PARTS: usize = 32;
 pub struct MemoryLimits {
     /// The newest records of all partitions.
     pub tail_bytes: usize,
+    /// The part of them that stays even if no consumer needs it.
+    pub kept_tail_bytes: usize,
     /// Unanswered produce requests.
     pub produce_bytes: usize,
     /// All other unanswered requests.
@@ -31,6 +39,24 @@ pub struct MemoryLimits {
     pub kept_bytes: usize,
 }
 
+/// A sixteenth of the memory, which leaves nearly all of it to the page cache. Small machines give up to a quarter,
+/// and more than 4 GiB gains nothing.
+fn default_budget_bytes(machine_memory_bytes: u64) -> usize {
+    let least = (machine_memory_bytes / 4).clamp(16 * MIB, 192 * MIB);
+    usize::try_from((machine_memory_bytes / 16).clamp(least, 4096 * MIB)).unwrap_or(usize::MAX)
+}
+
+impl ServerConfig {
+    /// Derives the memory budget from the memory that the process may use, unless the budget is set.
+    #[must_use]
+    pub fn for_machine(mut self, machine_memory_bytes: u64) -> Self {
+        if !self.provenance.places.contains_key(MEMORY_BYTES) {
+            self.broker.memory_bytes = default_budget_bytes(machine_memory_bytes);
+        }
+        self
+    }
+}
+
 impl BrokerConfig {
     /// The unsynced bytes from which writes are slowed down. On a slow disk they grow to a little more
     /// than twice that, and the kernel starts to stop writers at 15 % of the memory.
@@ -43,8 +69,10 @@ impl BrokerConfig {
     pub fn memory(&self) -> MemoryLimits {
         let parts = |count| self.memory_bytes / PARTS * count;
         let produce_bytes = self.produce_max_pending_bytes.unwrap_or(parts(8));
+        let kept_tail_bytes = (parts(1) / 2).max(MIN_KEPT_TAIL_BYTES).min(parts(4));
         MemoryLimits {
             tail_bytes: self.tail_max_bytes.unwrap_or(parts(4)),
+            kept_tail_bytes: self.tail_max_bytes.unwrap_or(kept_tail_bytes),
             produce_bytes,
             request_bytes: self.request_max_pending_bytes.unwrap_or(parts(2)),
             response_bytes: parts(2),
@@ -83,7 +111,7 @@ mod tests {
         let all = [tail_bytes, produce_bytes, request_bytes, response_bytes, fetch_bytes, peer_bytes];
         assert_eq!(all.iter().sum::<usize>() + read_cache_bytes + index_cache_bytes, budget);
         config.tail_max_bytes = Some(7);
-        assert_eq!(config.memory(), MemoryLimits { tail_bytes: 7, ..limits });
+        assert_eq!(config.memory(), MemoryLimits { tail_bytes: 7, kept_tail_bytes: 7, ..limits });
     }
 
     #[test]
@@ -92,5 +120,14 @@ mod tests {
         assert_eq!(config.memory().send_queue_bytes, 20 << 20);
         config.produce_max_pending_bytes = Some(100 << 20);
         assert_eq!(config.memory().send_queue_bytes, 100 << 20);
+    }
+
+    #[test]
+    fn the_default_budget_follows_the_machine() {
+        let machines_mib = [32, 256, 1024, 8 << 10, 24 << 10, 1 << 20];
+        assert_eq!(
+            machines_mib.map(|mib| default_budget_bytes(mib * MIB) >> 20),
+            [16, 64, 192, 512, 1536, 4096]
+        );
     }
 }

@@ -250,7 +250,9 @@ properties! {
     /// A log entry with batches of this many requests is sent without waiting for more.
     "helix.batch.max.requests" => batch_max_requests: usize = 1000, "requests", Some(1..=100_000);
     /// Memory for requests, responses and replication traffic on their way, for the newest records, and for
-    /// caches. The following limits are parts of it unless they are set. The process itself needs more.
+    /// caches. The following limits are parts of it unless they are set. The process itself needs more. By
+    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 4 GiB, but never more
+    /// than a quarter.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
     /// Maximum number of unanswered produce requests on this node. At the limit the node stops reading
     /// produce requests: clients wait, and no request fails.
@@ -272,7 +274,7 @@ properties! {
     /// Maximum size of all fetch responses that are being sent. By default 3/16 of the memory budget.
     "helix.fetch.max.pending.bytes" => fetch_max_pending_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
-    /// default an eighth of the memory budget.
+    /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
     /// Number of threads that process partitions; `0` means one per core.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
@@ -299,10 +301,14 @@ properties! {
     /// longer bursts into the page cache. By default it is a sixteenth of the memory, up to 1 GiB. At least
     /// twice `helix.wal.background.sync.bytes` is used.
     "helix.wal.throttle.bytes" => wal_throttle_bytes: Option<u64> = None, "bytes", Some(MIB..=16_384 * GIB);
-    /// How much of the newest part of the log stays in the page cache. By default that is a quarter of the
-    /// memory while consumers read old records, and 64 MiB otherwise. The node releases older pages, so that
-    /// the log doesn't push other data out of memory.
+    /// How much of the newest part of the log stays in the page cache. By default, what consumers have not read
+    /// yet stays, up to a quarter of the memory. The node releases other pages early, so that the log doesn't
+    /// push other data out of memory.
     "helix.wal.page.cache.bytes" => wal_page_cache_bytes: Option<u64> = None, "bytes", Some(0..=16_384 * GIB);
+    /// A partition whose records lie among those of others, in pieces below this size, is copied together when a
+    /// segment is full. That writes these records twice, and saves a disk request for each piece that is read
+    /// later. `0` turns it off.
+    "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 8 << 10, "bytes", Some(0..=MIB);
     /// How often a node checks for log segments that it can delete or compact.
     "helix.wal.reclaim.interval.ms" => wal_reclaim_interval_ms: u64 = 10_000, "ms", Some(100..=86_400_000);
     /// Disk space that producers can't use. It leaves room for the cluster's metadata and for freeing space

@@ -11,8 +11,8 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
-use crate::entry::ToWal;
 use crate::ids::NodeId;
+use crate::partition::reader::stored_bytes;
 use crate::security::acl::Operation;
 
 /// A topic in the list.
@@ -59,9 +59,8 @@ fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: boo
             continue;
         };
         row.records += (view.high_watermark() - view.log_start()).max(0);
-        let bounds = viewer.broker().wal().bounds(partition.group.to_wal());
-        if let (Some(bytes), Some(bounds)) = (&mut row.bytes, bounds) {
-            *bytes += bounds.bytes;
+        if let Some(bytes) = &mut row.bytes {
+            *bytes += stored_bytes(viewer.broker().wal(), partition.group).unwrap_or(0);
         }
     }
     row
@@ -107,7 +106,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
         let partition = &topic.partitions[number];
         let health = nodes.health(partition);
         let view = viewer.broker().partition(partition.group);
-        let bounds = viewer.broker().wal().bounds(partition.group.to_wal()).filter(|_| view.is_some());
+        let bytes = stored_bytes(viewer.broker().wal(), partition.group).filter(|_| view.is_some());
         PartitionRow {
             partition: number,
             leader: health.leader,
@@ -115,7 +114,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             in_sync: health.in_sync,
             oldest: view.as_ref().map(|view| view.log_start()),
             newest: view.as_ref().map(|view| view.high_watermark()),
-            bytes: bounds.map(|bounds| bounds.bytes).filter(|_| sees_cluster),
+            bytes: bytes.filter(|_| sees_cluster),
         }
     });
     Ok(Topic { summary: row(viewer, &nodes, &topic, sees_cluster), list, configs })

@@ -267,6 +267,11 @@ impl Env {
         }
     }
 
+    /// The memory that the process may use.
+    pub fn memory_bytes(&self) -> u64 {
+        self.platform().memory_bytes()
+    }
+
     /// Starts the writer of terms and votes.
     ///
     /// # Errors

@@ -25,6 +25,8 @@ pub enum Event<'a> {
         /// The incarnation of the process.
         incarnation: Incarnation,
     },
+    /// The WAL has copied scattered entries together. It concerns all groups, and is shown for that of the metadata.
+    Sorted,
     /// Term and vote were stored.
     VoteStored(HardState),
     /// Entries were passed to the WAL. They replace all entries of the log from the first of them on.

@@ -14,7 +14,7 @@ use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
 use crate::cluster::{ClusterLink, Member};
-use crate::config::{ServerConfig, WriteDurability};
+use crate::config::{ReplicaSelector, ServerConfig, WriteDurability};
 use crate::controller::commands::METADATA_GROUP;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::state_file::StateFile;
@@ -180,7 +180,10 @@ fn start_shards(
     let founders: Vec<_> = founded.members.iter().map(|member| member.replica).collect();
     let mut running = Vec::new();
     for (number, (mailbox, recovered)) in shards.enumerate() {
-        let raft = MultiRaft::new(raft_config(parts, me));
+        let mut raft = MultiRaft::new(raft_config(parts, me));
+        if parts.config.broker.replica_selector_class == ReplicaSelector::Leader {
+            raft.defer_commits_except(METADATA_GROUP);
+        }
         let mut shard = Shard::new(context(number), raft, recovered);
         if number == parts.shards.shard_of(METADATA_GROUP) {
             shard.open_metadata(founders.clone()).map_err(NodeError::Metadata)?;
@@ -252,7 +255,7 @@ fn raft_config(parts: &Parts, me: &Identity) -> MultiRaftConfig {
     let ticks = broker.election_timeout_ms.div_ceil(TICK.as_millis() as u64);
     MultiRaftConfig {
         election_timeout_ticks: (ticks as u32).max(2),
-        max_tail_bytes: broker.memory().tail_bytes / parts.shards.count(),
+        max_tail_bytes: broker.memory().kept_tail_bytes / parts.shards.count(),
         max_append_bytes: broker.batch_max_bytes,
         ..MultiRaftConfig::new(me.replica, me.incarnation, parts.env.random_u64())
     }

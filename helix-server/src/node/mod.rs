@@ -122,7 +122,7 @@ pub async fn run_with(
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
-    let storage = storage::open(&parts.env, &parts.config, &parts.shards, &parts.fatal)?;
+    let storage = storage::open(&parts.env, &parts.config, &parts.shards, &parts.partitions, &parts.fatal)?;
     let disk = DiskWatch::start(&parts, storage.wal.clone());
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);

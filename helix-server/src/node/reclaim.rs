@@ -1,5 +1,5 @@
 //! Frees disk space from time to time: removes segments without live records, and copies live records out of
-//! segments that are mostly dead.
+//! segments that are mostly dead. The same steps sort full segments of small entries by partition.
 //!
 //! Removing many files at once makes writers wait, because the file system discards their blocks first. So
 //! the node removes a few at a time, but enough to free space faster than writers use it. It copies in small
@@ -14,14 +14,17 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, warn};
 
+use crate::controller::commands::METADATA_GROUP;
 use crate::entry::ToRaft;
-use crate::env::Env;
+use crate::env::{Env, Event};
 use crate::ops::fatal::Fatal;
 use crate::partition::table::PartitionTable;
 use crate::watch;
 
 /// Pause between two steps.
 const STEP: Duration = Duration::from_millis(250);
+/// How soon a full segment is sorted. It keeps its pages in the cache until then.
+const SORT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The disk is nearly full if fewer segments than this still fit.
 const NEARLY_FULL_SEGMENTS: u64 = 4;
 /// A step may remove this many times the bytes written since the last step.
@@ -92,29 +95,46 @@ pub(super) async fn run(
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pace = Pace::new(segment_bytes);
     loop {
-        clock.tick().await;
+        tokio::select! {
+            biased;
+            _ = clock.tick() => {}
+            () = until_unsorted(&wal) => {}
+        }
         pace.begin(wal.stats().bytes);
         loop {
             let nearly_full =
                 wal.check_space(NEARLY_FULL_SEGMENTS * segment_bytes, SpaceClass::Normal).is_err();
-            let limits = pace.next_step(wal.stats().bytes, nearly_full);
-            let (wal, partitions, metadata) =
+            let before = wal.stats();
+            let limits = pace.next_step(before.bytes, nearly_full);
+            let (reclaiming, partitions, metadata) =
                 (wal.clone(), Arc::clone(&partitions), metadata_applied.clone());
             let reclaimed = env
                 .spawn_blocking(move || {
                     let committed =
                         |group: helix_wal::GroupId| committed(&partitions, &metadata, group.to_raft());
                     let begun = Instant::now();
-                    (wal.reclaim_some(&committed, limits), begun.elapsed())
+                    (reclaiming.reclaim_some(&committed, limits), begun.elapsed())
                 })
                 .await;
             if let Ok((Ok(report), took)) = &reclaimed {
                 pace.learn(*took, report.copied_bytes);
             }
+            if env.is_observed() && wal.stats().sorted_bytes > before.sorted_bytes {
+                env.show(METADATA_GROUP, &Event::Sorted);
+            }
             if !more_to_free(reclaimed.map(|(outcome, _)| outcome), &fatal) {
                 break;
             }
             tokio::time::sleep(STEP).await;
+        }
+    }
+}
+
+async fn until_unsorted(wal: &Wal) {
+    loop {
+        tokio::time::sleep(SORT_CHECK_INTERVAL).await;
+        if wal.has_unsorted() {
+            return;
         }
     }
 }
@@ -139,7 +159,7 @@ fn committed(
     metadata: &watch::Receiver<Index>,
     group: GroupId,
 ) -> helix_wal::LogIndex {
-    let index = if group == crate::controller::commands::METADATA_GROUP {
+    let index = if group == METADATA_GROUP {
         metadata.get().0
     } else {
         partitions.get(group).map_or(0, |view| view.applied_index())

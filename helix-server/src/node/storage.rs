@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use helix_raft::{GroupId, Index, ReplicaId};
 use helix_wal::disk::is_out_of_space;
-use helix_wal::{DamageScope, OpenError, RecoveredGroup, Wal, WalOptions};
+use helix_wal::{DamageScope, Offset, OpenError, RecoveredGroup, Wal, WalOptions};
 use thiserror::Error;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::own_directory::{self, DataElsewhere};
@@ -20,6 +21,7 @@ use crate::durable::votes::{LoadedVotes, OpenVotesError, VoteStore};
 use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::ops::fatal::Fatal;
+use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
 
 /// Why the node can't use its data. It then does not start: it never falls back to keeping data in memory.
@@ -74,6 +76,7 @@ pub(super) fn open(
     env: &Env,
     config: &ServerConfig,
     shards: &Shards,
+    partitions: &Arc<PartitionTable>,
     fatal: &Fatal,
 ) -> Result<Storage, OpenStorageError> {
     let io = |what| move |source| OpenStorageError::Io { what, source };
@@ -119,7 +122,7 @@ pub(super) fn open(
         );
     }
     let votes = env.start_votes(store).map_err(io("the votes file"))?;
-    let options = wal_options(env, config, writes_intact, shards, fatal);
+    let options = wal_options(env, config, writes_intact, shards, partitions, fatal);
     let (wal, recovered) = env.open_wal(Arc::clone(directory.wal()), options).inspect_err(|error| {
         if let OpenError::Io { source, .. } = error
             && !is_out_of_space(source)
@@ -145,10 +148,16 @@ fn wal_options(
     config: &ServerConfig,
     writes_intact: bool,
     shards: &Shards,
+    partitions: &Arc<PartitionTable>,
     fatal: &Fatal,
 ) -> WalOptions {
-    let memory_bytes = env.platform().memory_bytes();
+    let memory_bytes = env.memory_bytes();
     let (env, fatal, shards) = (env.clone(), fatal.clone(), shards.clone());
+    let partitions = Arc::clone(partitions);
+    let first_unread = move |group: helix_wal::GroupId| {
+        let offset = partitions.get(group.to_raft())?.consumers().first_unread(Instant::now())?;
+        u64::try_from(offset).ok().map(Offset)
+    };
     WalOptions {
         segment_bytes: config.broker.wal_segment_bytes,
         background_sync_ms: config.broker.background_sync_ms(),
@@ -159,6 +168,8 @@ fn wal_options(
         footer_cache_bytes: config.broker.memory().index_cache_bytes as u64,
         read_cache_bytes: config.broker.memory().read_cache_bytes as u64,
         keep_unread_pages: config.broker.wal_page_cache_bytes.is_some(),
+        first_unread: Arc::new(first_unread),
+        sort_below_bytes: config.broker.wal_sort_below_bytes,
         skipped_numbers: Arc::new(move || env.random_u64() as u32),
         reserve_bytes: config.broker.disk_reserve_bytes,
         trust_unsynced: writes_intact,

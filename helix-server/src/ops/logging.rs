@@ -48,6 +48,7 @@ pub fn announce(config: &ServerConfig) {
         process = std::process::id(),
         cores,
         memory_mib,
+        budget_mib = config.broker.memory_bytes >> 20,
         "helix-server starts"
     );
     let changed: Vec<String> = effective(config)

@@ -1,7 +1,7 @@
 //! A replica of a Kafka partition: the state machine that a shard owns.
 //!
 //! `append` checks sequences and assigns offsets, `apply` applies committed entries, and `view` publishes the
-//! state to readers. Nothing else does these things.
+//! state to readers. `reader` reads what is stored. Nothing else does these things.
 
 pub mod append;
 pub mod append_request;
@@ -9,11 +9,12 @@ pub mod apply;
 pub mod batch;
 pub mod batcher;
 pub mod checkpoint;
+pub(crate) mod consumers;
 pub mod epochs;
-pub mod limits;
 pub mod log_start_request;
 pub(crate) mod partitioner;
 pub mod producers;
+pub(crate) mod reader;
 pub mod retention;
 pub mod slices;
 pub mod table;

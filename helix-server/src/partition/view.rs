@@ -9,7 +9,9 @@ use helix_raft::{GroupId, planted};
 use helix_wal::Payload;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::consumers::Consumers;
 use super::epochs::EpochCache;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
@@ -66,6 +68,7 @@ pub struct PartitionView {
     epochs: ArcSwap<EpochCache>,
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
+    consumers: Mutex<Consumers>,
     traffic: TrafficCounters,
     waiters: Waiters,
     pending_waiters: Waiters,
@@ -113,6 +116,7 @@ impl PartitionView {
             tail: RwLock::default(),
             epochs: ArcSwap::from_pointee(epochs),
             refusals: Mutex::default(),
+            consumers: Mutex::default(),
             traffic: TrafficCounters::default(),
             waiters: Waiters::default(),
             pending_waiters: Waiters::default(),
@@ -226,6 +230,23 @@ impl PartitionView {
             }
         }
         Some(out)
+    }
+
+    /// Whether a read from this offset needs no disk.
+    pub(crate) fn is_in_tail(&self, offset: i64) -> bool {
+        offset >= self.high_watermark()
+            || self.tail.read().front().is_some_and(|oldest| oldest.base_offset <= offset)
+    }
+
+    /// Whether a consumer is reading the oldest entry in memory.
+    pub(crate) fn is_oldest_being_read(&self, now: Instant) -> bool {
+        let oldest = self.tail.read().front().map(|entry| entry.base_offset..entry.next_offset);
+        oldest.is_some_and(|offsets| self.consumers().is_reading(&offsets, now))
+    }
+
+    /// Where the consumers are. Hold the lock only briefly.
+    pub(crate) fn consumers(&self) -> MutexGuard<'_, Consumers> {
+        self.consumers.lock()
     }
 
     /// Registers to be notified when the high watermark or the leadership changes.

@@ -11,6 +11,7 @@ use crate::entry::{Command, NO_TIMESTAMP, ToWal};
 use crate::env::Event;
 use crate::partition::Partition;
 use crate::partition::log_start_request::LogStartRequest;
+use crate::partition::reader::limits;
 use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::snapshot_record;
@@ -150,8 +151,8 @@ impl Shard {
         let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         self.context.env.spawn_blocking(move || {
-            let limits = crate::partition::limits::Limits { retention_ms, retention_bytes, now_ms };
-            match crate::partition::limits::log_start(&wal, &view, limits) {
+            let limits = limits::Limits { retention_ms, retention_bytes, now_ms };
+            match limits::log_start(&wal, &view, limits) {
                 Ok(Some(log_start)) => shards.send(group, ShardMessage::AdvanceLogStart { group, log_start }),
                 Ok(None) => {}
                 Err(error) => {
@@ -204,7 +205,7 @@ impl Shard {
         let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         self.context.env.spawn_blocking(move || {
-            match crate::partition::limits::first_kept(&wal, group, log_start) {
+            match limits::first_kept(&wal, group, log_start) {
                 Ok(Some(found)) => {
                     let (index, base_offset) = found.min((applied.next(), next_offset));
                     shards.send(group, ShardMessage::FirstKeptFound { group, generation, index, base_offset });

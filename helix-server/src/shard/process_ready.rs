@@ -7,6 +7,7 @@ use helix_raft::{
     Snapshot, Term, planted,
 };
 use helix_wal::{ReadLimit, Record};
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::controller::commands::METADATA_GROUP;
@@ -460,14 +461,22 @@ impl Shard {
         }
     }
 
+    /// Drops the oldest entries from memory. Beyond what is always kept, they stay only for a consumer that is
+    /// reading them.
     fn trim_tails(&mut self) {
-        let limit = self.context.config.get().memory().tail_bytes / self.context.shards.count();
-        while self.tail_bytes > limit {
-            let Some((group, bytes)) = self.tails.pop_front() else { break };
-            self.tail_bytes -= bytes;
+        let (memory, shards) = (self.context.config.get().memory(), self.context.shards.count());
+        while self.tail_bytes > memory.kept_tail_bytes / shards
+            && let Some(&(group, bytes)) = self.tails.front()
+        {
             if let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) {
+                let has_room = self.tail_bytes <= memory.tail_bytes / shards;
+                if has_room && partition.view().is_oldest_being_read(Instant::now()) {
+                    break;
+                }
                 partition.view().drop_oldest();
             }
+            self.tails.pop_front();
+            self.tail_bytes -= bytes;
         }
         self.raft.trim_tails();
     }

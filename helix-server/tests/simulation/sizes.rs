@@ -1,7 +1,7 @@
 //! The sizes of files, caches and queues in a schedule. A schedule writes a few megabytes, so most are far below
 //! what an operator may set: only then does everything happen that depends on them.
 
-use helix_server::config::BrokerConfig;
+use helix_server::config::{BrokerConfig, ReplicaSelector};
 use helix_wal::WalOptions;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -17,11 +17,14 @@ pub(crate) struct Sizes {
     page_cache_bytes: Option<u64>,
     footer_cache_bytes: u64,
     read_cache_bytes: u64,
+    sort_below_bytes: u64,
     writeback_bytes: u64,
     background_sync_bytes: u64,
     throttle_bytes: u64,
     fetch_bytes: u64,
     fetch_sessions: u64,
+    /// Leaders tell followers of commits at once, because consumers may read from them.
+    has_follower_reads: bool,
     /// Some blocking jobs take seconds.
     pub(crate) has_long_jobs: bool,
 }
@@ -41,6 +44,8 @@ impl Sizes {
             throttle_bytes: one_of(&[8 * KIB, 128 * MIB]),
             fetch_bytes: one_of(&[MIB, 32 * MIB]),
             fetch_sessions: one_of(&[1, 1000]),
+            sort_below_bytes: one_of(&[0, 8 * KIB, 8 * KIB, 64 * KIB]),
+            has_follower_reads: one_of(&[0, 1]) == 1,
             has_long_jobs,
         }
     }
@@ -55,6 +60,10 @@ impl Sizes {
         broker.wal_segment_bytes = self.segment_bytes;
         broker.tail_max_bytes = Some(self.tail_bytes as usize);
         broker.wal_page_cache_bytes = self.page_cache_bytes;
+        broker.wal_sort_below_bytes = self.sort_below_bytes;
+        if self.has_follower_reads {
+            broker.replica_selector_class = ReplicaSelector::RackAware;
+        }
         broker.wal_background_sync_bytes = self.background_sync_bytes;
         broker.fetch_max_pending_bytes = Some(self.fetch_bytes as usize);
         broker.max_incremental_fetch_session_cache_slots = self.fetch_sessions as usize;

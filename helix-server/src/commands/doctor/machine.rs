@@ -3,6 +3,7 @@
 use rustix::process::{Resource, getrlimit};
 
 use super::finding::Finding;
+use crate::config::ServerConfig;
 use crate::env::{memory, open_files};
 
 /// Files that a node keeps for data and for other nodes, at most.
@@ -30,8 +31,9 @@ fn judge_open_files(limit: u64, max_connections: u64) -> Finding {
 }
 
 /// Whether there is enough memory, in this container too.
-pub(super) fn memory(budget_bytes: u64) -> Finding {
-    judge_memory(memory::available_bytes(), budget_bytes)
+pub(super) fn memory(config: &ServerConfig) -> Finding {
+    let available = memory::available_bytes();
+    judge_memory(available, config.clone().for_machine(available).broker.memory_bytes as u64)
 }
 
 fn judge_memory(available: u64, budget_bytes: u64) -> Finding {

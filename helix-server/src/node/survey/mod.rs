@@ -19,8 +19,8 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
-use crate::entry::ToWal;
 use crate::ops::metrics::{ClusterSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic};
+use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 use remote::Growth;
 
@@ -206,11 +206,7 @@ impl<'a> Survey<'a> {
         let at = (view.group, offset.max(view.log_start()));
         let written_ms = match self.before.written_ms.get(&at) {
             Some(known) => *known,
-            None => {
-                let group = view.group.to_wal();
-                let offset = helix_wal::Offset(u64::try_from(at.1).ok()?);
-                self.broker.wal().written_at(group, offset).ok()?.filter(|written_ms| *written_ms >= 0)?
-            }
+            None => by_time::written_ms(self.broker.wal(), view, at.1)?,
         };
         self.now.written_ms.insert(at, written_ms);
         Some(written_ms)

@@ -202,6 +202,12 @@ impl Collector for WalCollector {
                 bytes,
                 stats.rewritten_bytes,
             ),
+            (
+                "wal_sorted",
+                "Bytes of records copied so that those of a partition lie together",
+                bytes,
+                stats.sorted_bytes,
+            ),
         ];
         for (name, help, unit, value) in counters {
             let descriptor = encoder.encode_descriptor(name, help, unit, MetricType::Counter)?;

@@ -21,6 +21,7 @@ pub(super) fn mark(event: &Event<'_>) -> [u64; 3] {
         Event::LogDiscarded => [13, 0, 0],
         Event::VoteStored(HardState { term, vote }) => [14, term.0, vote.map_or(0, |vote| vote.0)],
         Event::Committed { through, .. } => [15, through.0, 0],
+        Event::Sorted => [17, 0, 0],
         Event::InstallingSnapshot { index, term } => [16, index.0, term.0],
     }
 }

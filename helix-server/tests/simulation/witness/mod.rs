@@ -396,6 +396,7 @@ impl Inner {
                 }
             }
             Event::Serving { .. } => {}
+            Event::Sorted => self.seen.reach(Path::Sorted),
             Event::UncleanRecovery => self.on_unclean(place, group),
             Event::Verified => self.on_sound(place, group),
             // The log is being deleted. Until that is durable, it may come back.

@@ -28,6 +28,7 @@ paths! {
     SnapshotInstalled,
     MembershipChanged,
     Damage,
+    Sorted,
     LogStartMoved,
     RecordsDeleted,
     ReaderOvertaken,

@@ -1,0 +1,16 @@
+//! Reads what a partition has stored: records, times and sizes. Nothing else asks the WAL about a partition's
+//! records. All of it may block on the disk, except [`stored_bytes`].
+
+pub(crate) mod by_time;
+pub(crate) mod limits;
+pub(crate) mod records;
+
+use helix_raft::GroupId;
+use helix_wal::Wal;
+
+use crate::entry::ToWal;
+
+/// The bytes that a partition takes on this node's disk; `None` if it has no log here.
+pub(crate) fn stored_bytes(wal: &Wal, group: GroupId) -> Option<u64> {
+    wal.bounds(group.to_wal()).map(|bounds| bounds.bytes)
+}
