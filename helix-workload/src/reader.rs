@@ -155,6 +155,8 @@ pub fn read(
     // If records are deleted during the read, the client starts again at the earliest offset; records read
     // twice are then skipped.
     config.set("enable.partition.eof", "true").set("auto.offset.reset", "earliest");
+    // By default the client pauses for a second whenever its queue is full.
+    config.set("fetch.queue.backoff.ms", "5");
     let consumer: BaseConsumer = config.create().map_err(failed)?;
     assign(&consumer, topic, remaining.open.values()).map_err(failed)?;
     let mut last_record = Instant::now();

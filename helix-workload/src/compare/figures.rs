@@ -8,6 +8,18 @@ use serde::{Deserialize, Serialize};
 
 /// Payload per second.
 pub(super) const MB_PER_S: &str = "MB/s";
+/// The same for the producer, where the other figure is for the consumers.
+pub(super) const WRITTEN_MB_PER_S: &str = "MB/s written";
+/// CPU time of all brokers per second.
+pub(super) const CORES: &str = "cores that the brokers use";
+/// Time to read a backlog.
+pub(super) const SECONDS: &str = "seconds";
+/// The payload of that backlog.
+pub(super) const READ_MB: &str = "MB read";
+/// Read requests of the disk meanwhile.
+pub(super) const DISK_REQUESTS: &str = "disk requests";
+/// What they returned.
+pub(super) const DISK_MB: &str = "disk MB";
 /// CPU time of all brokers per GB of payload.
 pub(super) const CPU_PER_GB: &str = "broker CPU s/GB";
 /// CPU time of all brokers per million messages.

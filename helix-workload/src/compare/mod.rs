@@ -2,7 +2,8 @@
 //! of that run alone. The terminal also shows how they compare with the developers' targets.
 //!
 //! * `row` defines what a row is, `rows` lists all rows, and the modules `rows_*` measure them;
-//! * `clusters` runs the clusters to measure, and `producer_load` runs librdkafka producers on them;
+//! * `clusters` runs the clusters to measure, `producer_load` runs librdkafka producers on them, and
+//!   `end_to_end` a producer with consumers;
 //! * `full_memory` fills the machine's memory first, so that no system is measured on memory that was never
 //!   used before, and `removals` waits until the topics of the last measurement are gone;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
@@ -13,6 +14,7 @@
 //! and the run fails. A missed target does not fail the run: the machine may be busy.
 
 mod clusters;
+mod end_to_end;
 mod error;
 mod figures;
 mod full_memory;
@@ -24,6 +26,8 @@ mod removals;
 mod results;
 mod row;
 mod rows;
+mod rows_backlog;
+mod rows_consumers;
 mod rows_groups;
 mod rows_java;
 mod rows_latency;

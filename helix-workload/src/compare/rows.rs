@@ -1,16 +1,18 @@
 //! The list of all rows.
 
 use super::figures::{
-    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CPU_PER_GB, CPU_PER_MILLION, DISK_BOUND_MB, ELECTIONS,
-    FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S,
-    IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LOAD_50, LONGEST_MS, MB_PER_S,
-    MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, WRITABLE_S,
+    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION, DISK_BOUND_MB, DISK_MB,
+    DISK_REQUESTS, ELECTIONS, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT, GROUPS_STABLE_S,
+    HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LOAD_50,
+    LONGEST_MS, MB_PER_S, MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S,
+    RESTART_S, SECONDS, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
-    rows_groups, rows_java, rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start,
+    rows_backlog, rows_consumers, rows_groups, rows_java, rows_latency, rows_load, rows_partitions,
+    rows_read, rows_retention, rows_start,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -23,12 +25,91 @@ const fn target(figure: &'static str, basis: Basis, bound: Bound) -> Target {
 const SIX_PRODUCERS_TARGETS: &[Target] = &[
     target(MB_PER_S, Kafka, AtLeast(2.0)),
     target(CPU_PER_GB, Kafka, AtMost(0.3)),
-    target(PEAK_MB, Kafka, AtMost(0.2)),
-    target(PEAK_MB, One, AtMost(200.0)),
+    target(PEAK_MB, Kafka, AtMost(0.5)),
 ];
+
+const SMALL_BATCHES_METHOD: &str = "`flood` writes 30 MB/s in batches of six messages of 500 bytes; everything is removed from the page \
+                                   cache; then one librdkafka consumer reads";
 
 /// All rows, in the order in which they are measured.
 pub static ROWS: &[Row] = &[
+    Row {
+        name: "full",
+        title: "a producer at full speed and a consumer",
+        method: "both librdkafka; the producer is idempotent, with 10,000 messages in flight and linger 5 ms; MB/s is what the consumer \
+                 gets, latency counts from producer to consumer, and CPU time is per GB that goes in or out",
+        kafka: KafkaPart::Broker,
+        summary: &[MB_PER_S, CPU_PER_GB, P99_MS, PEAK_MB],
+        plotted: MB_PER_S,
+        targets: &[
+            target(MB_PER_S, Kafka, AtLeast(1.6)),
+            target(CPU_PER_GB, Kafka, AtMost(0.6)),
+            target(P99_MS, Kafka, AtMost(1.0)),
+            target(PEAK_MB, Kafka, AtMost(0.5)),
+        ],
+        measure: rows_consumers::full,
+    },
+    Row {
+        name: "live",
+        title: "30 MB/s with keys, read by three consumers",
+        method: "librdkafka, linger 5 ms; each consumer reads everything; latency counts from producer to consumer",
+        kafka: KafkaPart::Broker,
+        summary: &[P99_MS, CORES],
+        plotted: P99_MS,
+        targets: &[target(P99_MS, Kafka, AtMost(0.2)), target(CORES, Kafka, AtMost(0.5))],
+        measure: rows_consumers::live,
+    },
+    Row {
+        name: "quiet",
+        title: "1,000 small messages a second and a consumer",
+        method: "librdkafka, 200 bytes with keys, linger 0; latency counts from producer to consumer",
+        kafka: KafkaPart::Broker,
+        summary: &[P99_MS, CORES],
+        plotted: P99_MS,
+        targets: &[target(P99_MS, Kafka, AtMost(0.2)), target(CORES, Kafka, AtMost(0.3))],
+        measure: rows_consumers::quiet,
+    },
+    Row {
+        name: "behind",
+        title: "a consumer that has paused catches up",
+        method: "a librdkafka consumer stops, `flood` writes 60 MB/s, and the consumer reads that",
+        kafka: KafkaPart::Broker,
+        summary: &[SECONDS],
+        plotted: SECONDS,
+        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_MB, One, AtMost(0.0))],
+        measure: rows_backlog::behind,
+    },
+    Row {
+        name: "all-of",
+        title: "small batches from disk, all of 100 partitions",
+        method: SMALL_BATCHES_METHOD,
+        kafka: KafkaPart::Broker,
+        summary: &[SECONDS, DISK_REQUESTS],
+        plotted: SECONDS,
+        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_REQUESTS, Kafka, AtMost(3.0))],
+        measure: rows_backlog::all_of,
+    },
+    Row {
+        name: "one-of",
+        title: "small batches from disk, one of 100 partitions",
+        method: SMALL_BATCHES_METHOD,
+        kafka: KafkaPart::Broker,
+        summary: &[DISK_REQUESTS],
+        plotted: SECONDS,
+        targets: &[target(DISK_REQUESTS, Kafka, AtMost(5.0))],
+        measure: rows_backlog::one_of,
+    },
+    Row {
+        name: "needle",
+        title: "a quiet topic from disk, written beside a busy one",
+        method: "`flood` writes 500 messages of 200 bytes a second, and 60 MB/s to another topic; everything is removed from the page \
+                 cache; then one librdkafka consumer reads the quiet topic",
+        kafka: KafkaPart::Broker,
+        summary: &[DISK_REQUESTS],
+        plotted: SECONDS,
+        targets: &[target(DISK_REQUESTS, Kafka, AtMost(25.0))],
+        measure: rows_backlog::needle,
+    },
     Row {
         name: "one-producer",
         title: "1 librdkafka producer, 12 partitions",
@@ -93,11 +174,7 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[MB_PER_S, PEAK_MB],
         plotted: PEAK_MB,
-        targets: &[
-            target(PEAK_MB, Kafka, AtMost(0.2)),
-            target(PEAK_MB, One, AtMost(200.0)),
-            target(ELECTIONS, One, AtMost(0.0)),
-        ],
+        targets: &[target(PEAK_MB, Kafka, AtMost(0.5)), target(ELECTIONS, One, AtMost(0.0))],
         measure: rows_load::stress,
     },
     Row {

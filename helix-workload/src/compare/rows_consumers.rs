@@ -1,0 +1,46 @@
+//! Rows with a producer and consumers at the same time.
+
+use super::clusters::{Clusters, PARTITIONS};
+use super::end_to_end::{self, Traffic};
+use super::error::CompareError;
+use super::figures::{CORES, CPU_PER_GB, Figures, MB_PER_S, P50_MS, P99_MS, PEAK_MB, WRITTEN_MB_PER_S};
+use super::system::System;
+use crate::client::ClusterClient;
+use crate::cluster::DEADLINE;
+
+const FULL: Traffic =
+    Traffic { messages_per_s: None, message_bytes: 1024, linger_ms: 5, has_keys: false, consumers: 1 };
+const LIVE: Traffic = Traffic { messages_per_s: Some(30_000), has_keys: true, consumers: 3, ..FULL };
+pub(super) const QUIET: Traffic =
+    Traffic { messages_per_s: Some(1000), message_bytes: 200, linger_ms: 0, has_keys: true, consumers: 1 };
+
+pub(super) fn full(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    measure(clusters, system, FULL)
+}
+
+pub(super) fn live(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    measure(clusters, system, LIVE)
+}
+
+pub(super) fn quiet(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    measure(clusters, system, QUIET)
+}
+
+fn measure(clusters: &mut Clusters, system: System, traffic: Traffic) -> Result<Figures, CompareError> {
+    let info = clusters.three_nodes(system)?;
+    let (topic, scale) = (clusters.topic(PARTITIONS, &[]), clusters.scale());
+    let client = ClusterClient::new(&info.bootstrap)?;
+    client.ensure_topic(&topic, DEADLINE)?;
+    let run = end_to_end::measure(&info, &topic, traffic, [scale.warm_up(), scale.measured])?;
+    client.delete_topic(&topic.name)?;
+    let ms = |quantile| run.latency_us.value_at_quantile(quantile) as f64 / 1000.0;
+    let cpu_s = run.broker_cpu.as_secs_f64();
+    Ok(Figures::default()
+        .with(MB_PER_S, run.read_bytes / 1e6 / run.seconds)
+        .with(WRITTEN_MB_PER_S, run.written_bytes / 1e6 / run.seconds)
+        .with(CPU_PER_GB, cpu_s / ((run.written_bytes + run.read_bytes) / 1e9))
+        .with(CORES, cpu_s / run.seconds)
+        .with(P50_MS, ms(0.5))
+        .with(P99_MS, ms(0.99))
+        .with(PEAK_MB, run.peak_bytes as f64 / 1e6))
+}
