@@ -30,7 +30,7 @@ fn main() -> ExitCode {
             .map_err(node::NodeError::from)
             .and_then(|()| node::check_directory(&config))
         {
-            Ok(()) => print_config(&config),
+            Ok(()) => print_config(&config.for_machine(Env::real().memory_bytes())),
             Err(error) => fail(&error),
         },
         Ok(Command::WalDump { data_dir, json: false }) => inspect_log(&data_dir, Inspection::Dump),
@@ -94,8 +94,9 @@ fn run(config: ServerConfig) -> ExitCode {
             "cannot raise the limit of open files; set a higher soft limit (ulimit -n) if this node has many clients"
         ),
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("helix").build()
-    {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.enable_all().thread_name("helix").on_thread_park(allocator::return_own_memory_if_idle);
+    let runtime = match builder.build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error),
     };

@@ -251,8 +251,8 @@ properties! {
     "helix.batch.max.requests" => batch_max_requests: usize = 1000, "requests", Some(1..=100_000);
     /// Memory for requests, responses and replication traffic on their way, for the newest records, and for
     /// caches. The following limits are parts of it unless they are set. The process itself needs more. By
-    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 4 GiB, but never more
-    /// than a quarter.
+    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 4 GiB; below
+    /// 768 MiB of memory, a quarter of it.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
     /// Maximum number of unanswered produce requests on this node. At the limit the node stops reading
     /// produce requests: clients wait, and no request fails.
@@ -306,7 +306,7 @@ properties! {
     /// push other data out of memory.
     "helix.wal.page.cache.bytes" => wal_page_cache_bytes: Option<u64> = None, "bytes", Some(0..=16_384 * GIB);
     /// A partition whose records lie among those of others, in pieces below this size, is copied together when a
-    /// segment is full. That writes these records twice, and saves a disk request for each piece that is read
+    /// segment is full, if it has at least four pieces there. That writes these records twice, and saves a disk request for each piece that is read
     /// later. `0` turns it off.
     "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 8 << 10, "bytes", Some(0..=MIB);
     /// How often a node checks for log segments that it can delete or compact.

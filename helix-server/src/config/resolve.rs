@@ -205,8 +205,12 @@ fn plain(given: &Given) -> Result<Cow<'_, str>, ConfigError> {
     }
 }
 
+fn plain_number(given: &Given) -> Option<i64> {
+    Quantity::by(&given.name)?.plain(&given.value).ok()?.parse().ok()
+}
+
 fn bad_value(given: &Given, expected: String) -> ConfigError {
-    let is_number = given.value.parse::<i64>().is_ok();
+    let is_number = plain_number(given).is_some();
     let units = Quantity::by(&given.name).filter(|_| !is_number);
     let units = units.map(|quantity| format!("; {}", quantity.example()));
     ConfigError::BadValue {

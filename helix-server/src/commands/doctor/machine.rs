@@ -8,8 +8,10 @@ use crate::env::{memory, open_files};
 
 /// Files that a node keeps for data and for other nodes, at most.
 const RESERVED_FILES: u64 = 2048;
-/// Under full load, a node takes up to twice its memory budget.
+/// Under full load, a node takes up to twice its memory budget, ...
 const PEAK_FACTOR: u64 = 2;
+/// ... and this much for its program, threads and partitions.
+const PROCESS_BYTES: u64 = 128 << 20;
 
 /// Whether enough files can be open for all clients. A node raises its soft limit to the hard one.
 pub(super) fn open_files(max_connections: u64) -> Finding {
@@ -38,8 +40,13 @@ pub(super) fn memory(config: &ServerConfig) -> Finding {
 
 fn judge_memory(available: u64, budget_bytes: u64) -> Finding {
     let mib = |bytes: u64| bytes >> 20;
-    let peak = budget_bytes.saturating_mul(PEAK_FACTOR);
-    let found = format!("{} MiB; a node takes up to {} MiB under full load", mib(available), mib(peak));
+    let peak = budget_bytes.saturating_mul(PEAK_FACTOR).saturating_add(PROCESS_BYTES);
+    let found = format!(
+        "{} MiB; with its budget of {} MiB, a node takes about {} MiB under full load",
+        mib(available),
+        mib(budget_bytes),
+        mib(peak)
+    );
     if peak > available {
         Finding::problem("memory", found, "lower helix.memory.bytes, or give the node more memory")
     } else if peak > available / 2 {
@@ -65,7 +72,7 @@ mod tests {
 
     #[test]
     fn memory_is_left_to_the_page_cache() {
-        let verdict = |available| judge_memory(available, 100).verdict;
-        assert_eq!([199, 399, 400].map(verdict), [Verdict::Problem, Verdict::Warning, Verdict::Ok]);
+        let verdict = |available_mib: u64| judge_memory(available_mib << 20, 100 << 20).verdict;
+        assert_eq!([327, 655, 656].map(verdict), [Verdict::Problem, Verdict::Warning, Verdict::Ok]);
     }
 }
