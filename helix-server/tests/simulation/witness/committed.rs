@@ -13,6 +13,8 @@ pub(super) struct Committed {
     logs: BTreeMap<GroupId, BTreeMap<Index, Logged>>,
     /// The highest index that any replica has considered committed.
     counted: BTreeMap<GroupId, Index>,
+    /// The first index that each term has committed, with the entries of earlier terms before its own.
+    firsts: BTreeMap<(GroupId, Term), Index>,
     /// The newest configuration, and the term of its entry.
     memberships: BTreeMap<GroupId, (Term, Membership)>,
     /// The first offset that unclean recoveries have taken, by group.
@@ -24,9 +26,11 @@ impl Committed {
         self.logs.get(&group).and_then(|log| log.keys().next_back().copied()).unwrap_or(Index::ZERO)
     }
 
-    /// The last entry of an earlier term than `term`.
+    /// The last entry that an earlier term than `term` has committed. A paused candidate may win its term after a
+    /// later one has committed more.
     pub(super) fn last_before(&self, group: GroupId, term: Term) -> Option<(Index, Logged)> {
-        let mut newest_first = self.logs.get(&group)?.iter().rev();
+        let later = self.firsts.range((group, term)..=(group, Term(u64::MAX))).map(|(_, first)| *first);
+        let mut newest_first = self.logs.get(&group)?.range(..later.min().unwrap_or(Index(u64::MAX))).rev();
         newest_first.find(|(_, logged)| logged.term < term).map(|(index, logged)| (*index, *logged))
     }
 
@@ -36,6 +40,9 @@ impl Committed {
         let counted = self.counted.entry(group).or_default();
         let news = log.between(*counted, through);
         *counted = through.max(*counted);
+        if let (Some((first, _)), Some((_, last))) = (news.first(), news.last()) {
+            self.firsts.entry((group, last.term)).or_insert(*first);
+        }
         news
     }
 
