@@ -12,7 +12,8 @@ use crate::error::FatalError;
 use crate::page_release::write_back;
 use crate::sealer::seal_waiting;
 use crate::segment::{BLOCK_BYTES, FileName, Segment};
-use crate::shared::{HousekeeperJob, SpareFile, WalShared};
+use crate::segment_pool::SpareFile;
+use crate::shared::{HousekeeperJob, WalShared};
 use crate::types::SegmentId;
 
 /// The threads that do the jobs. Under load a sync takes most of a second, so no job that syncs may delay
@@ -77,7 +78,7 @@ fn do_job(shared: &Arc<WalShared>, job: HousekeeperJob, schedule: Schedule) {
 /// Prepares as many segments as are wanted. The writer may use each of them at once.
 fn prepare_ahead(shared: &WalShared) {
     shared.space.refresh(&*shared.disk);
-    while shared.begin_preparing() && prepare_next(shared) {
+    while shared.pool.begin_preparing(shared.is_short_of_space()) && prepare_next(shared) {
         shared.space.refresh(&*shared.disk);
     }
     shared.push_job(HousekeeperJob::SyncNames);
@@ -87,11 +88,11 @@ fn prepare_ahead(shared: &WalShared) {
 fn prepare_next(shared: &WalShared) -> bool {
     match prepare(shared) {
         Ok(segment) => {
-            shared.put_next(Some(segment));
+            shared.pool.end_preparing(Some(segment));
             true
         }
         Err(error) => {
-            shared.put_next(None);
+            shared.pool.end_preparing(None);
             if is_out_of_files(&error) {
                 // `prepare` has logged it.
             } else if is_out_of_space(&error) {
@@ -113,15 +114,13 @@ pub(crate) fn prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     if let Some(error) = error.filter(|_| !was_logged) {
         tracing::warn!(%error, "cannot prepare a log segment; raise the limit of open files (ulimit -n)");
     }
-    shared.count_spares();
     prepared
 }
 
 fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     let id = shared.allocate_segment_id();
     let name = FileName::Segment(id).to_string();
-    let spare = shared.take_spare();
-    shared.count_spares();
+    let spare = shared.pool.take_durable_spare();
     let file = match spare {
         Some(spare) => {
             let spare_name = FileName::Spare(spare.id).to_string();
@@ -131,7 +130,7 @@ fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
             let file = match allocated {
                 Ok(file) => file,
                 Err(error) => {
-                    shared.spares.lock().push(spare);
+                    shared.pool.add_spare(spare);
                     return Err(error);
                 }
             };
@@ -167,7 +166,6 @@ pub(crate) fn retire(shared: &WalShared, segments: &[SegmentId]) -> io::Result<u
         freed_bytes += entry.file_bytes;
         shared.stats.segments_retired.add(1);
     }
-    shared.count_spares();
     Ok(freed_bytes)
 }
 
@@ -184,17 +182,15 @@ pub(crate) fn make_room(shared: &WalShared, wanted_bytes: u64) -> io::Result<u64
 
 /// Removes a retired file. Returns the bytes freed.
 pub(crate) fn release_spare(shared: &WalShared) -> io::Result<Option<u64>> {
-    let spare = shared.spares.lock().pop();
-    let Some(spare) = spare else { return Ok(None) };
-    shared.count_spares();
+    let Some(spare) = shared.pool.take_any_spare() else { return Ok(None) };
     shared.disk.remove(&FileName::Spare(spare.id).to_string())?;
     Ok(Some(spare.bytes))
 }
 
 /// Removes a prepared segment. False if the log needs them all.
 fn release_prepared(shared: &WalShared) -> io::Result<bool> {
-    let Some(segment) = shared.take_back_prepared() else { return Ok(false) };
-    shared.count_spares();
+    let needed = usize::from(shared.space.active_bytes.get() < shared.options.segment_bytes / 2);
+    let Some(segment) = shared.pool.take_surplus(needed) else { return Ok(false) };
     shared.disk.remove(&segment.name())?;
     Ok(true)
 }
@@ -210,12 +206,12 @@ fn retire_file(shared: &WalShared, entry: &SegmentEntry) -> io::Result<()> {
     let unused = Arc::strong_count(segment) == 1;
     // If space is short, free it instead of keeping the file for reuse.
     let wanted = !shared.is_short_of_space()
-        && shared.spares.lock().len() < shared.wanted_spares()
+        && shared.pool.wants_spare()
         && file_bytes <= shared.options.segment_bytes
         && file_bytes >= shared.options.segment_bytes / 2;
     if unused && wanted {
         shared.disk.rename(&name, &FileName::Spare(segment.id).to_string())?;
-        shared.spares.lock().push(SpareFile { id: segment.id, bytes: file_bytes, durable: false });
+        shared.pool.add_spare(SpareFile { id: segment.id, bytes: file_bytes, durable: false });
         Ok(())
     } else {
         if !unused {

@@ -85,6 +85,7 @@ mod sealer;
 mod segment;
 mod segment_index;
 mod segment_names;
+mod segment_pool;
 mod segment_reader;
 mod shared;
 mod sorting;

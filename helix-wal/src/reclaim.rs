@@ -165,11 +165,7 @@ impl Reclaimer {
         self.measured_bytes = shared.stats.bytes.get();
         let seals = shared.stats.seals.get();
         let since_last = self.measured_seals.replace(seals).map_or(0, |before| seals - before);
-        let filled = usize::try_from(since_last).unwrap_or(usize::MAX);
-        // Segments die in bursts, hence the reserve. A look that soon follows another says little about the
-        // load, so the demand falls only as fast as files are used.
-        let left = shared.file_demand.load(Ordering::Relaxed).saturating_sub(filled);
-        shared.file_demand.store(left.max(filled.saturating_mul(2)), Ordering::Relaxed);
+        shared.pool.note_filled(usize::try_from(since_last).unwrap_or(usize::MAX));
     }
 
     /// Measuring looks at every group. During a rewrite, once per written segment is enough.
@@ -333,7 +329,7 @@ fn failed(operation: &str) -> impl Fn(std::io::Error) -> ReclaimError {
 fn retire_durably(shared: &WalShared, segments: &[SegmentId]) -> Result<u64, ReclaimError> {
     let freed_bytes = retire(shared, segments).map_err(failed("retiring segments"))?;
     shared.disk.sync_dir().map_err(failed("syncing the directory"))?;
-    shared.spares_are_durable();
+    shared.pool.spares_are_durable();
     let gone: HashSet<&SegmentId> = segments.iter().collect();
     shared.index.write().deleted.retain(|_, tombstone| !gone.contains(&tombstone.segment));
     Ok(freed_bytes)

@@ -23,8 +23,9 @@ use crate::scan::{Scan, read_header, scan};
 use crate::segment::{
     FORMAT_VERSION, FileName, HeaderFound, LOCK_NAME, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
 };
+use crate::segment_pool::SpareFile;
 use crate::segment_reader::read_state;
-use crate::shared::{RecoveredState, SpareFile};
+use crate::shared::RecoveredState;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// Bytes read and written at a time when data is written again.

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, RwLock};
@@ -20,6 +20,7 @@ use crate::page_cache::PageCache;
 use crate::record::{Durability, Record};
 use crate::segment::Segment;
 use crate::segment_names::SegmentNames;
+use crate::segment_pool::{SegmentPool, SpareFile};
 use crate::sorting::SortQueue;
 use crate::space::Space;
 use crate::stats::Stats;
@@ -107,23 +108,6 @@ struct SyncQueue {
     stop: bool,
 }
 
-/// Prepared segments that the writer uses next, in the order of their numbers.
-#[derive(Default)]
-struct NextSegments {
-    ready: VecDeque<Arc<Segment>>,
-    /// A thread is preparing the next one.
-    preparing: bool,
-}
-
-/// A retired file, kept for reuse.
-pub(crate) struct SpareFile {
-    pub(crate) id: SegmentId,
-    pub(crate) bytes: u64,
-    /// Its name is durable. Before, a crash of the machine could return it to the log as the segment that it
-    /// was, so it must not be written to.
-    pub(crate) durable: bool,
-}
-
 pub(crate) struct WalShared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) options: WalOptions,
@@ -134,15 +118,11 @@ pub(crate) struct WalShared {
     pub(crate) unsorted: SortQueue,
     pub(crate) space: Space,
     pub(crate) stats: Stats,
-    pub(crate) spares: Mutex<Vec<SpareFile>>,
+    pub(crate) pool: SegmentPool,
     pub(crate) names: SegmentNames,
-    /// How many files the writer may need before more are retired.
-    pub(crate) file_demand: AtomicUsize,
     /// Entries have been repaired since the last reclaim, so segments that were unreadable may be readable
     /// again.
     pub(crate) repaired: AtomicBool,
-    next: Mutex<NextSegments>,
-    next_changed: Condvar,
     next_segment_id: AtomicU64,
     synced_lsn: AtomicU64,
     queue: Mutex<Queue>,
@@ -173,17 +153,14 @@ impl WalShared {
             chunks: ChunkCache::new(options.read_cache_bytes),
             page_cache: PageCache::new(options.page_cache_bytes, options.keep_unread_pages),
             unsorted: SortQueue::new(&options),
+            pool: SegmentPool::new(&options, foundation.spares),
             disk,
             options,
             index: RwLock::new(foundation.index),
             space: Space::default(),
             stats: Stats::default(),
-            spares: Mutex::new(foundation.spares),
             names: SegmentNames::default(),
-            file_demand: AtomicUsize::new(0),
             repaired: AtomicBool::new(false),
-            next: Mutex::default(),
-            next_changed: Condvar::new(),
             next_segment_id: AtomicU64::new(foundation.next_segment.0),
             synced_lsn: AtomicU64::new(foundation.last_lsn.0),
             queue: Mutex::default(),
@@ -196,7 +173,6 @@ impl WalShared {
             lock: Mutex::new(Some(foundation.lock)),
         };
         shared.space.refresh(&*shared.disk);
-        shared.count_spares();
         shared
     }
 
@@ -226,7 +202,7 @@ impl WalShared {
             (self.options.on_fatal)(error);
         }
         self.fail_waiters();
-        self.next_changed.notify_all();
+        self.pool.wake();
     }
 
     fn fail_waiters(&self) {
@@ -484,112 +460,10 @@ impl WalShared {
         }
     }
 
-    // ---- the next segments ----
-
-    /// Takes the first prepared segment, and waits if there is none but one is being prepared. If it returns
-    /// `None`, the caller must prepare one itself and then call [`WalShared::put_next`] with `None`. No other
-    /// thread prepares one meanwhile: segments must be written in the order of their numbers, because
-    /// recovery derives their age from it.
-    pub(crate) fn take_next(&self) -> Option<Arc<Segment>> {
-        let mut next = self.next.lock();
-        if next.ready.is_empty() {
-            self.stats.roll_stalls.add(1);
-        }
-        while next.ready.is_empty() && next.preparing && self.failure().is_none() {
-            self.next_changed.wait(&mut next);
-        }
-        let taken = next.ready.pop_front();
-        next.preparing |= taken.is_none();
-        taken
-    }
-
-    /// Puts back a segment that could not be used; it will be taken first.
-    pub(crate) fn return_next(&self, segment: Arc<Segment>) {
-        self.next.lock().ready.push_front(segment);
-        self.count_spares();
-    }
-
-    /// Whether another segment should be prepared and no thread does so. If true, the caller must call
-    /// [`WalShared::put_next`].
-    pub(crate) fn begin_preparing(&self) -> bool {
-        let wanted = if self.has_room_ahead() { self.wanted_prepared() } else { 1 };
-        let mut next = self.next.lock();
-        let begin = !next.preparing && next.ready.len() < wanted;
-        next.preparing |= begin;
-        begin
-    }
-
-    /// To prepare a file, the file system reads from the disk, which can take seconds under full load. So a
-    /// fast writer gets more segments in advance, as long as there are retired files.
-    fn wanted_prepared(&self) -> usize {
-        const MAX_FACTOR: usize = 4;
-        let usual = self.options.prepared_segments;
-        if !self.spares.lock().iter().any(|spare| spare.durable) {
-            return usual;
-        }
-        self.file_demand.load(Ordering::Relaxed).clamp(usual, MAX_FACTOR * usual)
-    }
-
-    fn has_room_ahead(&self) -> bool {
-        !self.is_short_of_space() || !self.spares.lock().is_empty()
-    }
-
     /// Whether another segment would use the reserve.
     pub(crate) fn is_short_of_space(&self) -> bool {
         let left = self.space.free_bytes.get().checked_sub(self.options.segment_bytes);
         left.is_none_or(|left| left < self.options.reserve_bytes)
-    }
-
-    /// Takes back the prepared segment that would be used last, if the log can do without it for a while.
-    pub(crate) fn take_back_prepared(&self) -> Option<Arc<Segment>> {
-        let needed = usize::from(self.space.active_bytes.get() < self.options.segment_bytes / 2);
-        let mut next = self.next.lock();
-        if next.ready.len() > needed { next.ready.pop_back() } else { None }
-    }
-
-    /// Preparation has ended, with a segment or without.
-    pub(crate) fn put_next(&self, segment: Option<Arc<Segment>>) {
-        {
-            let mut next = self.next.lock();
-            next.ready.extend(segment);
-            next.preparing = false;
-        }
-        self.next_changed.notify_all();
-        self.count_spares();
-    }
-
-    /// How many retired files to keep. Creating and removing files under load delays writes, because the
-    /// file system's journal has to wait for the disk.
-    pub(crate) fn wanted_spares(&self) -> usize {
-        let recycled = self.options.recycled_segments;
-        if recycled == 0 { 0 } else { recycled.max(self.file_demand.load(Ordering::Relaxed)) }
-    }
-
-    /// Takes a retired file that can be written to.
-    pub(crate) fn take_spare(&self) -> Option<SpareFile> {
-        let mut spares = self.spares.lock();
-        let usable = spares.iter().rposition(|spare| spare.durable)?;
-        Some(spares.remove(usable))
-    }
-
-    /// The names of all retired files are durable.
-    pub(crate) fn spares_are_durable(&self) {
-        self.spares.lock().iter_mut().for_each(|spare| spare.durable = true);
-    }
-
-    /// Recounts prepared and recycled segments.
-    pub(crate) fn count_spares(&self) {
-        let ready = self.next.lock().ready.len();
-        let out_of_files = self.space.out_of_files.load(Ordering::Relaxed);
-        let recycled = if out_of_files { 0 } else { self.spares.lock().len() };
-        self.space.spare_segments.set((ready + recycled) as u64);
-    }
-
-    /// Bytes of files that are not in the index.
-    pub(crate) fn spare_bytes(&self) -> u64 {
-        let ready = self.next.lock().ready.len() as u64;
-        let spares: u64 = self.spares.lock().iter().map(|spare| spare.bytes).sum();
-        spares + ready * self.options.segment_bytes
     }
 }
 

@@ -12,14 +12,13 @@ fn shared(background_sync_bytes: u64) -> (WalShared, Told) {
     let on_work: crate::options::OnWork = Arc::new(move |part| mine.lock().push(part));
     let options = WalOptions {
         segment_bytes: 4096,
-        prepared_segments: 2,
         background_sync_bytes,
         on_work: Some(on_work),
         ..WalOptions::default()
     };
     let foundation = RecoveredState {
         index: EntryIndex::default(),
-        spares: vec![SpareFile { id: SegmentId(1), bytes: 3000, durable: true }],
+        spares: Vec::new(),
         next_segment: SegmentId(5),
         last_lsn: Lsn(10),
         previous: (SegmentId(0), 0),
@@ -191,80 +190,4 @@ fn each_thread_takes_its_own_kinds_of_jobs() {
     assert!(matches!(shared.wait_job(is_preparing), Some(HousekeeperJob::Prepare)));
     assert!(matches!(shared.wait_job(|job| !is_preparing(job)), Some(HousekeeperJob::RefreshSpace)));
     assert!(matches!(shared.take_job(|_| true), Some(HousekeeperJob::RefreshSpace)));
-}
-
-#[test]
-fn one_thread_prepares_segments_and_spare_ones_are_counted() {
-    let (shared, _) = shared(100);
-    assert_eq!((shared.space.spare_segments.get(), shared.spare_bytes()), (1, 3000));
-    assert!(shared.take_next().is_none());
-    assert!(!shared.begin_preparing(), "the caller that got none prepares one");
-    shared.put_next(None);
-    assert!(shared.begin_preparing() && !shared.begin_preparing(), "one is being prepared");
-    shared.put_next(Some(segment(5)));
-    assert!(shared.begin_preparing(), "two are wanted");
-    shared.put_next(Some(segment(6)));
-    assert!(!shared.begin_preparing(), "there are two");
-    assert_eq!((shared.space.spare_segments.get(), shared.spare_bytes()), (3, 3000 + 2 * 4096));
-    let first = shared.take_next().unwrap();
-    assert_eq!((first.id, shared.space.spare_segments.get()), (SegmentId(5), 3), "not recounted yet");
-    shared.return_next(first);
-    let taken = [shared.take_next(), shared.take_next(), shared.take_next()];
-    let ids = taken.map(|segment| segment.map(|segment| segment.id));
-    assert_eq!(ids, [Some(SegmentId(5)), Some(SegmentId(6)), None]);
-    shared.put_next(None);
-    assert!(shared.begin_preparing());
-    shared.put_next(None);
-    assert!(shared.begin_preparing());
-    assert_eq!((shared.allocate_segment_id(), shared.allocate_segment_id()), (SegmentId(5), SegmentId(6)));
-    assert_eq!(shared.stats.roll_stalls.get(), 2);
-}
-
-#[test]
-fn short_of_space_only_one_segment_or_the_recycled_files_are_prepared() {
-    let (shared, _) = shared(100);
-    shared.space.free_bytes.set(shared.options.reserve_bytes + 4095);
-    shared.put_next(Some(segment(5)));
-    assert!(shared.begin_preparing(), "there is a recycled file");
-    shared.put_next(None);
-    shared.spares.lock().clear();
-    assert!(!shared.begin_preparing());
-    shared.space.free_bytes.set(shared.options.reserve_bytes + 4096);
-    assert!(shared.begin_preparing());
-    shared.put_next(None);
-    shared.space.free_bytes.set(0);
-    shared.take_next().unwrap();
-    assert!(shared.begin_preparing(), "at least one is always tried");
-}
-
-#[test]
-fn taking_a_segment_waits_for_the_next_one_but_not_for_later_ones() {
-    let (shared, _) = shared(100);
-    assert!(shared.begin_preparing());
-    std::thread::scope(|scope| {
-        let taker = scope.spawn(|| shared.take_next().map(|segment| segment.id));
-        while shared.stats.roll_stalls.get() == 0 {
-            std::thread::yield_now();
-        }
-        shared.put_next(Some(segment(5)));
-        assert_eq!(taker.join().unwrap(), Some(SegmentId(5)));
-    });
-    shared.put_next(Some(segment(6)));
-    assert!(shared.begin_preparing());
-    assert_eq!(shared.take_next().map(|segment| segment.id), Some(SegmentId(6)), "7 is being prepared");
-}
-
-#[test]
-fn a_fast_writer_gets_more_prepared_segments_but_only_from_retired_files() {
-    let prepared = |file_demand, durable| {
-        let (shared, _) = shared(1);
-        shared.file_demand.store(file_demand, Ordering::Relaxed);
-        shared.spares.lock()[0].durable = durable;
-        (0..)
-            .take_while(|_| shared.begin_preparing())
-            .inspect(|id| shared.put_next(Some(segment(*id))))
-            .count()
-    };
-    assert_eq!([0, 5, 100].map(|seals| prepared(seals, true)), [2, 5, 8]);
-    assert_eq!(prepared(100, false), 2);
 }

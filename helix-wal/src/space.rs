@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::disk::Disk;
 use crate::error::OutOfSpace;
-use crate::options::SpaceClass;
+use crate::options::{SpaceClass, WalOptions};
+use crate::segment_pool::SegmentPool;
 use crate::stats::Counter;
 
 /// Counters that the writer and the housekeeper keep up to date.
@@ -14,8 +15,6 @@ pub(crate) struct Space {
     pub(crate) free_bytes: Counter,
     /// Free bytes in the active segment.
     pub(crate) active_bytes: Counter,
-    /// Prepared and recycled segments.
-    pub(crate) spare_segments: Counter,
     /// Queued bytes not yet written.
     pub(crate) queued_bytes: Counter,
     /// The last attempt to prepare a segment failed because too many files were open.
@@ -37,13 +36,15 @@ impl Space {
         &self,
         requested: u64,
         class: SpaceClass,
-        segment_bytes: u64,
-        reserve_bytes: u64,
+        pool: &SegmentPool,
+        options: &WalOptions,
     ) -> Result<(), OutOfSpace> {
+        let WalOptions { segment_bytes, reserve_bytes, .. } = *options;
         // The log grows by whole segments, so less than one is useless.
         let out_of_files = self.out_of_files.load(Ordering::Relaxed);
-        let new_segments = if out_of_files { 0 } else { self.free_bytes.get() / segment_bytes };
-        let whole = new_segments.saturating_add(self.spare_segments.get()).saturating_mul(segment_bytes);
+        let unopened = (self.free_bytes.get() / segment_bytes).saturating_add(pool.spare_count() as u64);
+        let segments = if out_of_files { 0 } else { unopened }.saturating_add(pool.prepared_count() as u64);
+        let whole = segments.saturating_mul(segment_bytes);
         let mut total = whole.saturating_add(self.active_bytes.get());
         if self.copies_on_write.load(Ordering::Relaxed) {
             // The file system is asked once per segment, so that much may be gone already.
@@ -67,6 +68,21 @@ impl Space {
 mod tests {
     use super::*;
     use crate::disk::FaultyDisk;
+    use crate::segment_pool::SpareFile;
+    use crate::types::SegmentId;
+
+    /// With segments of 100 bytes.
+    fn check(
+        space: &Space,
+        bytes: u64,
+        class: SpaceClass,
+        spares: u64,
+        reserve_bytes: u64,
+    ) -> Result<(), OutOfSpace> {
+        let options = WalOptions { segment_bytes: 100, reserve_bytes, ..WalOptions::default() };
+        let spares = (0..spares).map(|id| SpareFile { id: SegmentId(id), bytes: 100, durable: true });
+        space.check(bytes, class, &SegmentPool::new(&options, spares.collect()), &options)
+    }
 
     #[test]
     fn spare_and_active_segments_count_and_only_critical_requests_use_the_reserve() {
@@ -74,10 +90,9 @@ mod tests {
         disk.set_capacity_bytes(250);
         let space = Space::default();
         space.refresh(&disk);
-        space.spare_segments.set(1);
         space.active_bytes.set(50);
         space.queued_bytes.set(10);
-        let check = |bytes, class| space.check(bytes, class, 100, 60);
+        let check = |bytes, class| check(&space, bytes, class, 1, 60);
         assert_eq!(check(280, SpaceClass::Normal), Ok(()));
         let refused = check(281, SpaceClass::Normal).unwrap_err();
         assert_eq!((refused.available, refused.reserve), (280, 60));
@@ -90,7 +105,7 @@ mod tests {
         let disk = FaultyDisk::new(1);
         let space = Space::default();
         space.active_bytes.set(10);
-        let check = |bytes| space.check(bytes, SpaceClass::Critical, 100, 0).is_ok();
+        let check = |bytes| check(&space, bytes, SpaceClass::Critical, 0, 0).is_ok();
         assert!(check(10) && !check(11), "the free space is not known yet");
         disk.set_capacity_bytes(199);
         space.refresh(&disk);
@@ -103,9 +118,8 @@ mod tests {
     fn existing_files_are_no_free_space_where_writes_make_copies() {
         let space = Space { copies_on_write: true.into(), ..Space::default() };
         space.free_bytes.set(170);
-        space.spare_segments.set(5);
         space.active_bytes.set(50);
-        let available = |class| space.check(u64::MAX, class, 100, 60).unwrap_err().available;
+        let available = |class| check(&space, u64::MAX, class, 5, 60).unwrap_err().available;
         assert_eq!([SpaceClass::Normal, SpaceClass::Critical].map(available), [10, 170]);
     }
 }

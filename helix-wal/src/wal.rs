@@ -158,8 +158,8 @@ impl Wal {
     /// refusal the log asks the file system for free space again, since a caller that was refused makes no
     /// appends that would do so.
     pub fn check_space(&self, bytes: u64, class: SpaceClass) -> Result<(), OutOfSpace> {
-        let options = &self.shared().options;
-        let outcome = self.shared().space.check(bytes, class, options.segment_bytes, options.reserve_bytes);
+        let WalShared { space, pool, options, .. } = &**self.shared();
+        let outcome = space.check(bytes, class, pool, options);
         if outcome.is_err() {
             self.shared().refresh_space_soon();
         }
@@ -324,7 +324,7 @@ impl Wal {
             stats.segments = index.segments.len() as u64;
             stats.disk_bytes = index.segments.values().map(|entry| entry.file_bytes).sum();
         }
-        stats.disk_bytes += self.shared().spare_bytes();
+        stats.disk_bytes += self.shared().pool.bytes();
         stats
     }
 
@@ -405,7 +405,7 @@ fn open_shared(
     let (last_lsn, previous) = (foundation.last_lsn, foundation.previous);
     let shared = Arc::new(WalShared::new(disk, options, foundation));
     match housekeeper::prepare(&shared) {
-        Ok(segment) => shared.put_next(Some(segment)),
+        Ok(segment) => shared.pool.end_preparing(Some(segment)),
         // Without space the log can still be read, and appends succeed once there is space.
         Err(error) if is_out_of_space(&error) => {}
         Err(source) => {

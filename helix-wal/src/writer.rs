@@ -438,20 +438,22 @@ impl Writer {
     }
 
     fn begin_segment(&mut self, needed_bytes: u64) -> Result<(), AppendError> {
-        let segment = match self.shared.take_next() {
+        if self.shared.pool.prepared_count() == 0 {
+            self.shared.stats.roll_stalls.add(1);
+        }
+        let segment = match self.shared.pool.take_prepared(|| self.shared.failure().is_some()) {
             Some(segment) => segment,
             None => {
                 let prepared = housekeeper::prepare(&self.shared);
-                self.shared.put_next(None);
+                self.shared.pool.end_preparing(None);
                 prepared.map_err(|error| self.no_segment(error))?
             }
         };
-        self.shared.count_spares();
         let mut capacity = self.shared.options.segment_bytes;
         if needed_bytes > capacity {
             if let Err(error) = segment.file.allocate(needed_bytes) {
                 let error = self.no_segment(error);
-                self.shared.return_next(segment);
+                self.shared.pool.put_back(segment);
                 return Err(error);
             }
             capacity = needed_bytes;
@@ -469,7 +471,7 @@ impl Writer {
             previous_end,
         };
         if follows_recovery && let Err(error) = store_header(&segment, &header) {
-            self.shared.return_next(segment);
+            self.shared.pool.put_back(segment);
             return Err(self.no_segment(error));
         }
         let entry = SegmentEntry {
