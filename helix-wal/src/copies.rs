@@ -8,12 +8,12 @@ use std::sync::Arc;
 use crate::disk::is_out_of_space;
 use crate::entry_index::{EntryIndex, SealedContents, SegmentContents, SegmentEntry};
 use crate::error::ReclaimError;
-use crate::footer::{Directory, Footer};
-use crate::frame::FrameHeader;
+use crate::format::footer::{Directory, Footer};
+use crate::format::frame::FrameHeader;
+use crate::format::segment::{FileName, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
+use crate::format::segment_index::SegmentIndex;
 use crate::planted::planted;
 use crate::record::StoredRecord;
-use crate::segment::{FileName, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
-use crate::segment_index::SegmentIndex;
 use crate::shared::WalShared;
 use crate::types::{Lsn, SegmentId};
 

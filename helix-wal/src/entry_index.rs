@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
-use crate::footer::Directory;
-use crate::frame::{FrameHeader, FrameKind};
-use crate::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::format::footer::Directory;
+use crate::format::frame::{FrameHeader, FrameKind};
+use crate::format::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::format::segment::Segment;
+use crate::format::segment_index::SegmentIndex;
 use crate::record::{Bounds, RecordKind};
 use crate::recovered::DamagedRange;
-use crate::segment::Segment;
-use crate::segment_index::SegmentIndex;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, SegmentId, Term};
 
 /// The index of the whole log.

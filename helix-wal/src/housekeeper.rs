@@ -5,13 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::cache::page_release::write_back;
 use crate::concurrent::Schedule;
 use crate::disk::{is_out_of_files, is_out_of_space};
 use crate::entry_index::SegmentEntry;
 use crate::error::FatalError;
-use crate::page_release::write_back;
+use crate::format::segment::{BLOCK_BYTES, FileName, Segment};
 use crate::sealer::seal_waiting;
-use crate::segment::{BLOCK_BYTES, FileName, Segment};
 use crate::segment_pool::SpareFile;
 use crate::shared::{HousekeeperJob, WalShared};
 use crate::types::SegmentId;

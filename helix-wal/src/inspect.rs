@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 
 use crate::disk::Disk;
-use crate::footer::{Directory, load_entries};
-use crate::frame::{FrameHeader, FrameKind};
-use crate::meta::{DamageMeta, DamageOf, EntryMeta, StateKind};
+use crate::format::footer::{Directory, load_entries};
+use crate::format::frame::{FrameHeader, FrameKind};
+use crate::format::meta::{DamageMeta, DamageOf, EntryMeta, StateKind};
+use crate::format::segment::{FileName, HeaderFound, Segment};
 use crate::record::RecordKind;
-use crate::scan::{Item, Scan, ScannedFrame, scan};
-use crate::segment::{FileName, HeaderFound, Segment};
+use crate::recovery::scan::{Item, Scan, ScannedFrame, scan};
 use crate::types::{GroupId, Lsn, SegmentId};
 
 /// What to print.

@@ -8,12 +8,12 @@
 //!
 //! Where to look:
 //!
-//! - on-disk format: `frame`, `segment`, `meta` and `footer`;
-//! - threads that change files: `writer`, `syncer`, `sealer` and `housekeeper`, which share `shared`;
-//! - location of every record: `entry_index`, and per segment `segment_index`;
-//! - reads: `reader`, through `segment_reader`;
-//! - opening a log: `recovery`, which uses `scan`, `classify` and `resolve`;
-//! - disk space: `reclaim`, which uses `space_usage` and `rewrite`;
+//! - on-disk format: `format`;
+//! - threads that change files: `write`, `sealer` and `housekeeper`, which share `shared` and `segment_pool`;
+//! - location of every record: `entry_index`;
+//! - reads: `reader`, through `segment_reader` and `cache`;
+//! - opening a log: `recovery`;
+//! - disk space: `reclaim`;
 //! - replacing damaged entries: `repair`;
 //! - file system access: [`disk`] alone.
 //!
@@ -52,23 +52,16 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod chunk_cache;
-mod classify;
+mod cache;
 mod concurrent;
 mod copies;
 pub mod disk;
 mod entry_index;
 mod error;
-mod footer;
-mod footer_cache;
-mod frame;
+mod format;
 mod housekeeper;
 pub mod inspect;
-mod large_write;
-mod meta;
 mod options;
-mod page_cache;
-mod page_release;
 mod payload;
 mod planted;
 mod read_ahead;
@@ -78,26 +71,16 @@ mod record;
 mod recovered;
 mod recovery;
 mod repair;
-mod resolve;
-mod rewrite;
-mod scan;
 mod sealer;
-mod segment;
-mod segment_index;
 mod segment_names;
 mod segment_pool;
 mod segment_reader;
 mod shared;
-mod sorting;
 mod space;
-mod space_usage;
 mod stats;
-mod syncer;
-mod tail;
-mod throttle;
 mod types;
 mod wal;
-mod writer;
+mod write;
 
 pub use error::{
     AppendError, CloseError, FatalError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,

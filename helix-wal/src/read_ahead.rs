@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::entry_index::Range;
-use crate::meta::ENTRY_BYTES;
+use crate::format::meta::ENTRY_BYTES;
+use crate::format::segment::Segment;
 use crate::reader::{MAX_FOREIGN_BYTES, ReadLimit, entries_above, within};
-use crate::segment::Segment;
 use crate::segment_reader::spans;
 use crate::shared::WalShared;
 use crate::types::{GroupId, Offset, SegmentId};

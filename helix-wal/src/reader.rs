@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use crate::entry_index::{Hole, Located, Location, Range};
 use crate::error::ReadError;
-use crate::footer::load_entries;
-use crate::frame::FrameHeader;
-use crate::meta::{EntryMeta, RunSummary};
+use crate::format::footer::load_entries;
+use crate::format::frame::FrameHeader;
+use crate::format::meta::{EntryMeta, RunSummary};
+use crate::format::segment::Segment;
+use crate::format::segment_index::SegmentIndex;
 use crate::record::{StoredRecord, written_ms};
-use crate::scan::scan;
-use crate::segment::Segment;
-use crate::segment_index::SegmentIndex;
+use crate::recovery::scan::scan;
 use crate::segment_reader::{MAX_CALL_BYTES, ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Offset, SegmentId, Term};
@@ -635,7 +635,7 @@ pub(crate) fn index_keeping(
             }
             let mut sizes = Vec::new();
             look_into(shared, range, from, |first, entries| {
-                let size = |entry: &EntryMeta| crate::frame::frame_bytes(entry.payload_len);
+                let size = |entry: &EntryMeta| crate::format::frame::frame_bytes(entry.payload_len);
                 sizes.extend((first.0..).zip(entries.iter().map(size)));
                 None::<()>
             })?;

@@ -6,17 +6,17 @@
 use std::io;
 use std::sync::Arc;
 
+use crate::cache::page_release::release_sealed;
 use crate::concurrent::{MAX_AT_ONCE, Schedule};
 use crate::disk::is_out_of_space;
 use crate::entry_index::SegmentContents;
 use crate::error::FatalError;
-use crate::footer::{Directory, Footer};
+use crate::format::footer::{Directory, Footer};
+use crate::format::segment::Segment;
+use crate::format::segment_index::SegmentIndex;
 use crate::options::SealedSegment;
-use crate::page_release::release_sealed;
-use crate::segment::Segment;
-use crate::segment_index::SegmentIndex;
+use crate::reclaim::sorting::Scattered;
 use crate::shared::{FullSegment, WalShared};
-use crate::sorting::Scattered;
 use crate::types::{GroupId, LogIndex};
 
 /// Seals the oldest waiting segments. Whichever footer is durable first, the index learns of them in order.
@@ -98,7 +98,7 @@ fn last_indexes(directory: &Directory) -> Vec<(GroupId, LogIndex)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::FrameHeader;
+    use crate::format::frame::FrameHeader;
     use crate::payload::Payload;
     use crate::record::{Record, RecordKind};
     use crate::types::{Lsn, Offset, SegmentId, Term};

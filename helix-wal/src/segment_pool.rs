@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::format::segment::Segment;
 use crate::options::WalOptions;
-use crate::segment::Segment;
 use crate::types::SegmentId;
 
 /// A fast writer gets up to this many times the usual number of prepared segments.

@@ -7,13 +7,13 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::chunk_cache::{ChunkCache, ChunkReader};
+use crate::cache::chunk_cache::{ChunkCache, ChunkReader};
 use crate::error::ReadError;
-use crate::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
-use crate::meta::{EntryMeta, StateMeta};
+use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
+use crate::format::meta::{EntryMeta, StateMeta};
+use crate::format::segment::Segment;
 use crate::payload::Payload;
 use crate::record::{Record, RecordKind, StoredRecord};
-use crate::segment::Segment;
 use crate::types::{GroupId, LogIndex};
 
 /// Frames of other groups between two wanted ones are read too, up to this size.
@@ -270,7 +270,7 @@ fn read_decoded(
     position: u64,
     payload_len: u32,
 ) -> Result<Option<(FrameHeader, Payload)>, ReadError> {
-    let bytes = read_bytes(segment, position, crate::frame::frame_bytes(payload_len))?;
+    let bytes = read_bytes(segment, position, crate::format::frame::frame_bytes(payload_len))?;
     Ok(bytes.and_then(|bytes| decode_frame(segment, &bytes, position, position, payload_len)))
 }
 

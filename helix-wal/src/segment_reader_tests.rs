@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::chunk_cache::CHUNK_BYTES;
+use crate::cache::chunk_cache::CHUNK_BYTES;
 use crate::disk::DiskFile;
-use crate::meta::StateKind;
+use crate::format::meta::StateKind;
 use crate::types::{Lsn, Offset, SegmentId, Term};
 
 /// A read-only file that records how it is read.

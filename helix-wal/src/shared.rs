@@ -10,18 +10,18 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::chunk_cache::ChunkCache;
+use crate::cache::chunk_cache::ChunkCache;
+use crate::cache::footer_cache::FooterCache;
+use crate::cache::page_cache::PageCache;
 use crate::disk::{Disk, DiskLock};
 use crate::entry_index::EntryIndex;
 use crate::error::{AppendError, FatalError};
-use crate::footer_cache::FooterCache;
+use crate::format::segment::Segment;
 use crate::options::{WalOptions, WalTask};
-use crate::page_cache::PageCache;
+use crate::reclaim::sorting::SortQueue;
 use crate::record::{Durability, Record};
-use crate::segment::Segment;
 use crate::segment_names::SegmentNames;
 use crate::segment_pool::{SegmentPool, SpareFile};
-use crate::sorting::SortQueue;
 use crate::space::Space;
 use crate::stats::Stats;
 use crate::types::{Lsn, SegmentId};

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use crate::disk::{Disk, is_out_of_space};
 use crate::error::{AppendError, CloseError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError};
 use crate::housekeeper::{self, Housekeeper};
-use crate::large_write;
 use crate::options::{SpaceClass, WalOptions, WalTask};
 use crate::read_ahead::{self, ComingRead};
 use crate::reader::{self, ReadLimit};
@@ -21,9 +20,10 @@ use crate::recovery::recover;
 use crate::repair;
 use crate::shared::{AppendUnit, WalShared, WriterCommand};
 use crate::stats::WalStats;
-use crate::syncer;
 use crate::types::{GroupId, LogIndex, Offset, Term};
-use crate::writer::{self, Writer};
+use crate::write::large_write;
+use crate::write::syncer;
+use crate::write::writer::{self, Writer};
 
 /// Smaller segments would hold more metadata than data.
 const MIN_SEGMENT_BYTES: u64 = 4096;

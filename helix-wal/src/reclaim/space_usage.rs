@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::entry_index::{EntryIndex, GroupLog, Range, SegmentContents, StateRef};
-use crate::footer::TRAILER_BYTES;
-use crate::meta::{ENTRY_BYTES, RUN_BYTES, STATE_BYTES};
-use crate::segment::SEGMENT_HEADER_BYTES;
+use crate::format::footer::TRAILER_BYTES;
+use crate::format::meta::{ENTRY_BYTES, RUN_BYTES, STATE_BYTES};
+use crate::format::segment::SEGMENT_HEADER_BYTES;
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 

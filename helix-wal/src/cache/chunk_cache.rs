@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::segment::Segment;
+use crate::format::segment::Segment;
 use crate::types::SegmentId;
 
 /// Chunks begin at multiples of this.

@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::frame::FrameHeader;
+use crate::format::frame::FrameHeader;
+use crate::format::segment::Segment;
+use crate::format::segment_index::{Run, SegmentIndex};
 use crate::options::WalOptions;
-use crate::segment::Segment;
-use crate::segment_index::{Run, SegmentIndex};
 use crate::types::{GroupId, SegmentId};
 
 /// A group in fewer pieces gains little.

@@ -2,7 +2,7 @@
 //! written.
 
 use crate::entry_index::EntryIndex;
-use crate::frame::MAX_PAYLOAD_BYTES;
+use crate::format::frame::MAX_PAYLOAD_BYTES;
 use crate::record::{Record, RecordKind};
 use crate::types::{GroupId, LogIndex, Term, are_quantities};
 

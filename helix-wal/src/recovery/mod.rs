@@ -4,25 +4,29 @@
 //! Of a sealed segment only the header and the directory are read. The log continues in a fresh segment, so
 //! no frame is ever written after a torn one.
 
+pub(crate) mod classify;
+pub(crate) mod resolve;
+pub(crate) mod scan;
+
 use crate::planted::planted;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 
-use crate::classify::{Classified, SegmentEvidence, classify};
 use crate::disk::{Disk, DiskFile, DiskLock, is_out_of_space};
 use crate::entry_index::{EntryIndex, GroupLog, SealedContents, SegmentContents, SegmentEntry, StateRef};
 use crate::error::OpenError;
-use crate::footer::{Directory, Footer, load_entries};
-use crate::meta::{DamageOf, EntryMeta, RunSummary};
+use crate::format::footer::{Directory, Footer, load_entries};
+use crate::format::meta::{DamageOf, EntryMeta, RunSummary};
+use crate::format::segment::{
+    FORMAT_VERSION, FileName, HeaderFound, LOCK_NAME, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
+};
 use crate::options::WalOptions;
 use crate::record::StoredRecord;
 use crate::recovered::{Damage, DamageScope, DamagedRange, Recovered, RecoveredGroup};
-use crate::resolve::{Evidence, Rejected, Resolved, SegmentView, resolve};
-use crate::scan::{Scan, read_header, scan};
-use crate::segment::{
-    FORMAT_VERSION, FileName, HeaderFound, LOCK_NAME, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
-};
+use crate::recovery::classify::{Classified, SegmentEvidence, classify};
+use crate::recovery::resolve::{Evidence, Rejected, Resolved, SegmentView, resolve};
+use crate::recovery::scan::{Scan, read_header, scan};
 use crate::segment_pool::SpareFile;
 use crate::segment_reader::read_state;
 use crate::shared::RecoveredState;

@@ -22,7 +22,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::segment::Segment;
+use crate::format::segment::Segment;
 use crate::types::SegmentId;
 
 struct CachedSegment {

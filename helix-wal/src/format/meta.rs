@@ -1,6 +1,6 @@
 //! Index entries of records, runs, states and damage, and their encoding in footers.
 
-use crate::frame::{FrameHeader, frame_bytes, read_u32, read_u64};
+use crate::format::frame::{FrameHeader, frame_bytes, read_u32, read_u64};
 use crate::types::{GroupId, LogIndex, Lsn, Offset, POSITION_END, Term, are_quantities};
 
 pub(crate) const ENTRY_BYTES: usize = 48;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use crate::disk::DiskFile;
-use crate::frame::{FrameSeed, read_u32, read_u64};
+use crate::format::frame::{FrameSeed, read_u32, read_u64};
 use crate::types::{Lsn, POSITION_END, QUANTITY_END, SegmentId};
 
 /// Size of the header. The first frame follows it.

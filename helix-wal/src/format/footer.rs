@@ -6,11 +6,11 @@
 use std::io;
 
 use crate::disk::DiskFile;
-use crate::frame::{read_u32, read_u64};
-use crate::meta::{
+use crate::format::frame::{read_u32, read_u64};
+use crate::format::meta::{
     DAMAGE_BYTES, DamageMeta, ENTRY_BYTES, EntryMeta, RUN_BYTES, RunSummary, STATE_BYTES, StateMeta,
 };
-use crate::segment_index::SegmentIndex;
+use crate::format::segment_index::SegmentIndex;
 use crate::types::{GroupId, Lsn, POSITION_END, SegmentId, are_quantities};
 
 pub(crate) const TRAILER_BYTES: usize = 72;

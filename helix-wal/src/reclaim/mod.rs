@@ -5,17 +5,21 @@
 //! records that supersede them are durable. Only then are segments removed. A tombstone is kept until the
 //! removal of the last other segment with a record of its group is durable.
 
+pub(crate) mod rewrite;
+pub(crate) mod sorting;
+pub(crate) mod space_usage;
+
 use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
+use crate::cache::page_release::release_sealed;
 use crate::error::{AppendError, ReclaimError};
 use crate::housekeeper::{make_room, release_spare, retire};
-use crate::page_release::release_sealed;
-use crate::rewrite::{Rewrite, RewriteProgress};
+use crate::reclaim::rewrite::{Rewrite, RewriteProgress};
+use crate::reclaim::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
 use crate::shared::WalShared;
-use crate::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
 use crate::types::{GroupId, LogIndex, SegmentId};
 
 /// Segments of copies made in one rewrite, if there is room. The more there are, the fewer groups share a

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::frame::{FrameHeader, FrameKind};
-use crate::meta::{DamageMeta, EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::format::frame::{FrameHeader, FrameKind};
+use crate::format::meta::{DamageMeta, EntryMeta, RunSummary, StateKind, StateMeta};
 use crate::record::RecordKind;
 use crate::types::{GroupId, LogIndex, Lsn, Term};
 

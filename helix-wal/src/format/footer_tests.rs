@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::disk::{Disk, FaultyDisk};
-use crate::frame::FrameHeader;
-use crate::meta::{DamageOf, StateKind};
+use crate::format::frame::FrameHeader;
+use crate::format::meta::{DamageOf, StateKind};
 use crate::payload::Payload;
 use crate::record::{Record, RecordKind};
 use crate::types::{LogIndex, Offset, QUANTITY_END, Term};

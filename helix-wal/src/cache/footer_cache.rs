@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::meta::EntryMeta;
+use crate::format::meta::EntryMeta;
 use crate::types::{GroupId, LogIndex, SegmentId};
 
 /// Index entries of sealed segments. The least recently used runs are evicted first.

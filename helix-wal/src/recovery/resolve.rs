@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::entry_index::{GroupLog, Hole, LogStart, Range, StateRef};
-use crate::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::format::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
 use crate::recovered::DamagedRange;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId, Term};
 

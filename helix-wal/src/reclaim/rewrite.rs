@@ -10,20 +10,20 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::cache::page_release::release_copy;
 use crate::copies::{CopyWriter, found_no_space};
 use crate::disk::is_out_of_files;
 use crate::entry_index::{Range as LogRange, StateRef};
 use crate::error::{ReadError, ReclaimError};
-use crate::frame::FrameHeader;
-use crate::meta::{EntryMeta, STATE_BYTES};
-use crate::page_release::release_copy;
+use crate::format::frame::FrameHeader;
+use crate::format::meta::{EntryMeta, STATE_BYTES};
+use crate::format::segment::Segment;
 use crate::reader;
+use crate::reclaim::sorting::Unsorted;
+use crate::reclaim::space_usage::{each_group, stored_bytes};
 use crate::record::StoredRecord;
-use crate::segment::Segment;
 use crate::segment_reader::{ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
-use crate::sorting::Unsorted;
-use crate::space_usage::{each_group, stored_bytes};
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// Bytes read at once, unless a single record is longer.

@@ -3,8 +3,10 @@
 use std::io;
 
 use crate::disk::DiskFile;
-use crate::frame::{FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes, looks_like_header};
-use crate::segment::{HeaderFound, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
+use crate::format::frame::{
+    FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes, looks_like_header,
+};
+use crate::format::segment::{HeaderFound, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
 
 const WINDOW_BYTES: usize = 1 << 20;
 

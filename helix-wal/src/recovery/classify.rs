@@ -8,11 +8,11 @@
 use crate::planted::planted;
 use std::collections::HashSet;
 
-use crate::frame::{FrameHeader, FrameKind};
-use crate::meta::{DamageMeta, DamageOf};
+use crate::format::frame::{FrameHeader, FrameKind};
+use crate::format::meta::{DamageMeta, DamageOf};
+use crate::format::segment_index::SegmentIndex;
 use crate::record::RecordKind;
-use crate::scan::{Item, Scan, ScannedFrame};
-use crate::segment_index::SegmentIndex;
+use crate::recovery::scan::{Item, Scan, ScannedFrame};
 use crate::types::Lsn;
 
 /// What is known about a segment from outside.
@@ -46,8 +46,9 @@ pub(crate) struct Classified {
 impl Classified {
     /// Whether it holds nothing that is needed.
     pub(crate) fn is_empty(&self) -> bool {
-        let contents =
-            |group: &crate::segment_index::GroupContents| group.runs.is_empty() && group.states.is_empty();
+        let contents = |group: &crate::format::segment_index::GroupContents| {
+            group.runs.is_empty() && group.states.is_empty()
+        };
         self.index.damage.is_empty() && self.index.groups.values().all(contents)
     }
 
@@ -72,7 +73,7 @@ pub(crate) fn classify(scan: &Scan, evidence: SegmentEvidence) -> Classified {
         out: Classified {
             index: SegmentIndex::default(),
             frames: Vec::new(),
-            data_end: crate::segment::SEGMENT_HEADER_BYTES,
+            data_end: crate::format::segment::SEGMENT_HEADER_BYTES,
             truncated_bytes: 0,
             unknown_damage: None,
             max_lsn: Lsn(0),
@@ -145,12 +146,13 @@ impl Classifier {
 
     /// Classifies everything after the last frame.
     fn tail(&mut self, scan: &Scan) {
-        let file_end = scan.file_bytes.max(scan.end).next_multiple_of(crate::frame::FRAME_ALIGNMENT);
+        let file_end = scan.file_bytes.max(scan.end).next_multiple_of(crate::format::frame::FRAME_ALIGNMENT);
         match self.evidence.expected_end {
             Some(end) if end > scan.end => self.gap(scan.end, end.min(file_end)),
             Some(_) => {}
             None => {
-                let unused = scan.header == crate::segment::HeaderFound::Unused && scan.items.is_empty();
+                let unused =
+                    scan.header == crate::format::segment::HeaderFound::Unused && scan.items.is_empty();
                 let lost = !unused && self.last_lsn.next() <= self.evidence.synced_lsn;
                 if self.rewritten || lost {
                     // The original end is unknown, so the footer goes to the end of the file.
@@ -164,9 +166,9 @@ impl Classifier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::segment::{HeaderFound, SegmentHeader};
     use crate::payload::Payload;
     use crate::record::Record;
-    use crate::segment::{HeaderFound, SegmentHeader};
     use crate::types::{GroupId, LogIndex, Offset, SegmentId, Term};
 
     const FRAME: u64 = 96;

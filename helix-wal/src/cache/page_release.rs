@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::entry_index::GroupLog;
-use crate::segment::Segment;
-use crate::segment_index::GroupContents;
+use crate::format::segment::Segment;
+use crate::format::segment_index::GroupContents;
 use crate::shared::WalShared;
 use crate::types::{Offset, SegmentId};
 

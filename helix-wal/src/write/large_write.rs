@@ -8,10 +8,10 @@ use std::collections::{HashSet, VecDeque};
 use std::io::{self, IoSlice};
 
 use crate::disk::DiskFile;
-use crate::frame::{FRAME_HEADER_BYTES, FrameHeader};
+use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
+use crate::format::segment::{BLOCK_BYTES, zeros_after};
 use crate::payload::Payload;
 use crate::record::{Record, RecordKind};
-use crate::segment::{BLOCK_BYTES, zeros_after};
 use crate::shared::AppendUnit;
 use crate::types::GroupId;
 

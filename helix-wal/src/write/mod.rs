@@ -1,0 +1,7 @@
+//! Appends: from the queue to the disk.
+
+pub(crate) mod large_write;
+pub(crate) mod syncer;
+pub(crate) mod tail;
+pub(crate) mod throttle;
+pub(crate) mod writer;
