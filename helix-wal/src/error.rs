@@ -160,6 +160,38 @@ pub enum RepairError {
     },
 }
 
+/// Why an import or a temporary file was not written.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// The disk is full.
+    #[error("the disk is full; free space or lower the retention")]
+    DiskFull,
+    /// The caller has made a mistake.
+    #[error("cannot import: {0}")]
+    Refused(&'static str),
+    /// The log is closed, or could not be synced.
+    #[error(transparent)]
+    NotSynced(#[from] AppendError),
+    /// The disk failed.
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+impl From<io::Error> for ImportError {
+    fn from(error: io::Error) -> Self {
+        if crate::disk::is_out_of_space(&error) { Self::DiskFull } else { Self::Io(error) }
+    }
+}
+
+impl From<ReclaimError> for ImportError {
+    fn from(error: ReclaimError) -> Self {
+        match error {
+            ReclaimError::Io { source, .. } => source.into(),
+            other => Self::Io(io::Error::other(other)),
+        }
+    }
+}
+
 /// Why a log did not close cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {

@@ -15,6 +15,7 @@
 //! - opening a log: `recovery`;
 //! - disk space: `reclaim`;
 //! - replacing damaged entries: `repair`;
+//! - files written beside the writer: `import` and `scratch`;
 //! - file system access: [`disk`] alone.
 //!
 //! ```
@@ -60,6 +61,7 @@ mod entry_index;
 mod error;
 mod format;
 mod housekeeper;
+mod import;
 pub mod inspect;
 mod options;
 mod payload;
@@ -71,6 +73,7 @@ mod record;
 mod recovered;
 mod recovery;
 mod repair;
+mod scratch;
 mod sealer;
 mod segment_names;
 mod segment_pool;
@@ -83,8 +86,10 @@ mod wal;
 mod write;
 
 pub use error::{
-    AppendError, CloseError, FatalError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
+    AppendError, CloseError, FatalError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError,
+    RepairError,
 };
+pub use import::{Import, ImportedEntry};
 pub use options::{
     FirstUnread, OnFatal, OnSeal, OnWork, SealedSegment, SkippedNumbers, SpaceClass, WalOptions, WalTask,
 };
@@ -94,6 +99,7 @@ pub use reader::ReadLimit;
 pub use reclaim::{ReclaimLimits, ReclaimReport};
 pub use record::{Bounds, Durability, Record, RecordKind, StoredRecord, without_timestamps};
 pub use recovered::{Damage, DamageScope, DamagedRange, Recovered, RecoveredGroup};
+pub use scratch::Scratch;
 pub use stats::{LatencyHistogram, WalStats};
 pub use types::{GroupId, LogIndex, Lsn, Offset, SegmentId, Term};
 pub use wal::{DiskSpace, Wal};

@@ -255,7 +255,13 @@ pub(crate) fn read(
     from: LogIndex,
     limit: ReadLimit,
 ) -> Result<Vec<StoredRecord>, ReadError> {
-    read_along(shared, group, from, limit, u64::MAX)
+    read_along(
+        shared,
+        group,
+        from,
+        limit,
+        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: u64::MAX },
+    )
 }
 
 /// Reads less if the entries of the group lie far apart among those of others.
@@ -265,7 +271,23 @@ pub(crate) fn read_some(
     from: LogIndex,
     limit: ReadLimit,
 ) -> Result<Vec<StoredRecord>, ReadError> {
-    read_along(shared, group, from, limit, MAX_FOREIGN_BYTES)
+    read_along(
+        shared,
+        group,
+        from,
+        limit,
+        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: MAX_FOREIGN_BYTES },
+    )
+}
+
+/// Reads without the caches.
+pub(crate) fn scan_entries(
+    shared: &WalShared,
+    group: GroupId,
+    from: LogIndex,
+    limit: ReadLimit,
+) -> Result<Vec<StoredRecord>, ReadError> {
+    read_along(shared, group, from, limit, ReadMode { chunks: None, max_foreign_bytes: MAX_FOREIGN_BYTES })
 }
 
 fn read_along(
@@ -273,9 +295,8 @@ fn read_along(
     group: GroupId,
     from: LogIndex,
     limit: ReadLimit,
-    max_foreign_bytes: u64,
+    mode: ReadMode<'_>,
 ) -> Result<Vec<StoredRecord>, ReadError> {
-    let mode = ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes };
     let mut records: Vec<StoredRecord> = Vec::new();
     let mut bytes_left = limit.max_bytes;
     let mut next = from;
@@ -296,7 +317,7 @@ fn read_along(
         let wanted = within(&entries, &mut bytes_left, records.is_empty());
         let complete = records.len() + entries.len();
         // A lookup of one entry is no sign of a reader that will need the following segments.
-        if max_records > 1 {
+        if max_records > 1 && mode.chunks.is_some() {
             shared.page_cache.read(&place.segment)?;
         }
         let outcome = read_entries(&place.segment, group, next, wanted, mode, &mut records);
@@ -307,7 +328,8 @@ fn read_along(
             break;
         }
         next = LogIndex(from.0 + records.len() as u64);
-        if !is_chain(&records) {
+        // The records of an uncached read hold the memory of all that lies between them, in each segment.
+        if !is_chain(&records) || mode.chunks.is_none() {
             break;
         }
     }
@@ -596,12 +618,13 @@ pub(crate) fn index_at_timestamp(
 pub(crate) fn index_written_since(
     shared: &WalShared,
     group: GroupId,
+    from: LogIndex,
     oldest_ms: i64,
 ) -> Result<Option<LogIndex>, ReadError> {
     find(
         shared,
         group,
-        LogIndex(0),
+        from,
         // The largest timestamp of a range does not cover entries without timestamps, so no range can be
         // skipped. Few are too old, since retention removes them.
         |_| true,

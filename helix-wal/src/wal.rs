@@ -8,8 +8,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, is_out_of_space};
-use crate::error::{AppendError, CloseError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError};
+use crate::error::{
+    AppendError, CloseError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
+};
 use crate::housekeeper::{self, Housekeeper};
+use crate::import::Import;
 use crate::options::{SpaceClass, WalOptions, WalTask};
 use crate::read_ahead::{self, ComingRead};
 use crate::reader::{self, ReadLimit};
@@ -18,6 +21,7 @@ use crate::record::{Bounds, Durability, Record, StoredRecord};
 use crate::recovered::{DamagedRange, Recovered};
 use crate::recovery::recover;
 use crate::repair;
+use crate::scratch::Scratch;
 use crate::shared::{AppendUnit, WalShared, WriterCommand};
 use crate::stats::WalStats;
 use crate::types::{GroupId, LogIndex, Offset, Term};
@@ -203,6 +207,16 @@ impl Wal {
         reader::read_some(self.shared(), group, from, limit)
     }
 
+    /// Like [`Wal::read_some`], for work in the background: it displaces nothing from the caches of readers.
+    pub fn scan(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        limit: ReadLimit,
+    ) -> Result<Vec<StoredRecord>, ReadError> {
+        reader::scan_entries(self.shared(), group, from, limit)
+    }
+
     /// Has the disk begin these calls of [`Wal::read_some`] together, and those that will continue them. They get
     /// `max_bytes` in all, in this order. May block on the disk.
     pub fn will_read(&self, reads: &[ComingRead], max_bytes: u64) {
@@ -246,7 +260,17 @@ impl Wal {
     /// The first entry that covers offsets and is not older than `oldest_ms`, by its largest timestamp or,
     /// without timestamps, by the time of its append (see [`without_timestamps`](crate::without_timestamps)).
     pub fn index_written_since(&self, group: GroupId, oldest_ms: i64) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_written_since(self.shared(), group, oldest_ms)
+        self.next_written_since(group, LogIndex(0), oldest_ms)
+    }
+
+    /// Like [`Wal::index_written_since`], among the entries from `from` on.
+    pub fn next_written_since(
+        &self,
+        group: GroupId,
+        from: LogIndex,
+        oldest_ms: i64,
+    ) -> Result<Option<LogIndex>, ReadError> {
+        reader::index_written_since(self.shared(), group, from, oldest_ms)
     }
 
     /// Of the entries that cover offsets and end at or below `end`, the first one with the largest timestamp.
@@ -299,6 +323,19 @@ impl Wal {
     /// Blocks on the disk; must not be called from a completion.
     pub fn repair(&self, entries: &[Record]) -> Result<u64, RepairError> {
         repair::repair(self.shared(), entries, &|| self.sync_now())
+    }
+
+    /// Begins to write a new group of about `bytes` into a file of its own; appends do not wait for it. Everything
+    /// appended before this call is durable before the group is. It may use the reserve. Blocks on the disk; must
+    /// not be called from a completion.
+    pub fn import(&self, group: GroupId, bytes: u64) -> Result<Import, ImportError> {
+        self.sync_now()?;
+        Import::begin(self.shared(), group, bytes)
+    }
+
+    /// Creates a temporary file on the log's disk. Blocks on the disk.
+    pub fn scratch(&self) -> Result<Scratch, ImportError> {
+        Scratch::create(self.shared())
     }
 
     /// Waits until everything appended before this call is durable. Blocks on the disk; must not be called

@@ -353,7 +353,13 @@ impl Writer {
             active.pieces.count(&header, &active.segment, &self.shared.options);
         }
         self.push(header, record.payload, false);
-        self.tails.insert(header.group, tail);
+        // Imported groups come and go all the time, and nothing is appended to them.
+        let is_imported = !self.tails.contains_key(&header.group)
+            && tail.state == TailState::Deleted
+            && self.shared.index.read().groups.contains_key(&header.group);
+        if !is_imported {
+            self.tails.insert(header.group, tail);
+        }
         Ok(())
     }
 
