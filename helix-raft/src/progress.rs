@@ -72,6 +72,8 @@ pub(crate) struct Progress {
     /// Stored by the follower, at least in the page cache.
     pub(crate) matched: Index,
     pub(crate) synced: Index,
+    /// The follower was last asked to sync through this index.
+    pub(crate) sync_wanted: Index,
     /// The next entry to send.
     pub(crate) next: Index,
     pub(crate) inflights: Inflights,
@@ -108,6 +110,7 @@ impl Progress {
             incarnation,
             matched: Index::ZERO,
             synced: Index::ZERO,
+            sync_wanted: Index::ZERO,
             next,
             inflights,
             reading: None,
@@ -243,12 +246,20 @@ impl Progress {
         }
     }
 
+    /// Whether the follower has reported entries as stored, but not yet the sync that it was asked for. No entries
+    /// are in flight then, and that report may still get lost.
+    const fn owes_sync(&self) -> bool {
+        self.synced.get() < self.sync_wanted.get()
+    }
+
     /// Whether a response is due.
     pub(crate) fn awaits_response(&self) -> bool {
         match self.state {
             ProgressState::Snapshot => true,
             ProgressState::Probe => self.probe_seq.is_some(),
-            ProgressState::Replicate => !self.inflights.is_empty() || self.commit_seq.is_some(),
+            ProgressState::Replicate => {
+                !self.inflights.is_empty() || self.commit_seq.is_some() || self.owes_sync()
+            }
         }
     }
 
@@ -260,7 +271,8 @@ impl Progress {
         match self.state {
             // The results of earlier probes still hold.
             ProgressState::Probe => self.become_probe(self.next),
-            ProgressState::Replicate if self.inflights.is_empty() && !self.recovering => {}
+            ProgressState::Replicate
+                if self.inflights.is_empty() && !self.recovering && !self.owes_sync() => {}
             ProgressState::Replicate | ProgressState::Snapshot => self.become_probe(self.matched.next()),
         }
     }
@@ -272,6 +284,7 @@ impl Progress {
             && self.matched.get() >= last.get()
             && self.commit_known.get() >= committed.get()
             && !self.recovering
+            && !self.owes_sync()
             && !matches!(self.lag.caught_up, Some(false))
     }
 }

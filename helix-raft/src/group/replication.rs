@@ -89,6 +89,7 @@ impl<P: Payload> Group<P> {
             _ => progress.probe_seq = Some(seq),
         }
         progress.commit_sent = progress.commit_sent.max(commit.min(last));
+        progress.sync_wanted = if synced { last } else { Index::ZERO };
         let append = Append {
             seq,
             prev_index: prev.index,

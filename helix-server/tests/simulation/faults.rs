@@ -194,7 +194,7 @@ impl Faults {
             let Some(ended) = world.machines[place].reap().await else { continue };
             tracing::info!(node = place + 1, ?ended, "the process has ended");
             if let Ended::Failed(error) = &ended
-                && world.machines[place].is_old_release()
+                && world.machines[place].started_old_release
                 && is_upgrade_needed(&error.to_string())
             {
                 world.machines[place].install(Level::NEWEST);

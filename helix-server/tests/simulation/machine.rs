@@ -42,6 +42,9 @@ const MEMORY_BYTES: u64 = 1 << 30;
 /// A time in 2027.
 const EPOCH_MS: i64 = 1_800_000_000_000;
 
+/// A node whose clock is an hour behind refuses the clients' timestamps, as Kafka does.
+const MAX_CLOCK_LAG_MS: i64 = 3_000_000;
+
 /// The parts of the machine that outlive the process. The node sees them through [`Env`].
 struct Hardware {
     place: Place,
@@ -202,6 +205,8 @@ pub(crate) struct Machine {
     seed: u64,
     bad_disk: bool,
     syncs_failed: bool,
+    /// The last process was of an earlier release, whatever has been installed since.
+    pub(crate) started_old_release: bool,
 }
 
 impl Machine {
@@ -214,7 +219,6 @@ impl Machine {
     ) -> Self {
         sizes.configure(&mut config.broker);
         let place = place_of(&config);
-        witness.set_old_release(place, config.levels.newest() < Level::NEWEST);
         let mut random = SmallRng::seed_from_u64(seed);
         let boot = BootId(random.random());
         let volume = Mutex::new(Volume::blank(&mut random));
@@ -242,6 +246,7 @@ impl Machine {
             seed,
             bad_disk: false,
             syncs_failed: false,
+            started_old_release: false,
         }
     }
 
@@ -388,10 +393,11 @@ impl Machine {
     }
 
     pub(crate) fn turn_clock(&self, by_ms: i64) {
-        self.hardware.clock_off_ms.fetch_add(by_ms, Ordering::Relaxed);
+        let off_ms = self.hardware.clock_off_ms.load(Ordering::Relaxed) + by_ms;
+        self.hardware.clock_off_ms.store(off_ms.max(-MAX_CLOCK_LAG_MS), Ordering::Relaxed);
     }
 
-    /// Whether the node runs an earlier release.
+    /// Whether an earlier release is installed.
     pub(crate) fn is_old_release(&self) -> bool {
         self.config.levels.newest() < Level::NEWEST
     }
@@ -399,7 +405,6 @@ impl Machine {
     /// Installs the release with this newest feature level. The next start runs it.
     pub(crate) fn install(&mut self, newest: Level) {
         self.config.levels = SupportedLevels::up_to(newest);
-        self.witness.set_old_release(self.place(), newest < Level::NEWEST);
     }
 
     /// Starts the process unless it is running.
@@ -408,6 +413,8 @@ impl Machine {
             return;
         }
         self.starts += 1;
+        self.started_old_release = self.is_old_release();
+        self.witness.set_old_release(self.place(), self.started_old_release);
         self.syncs_failed = self.hardware.wal().fails_syncs();
         let seed = self.seed ^ self.starts << 32;
         let process = Process::new(seed, Arc::clone(&self.delays), self.sizes, Arc::clone(&self.witness));
