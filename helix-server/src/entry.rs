@@ -72,6 +72,8 @@ pub enum EntryTag {
     /// A command of group 0 above feature level 1. The first release skips metadata commands that it can't
     /// read, but refuses a log with an unknown tag.
     LaterMetadata = 6,
+    /// The leader allows the replicas to compact the records below an offset.
+    Compactable = 7,
 }
 
 impl EntryTag {
@@ -86,6 +88,7 @@ impl EntryTag {
             4 => Self::LogStart,
             5 => Self::ProducerExpiry,
             6 => Self::LaterMetadata,
+            7 => Self::Compactable,
             _ => return None,
         })
     }
@@ -445,7 +448,7 @@ mod tests {
         for number in 0..=u8::MAX {
             assert!(EntryTag::from_u8(number).is_none_or(|tag| tag.as_u8() == number));
         }
-        assert!(EntryTag::from_u8(6).is_some() && EntryTag::from_u8(7).is_none());
+        assert!(EntryTag::from_u8(7).is_some() && EntryTag::from_u8(8).is_none());
     }
 
     #[test]

@@ -56,6 +56,28 @@ pub fn decode<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, VersionedEr
     }
 }
 
+/// Adds a further value to one that is encoded with version 1, for [`decode_extended`].
+pub fn extend<E: Serialize>(encoded: &[u8], extended: u8, more: &E) -> Vec<u8> {
+    let more = encode(more);
+    [&[extended], &encoded[1..], &more[1..]].concat()
+}
+
+/// Decodes a value of version 1, or of the version `extended`, which has a further value after it.
+///
+/// # Errors
+/// If the version is another one, or the bytes are damaged.
+pub fn decode_extended<T, E>(bytes: &[u8], extended: u8) -> Result<(T, Option<E>), VersionedError>
+where
+    T: for<'a> Deserialize<'a>,
+    E: for<'a> Deserialize<'a>,
+{
+    match split(bytes)? {
+        (FORMAT_VERSION, rest) => Ok((decode_rest(rest)?, None)),
+        (found, rest) if found == extended => decode_rest(rest).map(|(value, more)| (value, Some(more))),
+        (found, _) => Err(VersionedError::Version { found, newest: extended }),
+    }
+}
+
 /// Splits an encoded value into its version and the rest, for [`decode_rest`].
 ///
 /// # Errors

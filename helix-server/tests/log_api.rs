@@ -2,6 +2,8 @@
 //! follower.
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
+#[path = "log_api/compaction.rs"]
+mod compaction;
 #[path = "simulation/clients/message.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
 mod message;

@@ -63,6 +63,12 @@ pub(crate) fn written_ms(max_timestamp_ms: i64) -> i64 {
 }
 
 impl Record {
+    /// The largest timestamp or, without timestamps, the time of the append; see [`without_timestamps`].
+    #[must_use]
+    pub fn written_ms(&self) -> i64 {
+        written_ms(self.max_timestamp_ms)
+    }
+
     /// The offset after the last one covered.
     #[must_use]
     pub fn next_offset(&self) -> Offset {

@@ -79,7 +79,7 @@ fn hosted(
 
 fn describe(broker: &Broker, partition: &PartitionImage, number: i32) -> Option<DescribeLogDirsPartition> {
     let view = broker.partition(partition.group)?;
-    let bytes = stored_bytes(broker.wal(), partition.group).unwrap_or(0);
+    let bytes = stored_bytes(broker.wal(), &view).unwrap_or(0);
     Some(
         DescribeLogDirsPartition::default()
             .with_partition_index(number)

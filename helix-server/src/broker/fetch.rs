@@ -21,6 +21,9 @@ pub enum FetchError {
         /// The WAL's error.
         source: ReadError,
     },
+    /// This follower lacks the records that have superseded older ones.
+    #[error("this replica is still catching up with a compacted partition: read from the leader")]
+    CatchingUp,
     /// The node is stopping.
     #[error("the read was cancelled because the node is stopping")]
     Stopping,
@@ -132,15 +135,18 @@ impl Reading {
     }
 
     fn finish(mut self, wal: &Wal) -> Vec<Result<Slice, FetchError>> {
-        let on_disk =
-            self.reads[self.results.len()..].iter().filter(|read| !read.view.is_in_tail(read.offset));
+        // The pages of a head lie together anyway.
+        let is_in_log =
+            |read: &&PartitionRead| !read.view.is_in_tail(read.offset) && read.offset >= read.view.head().end;
+        let on_disk = self.reads[self.results.len()..].iter().filter(is_in_log);
         let wanted = on_disk.map(|read| read.wanted(read.max_bytes));
         records::will_read(wal, wanted, self.max_bytes.saturating_sub(self.bytes));
         while let Some((read, max_bytes, at_least_one)) = self.next() {
-            let result = match records::read(wal, read.wanted(max_bytes), at_least_one) {
+            let result = match records::read(wal, &read.view, read.wanted(max_bytes), at_least_one) {
                 Ok(Stored::Records(slice)) => Ok(slice),
                 // The view has the new log start by the next read.
                 Ok(Stored::Removed) => Ok(Slice::default()),
+                Ok(Stored::Hidden) => Err(FetchError::CatchingUp),
                 Err(source) => Err(FetchError::Wal { group: read.view.group, source }),
             };
             self.push(result);

@@ -7,9 +7,10 @@ mod liveness;
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::{Incarnation, Message, ReplicaId};
+use helix_raft::{GroupId, Incarnation, Message, ReplicaId};
 use tracing::trace;
 
+use self::leaders::LeaderTable;
 pub(crate) use self::liveness::NodeLiveness;
 use crate::entry::Command;
 use crate::ids::NodeId;
@@ -149,6 +150,12 @@ impl ClusterLink {
 
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.peers.as_ref().map_or_else(Vec::new, |peers| peers.nodes())
+    }
+
+    /// The other nodes, with that of a group's leader first.
+    pub(crate) fn nodes_leader_first(&self, leaders: &LeaderTable, group: GroupId) -> Vec<NodeId> {
+        let leader = leaders.get(group).and_then(|info| self.node_of(info.leader?));
+        leader.into_iter().chain(self.nodes().into_iter().filter(|node| Some(*node) != leader)).collect()
     }
 
     /// All nodes of the cluster, this one included.

@@ -7,6 +7,7 @@
 mod access;
 mod address;
 pub mod authorizer;
+pub mod compaction;
 pub mod describe;
 #[cfg(test)]
 mod docs;

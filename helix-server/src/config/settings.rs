@@ -13,6 +13,7 @@ use super::properties::BrokerConfig;
 use super::value::{
     DISK_REPLACEMENTS, DURABILITIES, DiskReplacement, LOG_FORMATS, LogFormat, WriteDurability, read_word,
 };
+use crate::config::compaction::CleanerConfig;
 use crate::ids::NodeId;
 use crate::levels::SupportedLevels;
 use crate::security::login::Mechanism;
@@ -51,6 +52,8 @@ pub struct ServerConfig {
     pub provenance: Provenance,
     /// The feature levels that this node supports. Tests lower them to get a node of an earlier release.
     pub levels: SupportedLevels,
+    /// How the node compacts. Only tests change it.
+    pub cleaner: CleanerConfig,
 }
 
 impl ServerConfig {
@@ -338,6 +341,7 @@ impl RawSettings {
             broker,
             provenance,
             levels: SupportedLevels::default(),
+            cleaner: CleanerConfig::default(),
         })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
+use super::compaction::TopicCompaction;
 use super::kind::{ConfigKind, Parsed, Valid, parse};
 pub use super::topic_defaults::OnBrokers;
 pub use super::topic_table::TOPIC_PROPERTIES;
@@ -34,6 +35,8 @@ pub struct TopicConfig {
     pub deletes: bool,
     /// `cleanup.policy`: whether the topic is compacted, so that each record must have a key.
     pub compacts: bool,
+    /// When it is compacted.
+    pub compaction: TopicCompaction,
     /// `message.timestamp.type` with its limits.
     pub timestamps: TimestampRule,
     /// `compression.type` with its levels.
@@ -181,6 +184,7 @@ impl TopicProperty {
             value: value.to_owned(),
             reason,
         })?;
+        draft.config.compaction.apply(self.name, &parsed);
         match (self.effect, &parsed) {
             (Effect::Number(set), Parsed::Number(number)) => set(draft, *number),
             (Effect::Text(set), Parsed::Text(text)) => set(draft, text),
@@ -207,6 +211,7 @@ impl Draft {
                 retention_bytes: broker.log_retention_bytes,
                 deletes: true,
                 compacts: false,
+                compaction: TopicCompaction::default(),
                 timestamps: TimestampRule::LogAppendTime,
                 compression: StoredCompression::AsProduced,
                 write_durability: None,
@@ -275,6 +280,12 @@ impl TopicConfig {
         draft.finish(broker)
     }
 
+    /// The same configuration for a coordinator's log. It is compacted above `min_bytes`, and loses no other records.
+    pub fn of_coordinator(self, min_bytes: u64) -> Self {
+        let compaction = TopicCompaction { min_dirty_bytes: min_bytes, ..self.compaction };
+        Self { compacts: true, compaction, ..self.without_retention() }
+    }
+
     /// The same configuration, but without deletion of records.
     pub fn without_retention(self) -> Self {
         Self { deletes: false, retention_ms: -1, retention_bytes: -1, ..self }
@@ -332,6 +343,7 @@ mod tests {
                 retention_bytes: 6,
                 deletes: true,
                 compacts: false,
+                compaction: TopicCompaction::default(),
                 timestamps: TimestampRule::LogAppendTime,
                 compression: StoredCompression::Zstd(19),
                 write_durability: Some(WriteDurability::Fsync),

@@ -60,7 +60,7 @@ fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: boo
         };
         row.records += (view.high_watermark() - view.log_start()).max(0);
         if let Some(bytes) = &mut row.bytes {
-            *bytes += stored_bytes(viewer.broker().wal(), partition.group).unwrap_or(0);
+            *bytes += stored_bytes(viewer.broker().wal(), &view).unwrap_or(0);
         }
     }
     row
@@ -106,7 +106,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
         let partition = &topic.partitions[number];
         let health = nodes.health(partition);
         let view = viewer.broker().partition(partition.group);
-        let bytes = stored_bytes(viewer.broker().wal(), partition.group).filter(|_| view.is_some());
+        let bytes = view.as_ref().and_then(|view| stored_bytes(viewer.broker().wal(), view));
         PartitionRow {
             partition: number,
             leader: health.leader,

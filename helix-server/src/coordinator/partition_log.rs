@@ -52,6 +52,11 @@ impl PartitionLog {
         self.broker.config().coordinator_log_bytes
     }
 
+    /// Whether the replicas compact the log, so that the coordinator need not rewrite it.
+    pub(super) fn is_compacted(&self) -> bool {
+        self.view.compactable().is_some()
+    }
+
     /// Reads committed batches, at least one.
     pub(super) async fn read(&self, offset: i64, max_bytes: usize) -> Result<Slice, FetchError> {
         fetch::read(&self.broker, &self.view, offset, max_bytes, true).await

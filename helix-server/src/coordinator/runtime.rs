@@ -220,6 +220,7 @@ impl<M: StateMachine> Runtime<M> {
         let started = Instant::now();
         let through = if self.is_first { self.view().high_watermark() } else { self.pass_barrier().await? };
         let mut offset = self.view().log_start();
+        let stamp = self.view().head().progress.stamp;
         while offset < through {
             match self.load_next(offset).await {
                 Ok(next) => offset = next,
@@ -234,6 +235,10 @@ impl<M: StateMachine> Runtime<M> {
                     tokio::time::sleep(LOAD_RETRY).await;
                 }
             }
+        }
+        if self.view().head().progress.stamp != stamp {
+            // The tombstone of a record that was replayed may have gone meanwhile. The load starts again.
+            return Err(Ended::NotLeader);
         }
         if self.garbage.is_full() {
             // The whole log may be live.
@@ -353,6 +358,9 @@ impl<M: StateMachine> Runtime<M> {
 
     /// Rewrites the log when it is much larger than its live state.
     fn collect_garbage(&mut self) {
+        if self.garbage.is_full() && self.partition.is_compacted() {
+            self.garbage = Garbage { limit_bytes: u64::MAX, ..Garbage::default() };
+        }
         if !self.garbage.take_due(self.in_flight.len()) {
             return;
         }

@@ -26,6 +26,9 @@ use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
 use crate::peers::board::ShardDigests;
 use crate::peers::hello::Identity;
+use crate::shard::compaction::fill::Fills;
+use crate::shard::compaction::parts::CompactionParts;
+use crate::shard::compaction::worker::Worker;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
 use crate::shard::repair::{RepairParts, Repairs};
 use crate::shard::{Shard, ShardContext, Shards, TICK};
@@ -44,6 +47,7 @@ pub(super) struct Engine {
     pub(super) reclaimer: JoinHandle<()>,
     pub(super) suspect_log_keeper: JoinHandle<StateFile>,
     pub(super) repairs: Repairs,
+    /// Runs repairs, fills and the passes of compaction.
     pub(super) repairer: JoinHandle<()>,
     pub(super) leader_requests: LeaderRequests,
 }
@@ -97,7 +101,7 @@ pub(super) fn start(
         cluster.clone(),
         metadata_applied.clone(),
     );
-    let repairs = start_repairs(parts, wal, &cluster, &disk.damaged);
+    let (repairs, fills, repairer) = repair_and_compaction(parts, wal, &cluster, &disk.damaged);
     let unusable = Arc::new(disk.unusable);
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
     let context = |number| ShardContext {
@@ -121,6 +125,7 @@ pub(super) fn start(
         findings: suspect_log_updates.clone(),
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
+        fills: fills.clone(),
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
@@ -157,7 +162,7 @@ pub(super) fn start(
         reconciler,
         reclaimer: start_reclaimer(parts, wal, metadata_applied.clone()),
         suspect_log_keeper,
-        repairer: parts.env.spawn(repairs.clone().run()),
+        repairer: parts.env.spawn(repairer),
         repairs,
         metadata_applied,
         is_current,
@@ -212,24 +217,37 @@ fn start_reclaimer(
     ))
 }
 
-fn start_repairs(
+fn repair_and_compaction(
     parts: &Parts,
     wal: &helix_wal::Wal,
     cluster: &ClusterLink,
     damaged: &[(GroupId, Index)],
-) -> Repairs {
+) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
+    let config = parts.config.cleaner;
+    let compaction = CompactionParts {
+        env: parts.env.clone(),
+        wal: wal.clone(),
+        partitions: Arc::clone(&parts.partitions),
+        shards: parts.shards.clone(),
+        config,
+        key_bytes: config.key_bytes.unwrap_or(parts.config.broker.memory_bytes / 8),
+    };
+    let fills = Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders));
     let repairs = Repairs::new(RepairParts {
         env: parts.env.clone(),
         wal: wal.clone(),
         cluster: cluster.clone(),
         leaders: Arc::clone(&parts.leaders),
         shards: parts.shards.clone(),
+        fills: fills.clone(),
         metrics: Arc::clone(&parts.metrics),
     });
     for (group, index) in damaged {
         repairs.report(*group, *index);
     }
-    repairs
+    let worker = Worker::new(compaction, fills.clone(), repairs.clone());
+    let tasks = futures_util::future::join3(repairs.clone().run(), fills.clone().run(), worker.run());
+    (repairs, fills, async move { _ = tasks.await })
 }
 
 fn split_by_shard(

@@ -78,9 +78,8 @@ struct Resolved {
 impl Resolved {
     fn of(topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>) -> Self {
         let config = TopicConfig::resolve(&topic.configs, broker);
-        // Coordinators delete their old records themselves.
-        let config =
-            if internal_topics::is_internal(&topic.name) { config.without_retention() } else { config };
+        let is_internal = internal_topics::is_internal(&topic.name);
+        let config = if is_internal { config.of_coordinator(broker.coordinator_log_bytes) } else { config };
         let config = Arc::new(config);
         Self { topic: Arc::clone(topic), broker: Arc::clone(broker), config }
     }

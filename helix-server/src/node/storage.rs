@@ -21,8 +21,10 @@ use crate::durable::votes::{LoadedVotes, OpenVotesError, VoteStore};
 use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::ops::fatal::Fatal;
+use crate::partition::head::PieceId;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
+use crate::shard::head::delete_unnamed;
 
 /// Why the node can't use its data. It then does not start: it never falls back to keeping data in memory.
 #[derive(Debug, Error)]
@@ -123,7 +125,7 @@ pub(super) fn open(
     }
     let votes = env.start_votes(store).map_err(io("the votes file"))?;
     let options = wal_options(env, config, writes_intact, shards, partitions, fatal);
-    let (wal, recovered) = env.open_wal(Arc::clone(directory.wal()), options).inspect_err(|error| {
+    let (wal, mut recovered) = env.open_wal(Arc::clone(directory.wal()), options).inspect_err(|error| {
         if let OpenError::Io { source, .. } = error
             && !is_out_of_space(source)
             && let Err(error) = starting.mark_disk_failed()
@@ -132,10 +134,12 @@ pub(super) fn open(
         }
     })?;
     report_damage(&recovered);
+    let pieces = take_pieces(&mut recovered);
     let doubtful: Vec<GroupId> = recovered.possibly_truncated.iter().map(|group| group.to_raft()).collect();
     let (damaged, unusable) = (damaged_entries(&recovered), unusable(&recovered));
     let groups = recovered.groups.into_iter().map(|(group, found)| (GroupId(group.0), found)).collect();
     let mut state = starting.begin_writing(mode, || wal.sync_now())?;
+    delete_unnamed(&wal, pieces, &groups);
     if !doubtful.is_empty() {
         state.mark_recovering(&doubtful).map_err(StartError::from)?;
     }
@@ -202,13 +206,23 @@ fn report_damage(recovered: &helix_wal::Recovered) {
     }
 }
 
+/// Takes the pieces of heads out of what was recovered: they are no replicas, and their partitions check them.
+fn take_pieces(recovered: &mut helix_wal::Recovered) -> BTreeSet<PieceId> {
+    let pieces = recovered.groups.keys().copied().filter_map(PieceId::of).collect();
+    let is_replica = |group: &helix_wal::GroupId| PieceId::of(*group).is_none();
+    recovered.groups.retain(|group, _| is_replica(group));
+    recovered.possibly_truncated.retain(is_replica);
+    recovered.inconsistent.retain(is_replica);
+    pieces
+}
+
 /// The entries that are known to be damaged.
 fn damaged_entries(recovered: &helix_wal::Recovered) -> Vec<(GroupId, Index)> {
     let of_damage = recovered.damage.iter().flat_map(|damage| match &damage.scope {
         DamageScope::Entries(ranges) => &ranges[..],
         DamageScope::State(_) | DamageScope::Unknown { .. } => &[],
     });
-    let ranges = of_damage.chain(&recovered.missing);
+    let ranges = of_damage.chain(&recovered.missing).filter(|range| PieceId::of(range.group).is_none());
     ranges.map(|range| (range.group.to_raft(), range.first.to_raft())).collect()
 }
 

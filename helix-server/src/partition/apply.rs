@@ -3,6 +3,7 @@
 use helix_raft::{Index, Term};
 use tracing::error;
 
+use super::compactable::Compactable;
 use super::producers::ProducerBatch;
 use super::view::TailEntry;
 use super::{Partition, retention, slices};
@@ -27,6 +28,10 @@ impl Partition {
             EntryTag::LogStart => applied.new_log_start = self.apply_log_start(command),
             EntryTag::ProducerExpiry => {
                 self.producers.remove(index.0, &retention::decode_expiry(&command.payload.to_bytes()));
+            }
+            EntryTag::Compactable => {
+                let compactable = Compactable::decode(&command.payload.to_bytes());
+                self.view.set_compactable(compactable.map(|it| it.up_to(self.view.high_watermark())));
             }
             EntryTag::NoOp | EntryTag::Metadata | EntryTag::LaterMetadata | EntryTag::Membership => {
                 error!(group = %self.view.group, %index, tag = ?command.tag, "skipping an entry of a type that partitions do not have");

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::Partition;
+use super::compactable::Compactable;
 use super::epochs::{EpochCache, EpochCodecError};
 use super::producers::{ProducerCodecError, ProducerTable};
 use crate::versioned::{self, VersionedError};
@@ -22,7 +23,12 @@ pub struct PartitionCheckpoint {
     pub producers: ProducerTable,
     /// The leader epochs.
     pub epochs: EpochCache,
+    /// The leader's last permission to compact.
+    pub compactable: Option<Compactable>,
 }
+
+/// The version of the stored form that a [`Compactable`] follows. Other partitions keep version 1.
+const COMPACTED: u8 = 2;
 
 /// The stored form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,6 +66,7 @@ impl PartitionCheckpoint {
             log_start: self.log_start.min(next_offset),
             producers: self.producers.as_of(index.0, next_offset),
             epochs: self.epochs.as_of(leader_epoch, next_offset),
+            compactable: self.compactable.map(|compactable| compactable.up_to(next_offset)),
         }
     }
 
@@ -70,13 +77,18 @@ impl PartitionCheckpoint {
         self.producers.encode(&mut producers);
         let mut epochs = Vec::new();
         self.epochs.encode(&mut epochs);
-        versioned::encode(&Stored {
+        let stored = Stored {
             applied: self.applied,
             next_offset: self.next_offset,
             log_start: self.log_start,
             producers,
             epochs,
-        })
+        };
+        let encoded = versioned::encode(&stored);
+        match self.compactable {
+            Some(compactable) => versioned::extend(&encoded, COMPACTED, &compactable),
+            None => encoded,
+        }
     }
 
     /// Decodes the output of [`Self::encode`].
@@ -84,8 +96,9 @@ impl PartitionCheckpoint {
     /// # Errors
     /// If [`Self::encode`] cannot have written these bytes.
     pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Self, CheckpointError> {
-        let stored: Stored = versioned::decode(bytes)?;
+        let (stored, compactable): (Stored, _) = versioned::decode_extended(bytes, COMPACTED)?;
         Ok(Self {
+            compactable,
             applied: stored.applied,
             next_offset: stored.next_offset,
             log_start: stored.log_start,
@@ -104,17 +117,20 @@ impl Partition {
             log_start: self.view.log_start(),
             producers: self.producers.table().clone(),
             epochs: self.epochs.clone(),
+            compactable: self.view.compactable(),
         }
     }
 
     /// Replaces the whole state: the log now begins after the checkpoint's last entry, which is of `term`.
     pub fn install(&mut self, checkpoint: PartitionCheckpoint, term: Term) {
-        let PartitionCheckpoint { applied, next_offset, log_start, producers, epochs } = checkpoint;
+        let PartitionCheckpoint { applied, next_offset, log_start, producers, epochs, compactable } =
+            checkpoint;
         self.stop_serving(term);
         self.producers = super::Producers::new(producers);
         self.epochs = epochs;
         self.applied = applied;
         self.view.set_epochs(self.epochs.clone());
+        self.view.set_compactable(compactable);
         self.view.reset(log_start, next_offset);
         self.view.set_log_end(next_offset);
     }

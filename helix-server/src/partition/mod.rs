@@ -9,8 +9,10 @@ pub mod apply;
 pub mod batch;
 pub mod batcher;
 pub mod checkpoint;
+pub mod compactable;
 pub(crate) mod consumers;
 pub mod epochs;
+pub(crate) mod head;
 pub mod log_start_request;
 pub(crate) mod partitioner;
 pub mod producers;
@@ -76,6 +78,7 @@ impl Partition {
             checkpoint.next_offset,
             checkpoint.epochs.clone(),
         ));
+        view.set_compactable(checkpoint.compactable);
         Self {
             view,
             producers: Producers::new(checkpoint.producers),

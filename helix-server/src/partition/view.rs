@@ -11,8 +11,10 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::compactable::Compactable;
 use super::consumers::Consumers;
 use super::epochs::EpochCache;
+use super::head::Head;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
 use crate::config::topic::TopicConfig;
@@ -66,6 +68,8 @@ pub struct PartitionView {
     committed_bytes: AtomicU64,
     tail: RwLock<VecDeque<TailEntry>>,
     epochs: ArcSwap<EpochCache>,
+    head: ArcSwap<Head>,
+    compactable: Mutex<Option<Compactable>>,
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
@@ -115,6 +119,8 @@ impl PartitionView {
             committed_bytes: AtomicU64::new(0),
             tail: RwLock::default(),
             epochs: ArcSwap::from_pointee(epochs),
+            head: ArcSwap::default(),
+            compactable: Mutex::default(),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
             traffic: TrafficCounters::default(),
@@ -190,6 +196,23 @@ impl PartitionView {
         self.epochs.load_full()
     }
 
+    /// What compaction has left of the records before the log. It is published before the log loses them, and
+    /// before the pieces of the previous head are deleted.
+    pub(crate) fn head(&self) -> Arc<Head> {
+        self.head.load_full()
+    }
+
+    /// Whether this replica has the records that have superseded those that `head` lacks. A leader without them
+    /// has won an unclean recovery, and will never get them.
+    pub(crate) fn may_show(&self, head: &Head) -> bool {
+        self.high_watermark() >= head.progress.through || self.leadership().serving
+    }
+
+    /// The leader's last permission to compact.
+    pub(crate) fn compactable(&self) -> Option<Compactable> {
+        *self.compactable.lock()
+    }
+
     /// The bytes of accepted produce requests for this partition that have no response yet.
     pub fn pending_bytes(&self) -> usize {
         self.pending_bytes.load(Ordering::Acquire)
@@ -219,7 +242,8 @@ impl PartitionView {
     /// any size, if there is one.
     pub fn read_tail(&self, offset: i64, max_bytes: usize, at_least_one: bool) -> Option<Slice> {
         let tail = self.tail.read();
-        if tail.front()?.base_offset > offset {
+        // Memory may still have records that compaction has removed.
+        if tail.front()?.base_offset > offset || offset < self.head.load().end {
             return None;
         }
         let first = tail.partition_point(|entry| entry.next_offset <= offset);
@@ -351,6 +375,16 @@ impl PartitionView {
     pub(crate) fn set_quorum_contact(&self, quorum_contact: bool, in_sync: u32) {
         self.quorum_contact.store(quorum_contact, Ordering::Release);
         self.in_sync.store(in_sync, Ordering::Release);
+    }
+
+    /// Publishes another head.
+    pub(crate) fn set_head(&self, head: Head) {
+        self.head.store(Arc::new(head));
+    }
+
+    /// Publishes the leader's permission to compact.
+    pub(crate) fn set_compactable(&self, compactable: Option<Compactable>) {
+        *self.compactable.lock() = compactable;
     }
 
     /// Publishes the committed leader epochs.

@@ -2,14 +2,19 @@
 //! of the record's index.
 
 use helix_raft::{GroupId, Index, Membership, Snapshot, Term};
-use helix_wal::{Offset, Payload, Record, RecordKind};
+use helix_wal::{Offset, Payload, Record, RecordKind, RecoveredGroup};
 use serde::{Deserialize, Serialize};
 
 use crate::entry::ToWal;
 use crate::entry::{Command, EntryTag, NO_TIMESTAMP};
+use crate::partition::head::Head;
 use crate::shard::core::Shard;
+use crate::shard::entries::snapshot_record;
 use crate::shard::replica::Replica;
 use crate::versioned::{self, VersionedError};
+
+/// The version of a snapshot that a [`Head`] follows. All others keep version 1.
+const WITH_HEAD: u8 = 2;
 
 /// The state of a group as of an applied index.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +41,30 @@ impl GroupCheckpoint {
     /// # Errors
     /// If [`Self::encode`] cannot have written these bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, VersionedError> {
-        versioned::decode(bytes)
+        Ok(versioned::decode_extended::<Self, Head>(bytes, WITH_HEAD)?.0)
     }
+}
+
+/// The WAL record of a snapshot, with the head of this replica. Heads never travel, and checkpoints lack them: a
+/// power failure may void a checkpoint, and the one before it would name pieces that are gone.
+pub(super) fn snapshot_with_head(group: GroupId, snapshot: &Snapshot<Command>, head: &Head) -> Record {
+    let record = snapshot_record(group, snapshot);
+    if !head.exists() {
+        return record;
+    }
+    let payload =
+        Payload::from_chunks(vec![versioned::extend(&record.payload.to_bytes(), WITH_HEAD, head).into()]);
+    Record { payload, ..record }
+}
+
+/// The head that the snapshot of a recovered group names; `None` if that snapshot is unreadable.
+pub(super) fn stored_head(recovered: &RecoveredGroup) -> Option<Head> {
+    let Some(snapshot) = &recovered.snapshot else {
+        return (recovered.bounds.start_index.0 == 0).then(Head::default);
+    };
+    let decoded =
+        versioned::decode_extended::<GroupCheckpoint, Head>(&snapshot.record.payload.to_bytes(), WITH_HEAD);
+    decoded.ok().map(|(_, head)| head.unwrap_or_default())
 }
 
 /// The WAL record of a checkpoint as of the last entry that the replica has applied.

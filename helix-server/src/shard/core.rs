@@ -39,7 +39,9 @@ use crate::partition::table::PartitionTable;
 use crate::peers::board::ShardDigests;
 use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
+use crate::shard::compaction::fill::Fills;
 use crate::shard::early::EarlyMessages;
+use crate::shard::head::{NamedPieces, named_pieces};
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
@@ -80,6 +82,7 @@ pub(crate) struct ShardContext {
     /// Groups whose log in the WAL is unusable.
     pub(crate) unusable: Arc<BTreeSet<GroupId>>,
     pub(crate) repairs: Repairs,
+    pub(crate) fills: Fills,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) fatal: Fatal,
 }
@@ -109,6 +112,9 @@ pub(crate) struct Shard {
     pub(super) generations: u64,
     /// What the WAL recovered of groups that the metadata has not requested yet.
     pub(super) recovered: HashMap<GroupId, RecoveredGroup>,
+    pub(super) named_pieces: NamedPieces,
+    /// Groups whose last snapshot the WAL has not stored.
+    pub(super) refused_starts: BTreeSet<GroupId>,
     /// Partitions with batches that are not in an entry yet.
     pub(super) gathering: BTreeSet<GroupId>,
     /// The entries in this shard's memory tails, oldest first, each with its size, and their total size.
@@ -150,6 +156,8 @@ impl Shard {
             raft,
             replicas: Slots::default(),
             generations: 0,
+            named_pieces: named_pieces(&recovered),
+            refused_starts: BTreeSet::new(),
             recovered,
             gathering: BTreeSet::new(),
             tails: VecDeque::new(),
@@ -242,8 +250,9 @@ impl Shard {
             ShardMessage::CommittedRead { group, generation, range, entries } => {
                 self.guarded(group, |shard| shard.on_committed_read(group, generation, range, entries));
             }
-            ShardMessage::SnapshotInstalled { group, snapshot } => {
-                self.guarded(group, |shard| shard.on_snapshot_installed(group, &snapshot));
+            ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete } => {
+                self.guarded(group, |shard| shard.on_snapshot_installed(group, &snapshot, head));
+                self.delete_obsolete(group, &obsolete);
             }
             ShardMessage::PeerLiveness { replica, liveness } => {
                 self.raft.peer_liveness(replica, liveness);
@@ -272,11 +281,16 @@ impl Shard {
             ShardMessage::LogDeleted { group } => {
                 self.guarded(group, |shard| shard.on_log_deleted(group));
             }
-            ShardMessage::LogStartRecorded { group, index, term } => {
-                self.guarded(group, |shard| {
-                    shard.context.env.show(group, &Event::LogStartMoved { index });
-                    shard.raft.log_start_moved(group, index, term);
-                });
+            ShardMessage::LogStartRecorded { group, index, term, obsolete } => {
+                self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
+            }
+            ShardMessage::LogStartRefused { group } => _ = self.refused_starts.insert(group),
+            ShardMessage::GroupDeleted { group, obsolete } => self.delete_obsolete(group, &obsolete),
+            ShardMessage::AllowCompaction { group, end } => {
+                self.guarded(group, |shard| shard.allow_up_to(group, end))
+            }
+            ShardMessage::ChangeHead { new, first_kept, reply } => {
+                self.guarded(new.view.group, |shard| _ = reply.send(shard.change_head(*new, first_kept)));
             }
             ShardMessage::Sealed { groups } => self.checkpoint_groups(&groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
@@ -312,6 +326,7 @@ impl Shard {
         if !self.replicas.contains(group) {
             return self.early.keep(self.ticks, message);
         }
+        let Some(message) = self.hold_for_fill(message) else { return };
         let outcome = self.raft.step(message);
         if outcome != StepOutcome::Handled {
             tracing::trace!(%group, kind, ?outcome, "dropped a message from a peer");

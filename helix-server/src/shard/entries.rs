@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use crate::entry::ToWal;
 use crate::entry::{self, Command};
+use crate::partition::head::PieceId;
 
 /// The most entries read from the WAL at a time. Each takes memory in addition to its payload.
 pub(super) const MAX_RECORDS_PER_READ: usize = 4096;
@@ -23,6 +24,34 @@ pub(super) fn snapshot_record(group: GroupId, snapshot: &Snapshot<Command>) -> R
         offset_count: 0,
         max_timestamp_ms: entry::NO_TIMESTAMP,
         payload: snapshot.payload.payload.clone(),
+    }
+}
+
+/// The WAL record that deletes a group for good.
+pub(super) fn delete_record(group: helix_wal::GroupId) -> Record {
+    Record {
+        group,
+        kind: RecordKind::Delete,
+        index: helix_wal::LogIndex(0),
+        term: helix_wal::Term(0),
+        prev_term: helix_wal::Term(0),
+        base_offset: helix_wal::Offset(0),
+        offset_count: 0,
+        max_timestamp_ms: entry::NO_TIMESTAMP,
+        payload: helix_wal::Payload::empty(),
+    }
+}
+
+/// Deletes pieces that no snapshot names, durable or not.
+pub(super) fn delete_pieces(wal: &Wal, pieces: impl IntoIterator<Item = PieceId>) {
+    let stored = pieces.into_iter().map(PieceId::group).filter(|group| wal.bounds(*group).is_some());
+    let records: Vec<Record> = stored.map(delete_record).collect();
+    if !records.is_empty() {
+        wal.append(records, helix_wal::Durability::PageCache, |result| {
+            if let Err(error) = result {
+                tracing::debug!(%error, "pieces of a head were not deleted; the next start deletes them");
+            }
+        });
     }
 }
 

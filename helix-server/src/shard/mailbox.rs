@@ -25,8 +25,10 @@ use crate::entry::Command;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::partition::append_request::AppendRequest;
 use crate::partition::epochs::EpochNumbering;
+use crate::partition::head::{Head, HeadChange, PieceId};
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
+use crate::partition::view::PartitionView;
 use crate::peers::Inbound;
 
 /// Sends messages to all shards of this node.
@@ -77,8 +79,13 @@ pub(crate) enum ShardMessage {
         range: CommittedRange,
         entries: Result<Vec<Entry<Command>>, Unreadable>,
     },
-    /// A snapshot is on disk.
-    SnapshotInstalled { group: GroupId, snapshot: helix_raft::Snapshot<Command> },
+    /// A snapshot is on disk, with this head and without the `obsolete` pieces.
+    SnapshotInstalled {
+        group: GroupId,
+        snapshot: helix_raft::Snapshot<Command>,
+        head: Head,
+        obsolete: Vec<PieceId>,
+    },
     /// A node became reachable or unreachable.
     PeerLiveness { replica: ReplicaId, liveness: Liveness },
     /// A node has started or restarted.
@@ -92,8 +99,16 @@ pub(crate) enum ShardMessage {
     AdvanceLogStart { group: GroupId, log_start: i64 },
     /// The first entry of a group that is kept once its log start has moved, and that entry's offset.
     FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
-    /// The WAL has stored the snapshot that begins a group's log.
-    LogStartRecorded { group: GroupId, index: Index, term: Term },
+    /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` pieces.
+    LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<PieceId> },
+    /// The WAL has not stored a snapshot with a head.
+    LogStartRefused { group: GroupId },
+    /// The deletion of a group with these pieces is durable.
+    GroupDeleted { group: GroupId, obsolete: Vec<PieceId> },
+    /// The records of a group that this node leads are old enough to be compacted below this offset.
+    AllowCompaction { group: GroupId, end: i64 },
+    /// A pass or a fill has new pieces. `reply` tells whether they were taken.
+    ChangeHead { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
     /// Damaged entries of a group have been repaired.
     Repaired { group: GroupId },
     /// No reachable node has the damaged entry of a group at this index.
@@ -128,6 +143,27 @@ pub(crate) enum ShardMessage {
     HandOver { done: oneshot::Sender<()> },
     /// Write checkpoints of all groups and stop. `done` is signalled once they are in the WAL.
     Stop { done: oneshot::Sender<()> },
+}
+
+/// A change for the head of a replica.
+#[derive(Debug)]
+pub(crate) struct NewHead {
+    /// Identifies the replica.
+    pub(crate) view: Arc<PartitionView>,
+    pub(crate) change: HeadChange,
+    pub(crate) cause: HeadCause,
+}
+
+/// Where a change for a head comes from.
+#[derive(Debug)]
+pub(crate) enum HeadCause {
+    Pass,
+    /// With this change, the pass has been through the whole head.
+    EndOfPass,
+    /// A fill, after damage.
+    Repair,
+    /// A fill, for this snapshot from the leader.
+    Install(Box<helix_raft::Message<Command>>),
 }
 
 /// A partition's replica that the metadata assigns to this node.
@@ -311,6 +347,13 @@ impl Shards {
     /// Moves the log start of a group that this node leads to this offset.
     pub(crate) fn retire(&self, group: GroupId, log_start: i64) {
         self.send(group, ShardMessage::AdvanceLogStart { group, log_start });
+    }
+
+    /// Changes the head of a replica; see `Shard::change_head`.
+    pub(crate) async fn change_head(&self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
+        let (reply, answer) = oneshot::channel();
+        self.send(new.view.group, ShardMessage::ChangeHead { new: Box::new(new), first_kept, reply });
+        answer.await.unwrap_or(false)
     }
 
     pub(crate) fn create_partition(&self, wanted: WantedPartition) {

@@ -1,20 +1,21 @@
 //! Periodic work of a shard: checkpoints, retention and the expiry of idle producers; and stopping the shard.
 
-use helix_raft::{GroupId, Index};
-use helix_wal::{Durability, Offset, Payload, Record, RecordKind};
+use helix_raft::GroupId;
+use helix_wal::Durability;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::debug;
 
 use crate::controller::commands::METADATA_GROUP;
-use crate::entry::{Command, NO_TIMESTAMP, ToWal};
+use crate::entry::{Command, ToWal};
 use crate::env::Event;
 use crate::partition::Partition;
+use crate::partition::head::Head;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
 use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::core::{Shard, TICK};
-use crate::shard::entries::snapshot_record;
+use crate::shard::entries::delete_record;
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::members::RECONCILE_TICKS;
 use crate::shard::replica::Replica;
@@ -30,12 +31,17 @@ impl Shard {
         if self.ticks.is_multiple_of(STATUS_TICKS) {
             self.publish_status();
             self.publish_digests();
+            self.write_refused_starts();
         } else if !self.newly_led.is_empty() {
             self.publish_newly_led();
         }
         let check_every = self.context.config.get().log_retention_check_interval_ms / TICK.as_millis() as u64;
         if self.ticks.is_multiple_of(check_every.max(1)) {
             self.apply_retention();
+        }
+        let allow_every = self.context.config.started().cleaner.backoff.as_millis() / TICK.as_millis();
+        if self.ticks.is_multiple_of((allow_every as u64).max(1)) {
+            self.allow_compaction();
         }
         if self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
             self.announce_all();
@@ -85,19 +91,13 @@ impl Shard {
         self.context.env.show(group, &Event::Deleted);
         self.remove_replica(group);
         self.context.leaders.forget(group);
-        let record = Record {
-            group: group.to_wal(),
-            kind: RecordKind::Delete,
-            index: helix_wal::LogIndex(0),
-            term: helix_wal::Term(0),
-            prev_term: helix_wal::Term(0),
-            base_offset: Offset(0),
-            offset_count: 0,
-            max_timestamp_ms: NO_TIMESTAMP,
-            payload: Payload::empty(),
-        };
-        self.context.wal.append(vec![record], Durability::PageCache, move |result| {
-            if let Err(error) = result {
+        let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
+        // A crash must not bring the group back without its pieces.
+        let durability = if obsolete.is_empty() { Durability::PageCache } else { Durability::Synced };
+        self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| match result {
+            Ok(()) if obsolete.is_empty() => {}
+            Ok(()) => shards.send(group, ShardMessage::GroupDeleted { group, obsolete }),
+            Err(error) => {
                 tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
             }
         });
@@ -110,7 +110,7 @@ impl Shard {
 
     /// Whether the local metadata is newer than the start of this process. Metadata from disk may be long out
     /// of date.
-    fn has_current_metadata(&self) -> bool {
+    pub(super) fn has_current_metadata(&self) -> bool {
         let image = self.context.image.load();
         let known = image.broker_of_replica(self.context.me).map(|broker| broker.incarnation);
         known == Some(self.context.incarnation)
@@ -191,66 +191,10 @@ impl Shard {
         }
     }
 
-    fn propose_maintenance(&mut self, group: GroupId, command: Command) {
+    pub(super) fn propose_maintenance(&mut self, group: GroupId, command: Command) {
         if let Err(refused) = self.propose(group, command) {
             debug!(%group, %refused, "lost leadership; maintenance is left to the next leader");
         }
-    }
-
-    /// A committed entry has moved the log start. Finds the first entry to keep, on a blocking thread. That
-    /// is at most the one after the last applied entry, because later entries may still be replaced.
-    pub(super) fn move_log_start(&self, group: GroupId, replica: &Replica, log_start: i64) {
-        let (generation, applied, next_offset) =
-            (replica.generation, replica.applied(), replica.track.committed_offset());
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
-        let repairs = self.context.repairs.clone();
-        self.context.env.spawn_blocking(move || {
-            match limits::first_kept(&wal, group, log_start) {
-                Ok(Some(found)) => {
-                    let (index, base_offset) = found.min((applied.next(), next_offset));
-                    shards.send(group, ShardMessage::FirstKeptFound { group, generation, index, base_offset });
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    repairs.report_failed_read(&error);
-                    tracing::warn!(%group, %error, "cannot find the first entry to keep; the WAL keeps data that clients can no longer read");
-                }
-            }
-        });
-    }
-
-    /// Writes a snapshot before the first entry that is kept, so that the WAL can reclaim everything before
-    /// it.
-    pub(super) fn on_first_kept_found(
-        &mut self,
-        group: GroupId,
-        generation: u64,
-        first_kept: Index,
-        base_offset: Offset,
-    ) {
-        let index = first_kept.prev();
-        let Some(term) = self.raft.term_at(group, index) else { return };
-        let Some(snapshot) = self.snapshot_at(group, index, term, base_offset) else { return };
-        let Some(checkpoint) = self.checkpoint_of(group) else { return };
-        let Some(replica) = self.replicas.get_mut(group).filter(|replica| replica.generation == generation)
-        else {
-            return;
-        };
-        // A snapshot from the leader, or a later search, may have moved the start further in the meantime.
-        if index <= replica.starts_after || index > replica.applied() {
-            debug!(%group, %index, starts_after = %replica.starts_after, "ignoring an outdated start of the log");
-            return;
-        }
-        replica.starts_after = index;
-        replica.checkpointed = replica.applied();
-        // The snapshot invalidates earlier checkpoints and does not include what was applied after it.
-        let records = vec![snapshot_record(group, &snapshot), checkpoint_record(group, replica, &checkpoint)];
-        info!(%group, %index, "moving the start of the log");
-        let shards = self.context.shards.clone();
-        self.context.wal.append(records, Durability::PageCache, move |result| match result {
-            Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term }),
-            Err(error) => tracing::warn!(%group, %error, "the new start of a log was not recorded"),
-        });
     }
 
     /// Writes checkpoints of all groups, so that the next start is fast, and stops the shard.

@@ -4,12 +4,15 @@
 //! shard touches the group, so no locks are needed.
 
 mod checkpoint;
+pub(crate) mod compaction;
 mod configure;
 mod core;
 mod early;
 pub(crate) mod entries;
 mod force_election;
+pub(crate) mod head;
 mod leadership;
+mod log_start;
 pub(crate) mod mailbox;
 mod maintenance;
 mod members;

@@ -22,6 +22,7 @@ use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
+use crate::shard::head::opened_head;
 use crate::shard::mailbox::WantedPartition;
 use crate::shard::replica::{Machine, Replica};
 use crate::shard::slots::{AwaitsRepair, Marking, Members, Opening, Slot};
@@ -137,7 +138,9 @@ impl Shard {
             return self.reset_at_start(group, target_replicas, machine);
         }
         let (resume, checkpoint) = resume_partition(recovered.as_ref(), self.context.env.unix_ms())?;
+        let head = recovered.as_ref().map(|recovered| opened_head(recovered, &checkpoint));
         let partition = self.partition_from(group, config, checkpoint).with_numbering(numbering);
+        partition.view().set_head(head.unwrap_or_default());
         let machine = Machine::Partition(Box::new(partition));
         let members = Members { founders, target_replicas, is_new };
         if let Some(damaged) = self.open(group, members, recovered.as_ref(), &resume, machine, at_damage)? {
@@ -161,6 +164,7 @@ impl Shard {
     /// No reachable node has a damaged entry. If the replica waits for this entry, its log is truncated
     /// before it.
     pub(super) fn on_not_repaired(&mut self, group: GroupId, index: Index) {
+        self.fill_over_damage(group, index);
         if let Some(Slot::AwaitsRepair(waiting)) = self.replicas.slot_mut(group)
             && waiting.damaged == index
         {
@@ -312,6 +316,13 @@ impl Shard {
             track,
             machine,
             starts_after: options.start_index,
+            start_offset: self
+                .context
+                .wal
+                .bounds(group.to_wal())
+                .map(|log| log.start_offset)
+                .unwrap_or_default(),
+            filled: None,
             checkpointed: options.committed,
             applied_term: Term::ZERO,
             announced: None,
@@ -334,6 +345,7 @@ impl Shard {
         self.replicas.insert(group, Slot::Open(Box::new(replica)));
         self.apply_durability(group);
         self.follow_takeover(group);
+        self.check_head(group);
         debug!(%group, %applied, "replica opened");
         Ok(())
     }

@@ -16,10 +16,11 @@ use crate::entry::{self, Command, EntryTag, OffsetTrack, ToRaft, ToWal};
 use crate::env::Event;
 use crate::ops::fatal::Fatal;
 use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::partition::head::Head;
 use crate::shard::Shards;
-use crate::shard::checkpoint::GroupCheckpoint;
+use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_head};
 use crate::shard::core::Shard;
-use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, snapshot_record, to_wal};
+use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_wal};
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::open::AtDamage;
 use crate::shard::replica::{Machine, Replica};
@@ -409,22 +410,24 @@ impl Shard {
 
     /// Replaces a group's log with a snapshot, on disk first, then in memory.
     fn install(&mut self, group: GroupId, snapshot: Snapshot<Command>) {
+        let head = self.head_to_install(group, snapshot.index);
+        let obsolete = self.name_pieces(group, &head);
         let Some(replica) = self.replicas.get_mut(group) else { return };
-        replica.starts_after = snapshot.index;
+        (replica.starts_after, replica.start_offset) = (snapshot.index, snapshot.payload.base_offset);
         replica.checkpointed = snapshot.index;
-        let record = snapshot_record(group, &snapshot);
+        let record = snapshot_with_head(group, &snapshot, &head);
         self.context
             .env
             .show(group, &Event::InstallingSnapshot { index: snapshot.index, term: snapshot.term });
         let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
         self.context.wal.append(vec![record], helix_wal::Durability::Synced, move |result| match result {
-            Ok(()) => shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot }),
+            Ok(()) => shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete }),
             Err(error) => fatal.report(format!("a snapshot could not be stored: {error}")),
         });
     }
 
     /// The snapshot is on disk: installs it in the state machine and the core.
-    pub(super) fn on_snapshot_installed(&mut self, group: GroupId, snapshot: &Snapshot<Command>) {
+    pub(super) fn on_snapshot_installed(&mut self, group: GroupId, snapshot: &Snapshot<Command>, head: Head) {
         let Some(replica) = self.replicas.get_mut(group) else { return };
         let next_offset = snapshot.payload.base_offset;
         let bytes = match GroupCheckpoint::decode(&snapshot.payload.payload.to_bytes()) {
@@ -433,7 +436,10 @@ impl Shard {
         };
         let restored = match &mut replica.machine {
             Machine::Partition(partition) => PartitionCheckpoint::decode(&bytes, self.context.env.unix_ms())
-                .map(|checkpoint| partition.install(checkpoint, snapshot.term))
+                .map(|checkpoint| {
+                    partition.install(checkpoint, snapshot.term);
+                    partition.view().set_head(head);
+                })
                 .map_err(|error| error.to_string()),
             Machine::Metadata(metadata) => {
                 metadata.applied = snapshot.index;

@@ -26,9 +26,11 @@ use crate::entry::{self, Command};
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::ops::metrics::Metrics;
+use crate::partition::reader::head::HEAD_INDEX;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::RepairMessage;
 use crate::shard::Shards;
+use crate::shard::compaction::fill::{Fills, Need};
 
 /// The time limit for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,6 +51,7 @@ pub(crate) struct RepairParts {
     pub(crate) cluster: ClusterLink,
     pub(crate) leaders: Arc<LeaderTable>,
     pub(crate) shards: Shards,
+    pub(crate) fills: Fills,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -85,8 +88,11 @@ impl Repairs {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Reports an entry that cannot be read.
+    /// Reports an entry that cannot be read, or a head.
     pub(crate) fn report(&self, group: GroupId, index: Index) {
+        if index == HEAD_INDEX {
+            return self.inner.parts.fills.want(group, Need::Head);
+        }
         let known = {
             let mut known = self.inner.known.lock();
             if !known.insert((group, index)) {
@@ -117,6 +123,10 @@ impl Repairs {
                 let records = entries.iter().map(record).collect();
                 self.inner.calls.respond(from, id, Response { records, _permit: permit });
             }
+            RepairMessage::AskRecords { id, wanted } => {
+                self.inner.parts.fills.respond(from, id, wanted, permit)
+            }
+            RepairMessage::Records { id, part } => self.inner.parts.fills.take(from, id, part, permit),
         }
     }
 
@@ -222,7 +232,8 @@ impl Repairs {
 
     async fn repair_range(&self, group: GroupId, range: DamagedRange) -> bool {
         let (first, last) = (range.first.to_raft(), range.last.to_raft());
-        for node in self.candidates(group) {
+        let RepairParts { cluster, leaders, .. } = &self.inner.parts;
+        for node in cluster.nodes_leader_first(leaders, group) {
             let mut next = first;
             while next <= last {
                 match self.repair_from(node, group, next, last).await {
@@ -237,14 +248,6 @@ impl Repairs {
             }
         }
         false
-    }
-
-    /// The nodes to request entries from, the leader first.
-    fn candidates(&self, group: GroupId) -> Vec<NodeId> {
-        let RepairParts { cluster, leaders, .. } = &self.inner.parts;
-        let leader = leaders.get(group).and_then(|info| cluster.node_of(info.leader?));
-        let others = cluster.nodes().into_iter().filter(|node| Some(*node) != leader);
-        leader.into_iter().chain(others).collect()
     }
 
     /// Repairs entries `first ..= last` from one node. Returns the last entry that is repaired.

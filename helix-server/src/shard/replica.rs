@@ -10,6 +10,7 @@ use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
 use crate::entry::OffsetTrack;
 use crate::partition::Partition;
+use crate::partition::head::Head;
 use crate::versioned::VersionedError;
 
 /// A group's replica on this node.
@@ -26,6 +27,10 @@ pub(super) struct Replica {
     /// The index before the first entry of the log, once everything handed to the WAL is stored. The Raft
     /// core learns of it only then. Writing a snapshot at an earlier index would discard the log.
     pub(super) starts_after: Index,
+    /// The offset at which the log then begins.
+    pub(super) start_offset: Offset,
+    /// The head for the snapshot at this index, while the Raft core decides on that snapshot.
+    pub(super) filled: Option<(Index, Head)>,
     /// The index of the last checkpoint handed to the WAL.
     pub(super) checkpointed: Index,
     /// The term of the last applied entry.

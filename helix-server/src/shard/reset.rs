@@ -15,6 +15,7 @@ use crate::durable::suspect::SuspectLogUpdate;
 use crate::entry::OffsetTrack;
 use crate::env::Event;
 use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::partition::head::Head;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::Shard;
 use crate::shard::entries::snapshot_record;
@@ -129,6 +130,8 @@ impl Shard {
         let Some(Slot::Resetting(resetting)) = self.replicas.remove(group) else { return };
         let Resetting { machine, hard_state, target_replicas } = *resetting;
         self.context.env.show(group, &Event::LogDiscarded);
+        let obsolete = self.name_pieces(group, &Head::default());
+        self.delete_obsolete(group, &obsolete);
         let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
         options.hard_state = hard_state;
         options.recovering = true;

@@ -6,6 +6,7 @@ use helix_server::watch;
 use tokio::task::JoinSet;
 
 use crate::clients::call::Nodes;
+use crate::clients::keyed::Keyed;
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::member::Member;
 use crate::clients::offsets::Offsets;
@@ -67,6 +68,17 @@ impl Clients {
                 let member = Member::new(nodes, offsets, &format!("group-{number}"), TOPIC, plan.partitions);
                 tasks.spawn(member.run(stop.subscribe()));
             }
+        }
+        if let Some(compaction) = plan.compaction {
+            let keyed = Keyed {
+                nodes: nodes.clone(),
+                ledger: Arc::clone(ledger),
+                plan: compaction,
+                node_count: plan.nodes,
+            };
+            reading.spawn(keyed.clone().read());
+            reading.spawn(keyed.clone().read());
+            tasks.spawn(keyed.write(stop.subscribe()));
         }
         let mut clients = Self { tasks, stop, readers, _reading: reading };
         clients.start_others(nodes, plan, ledger);

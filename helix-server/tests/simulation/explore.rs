@@ -84,11 +84,6 @@ fn watch_panics() {
     });
 }
 
-/// Runs the schedule of one seed.
-pub(crate) fn run(seed: u64, steps: u64) -> Outcome {
-    run_plan(Plan::new(seed, steps))
-}
-
 /// Runs one schedule.
 pub(crate) fn run_plan(plan: Plan) -> Outcome {
     watch_panics();
@@ -117,16 +112,6 @@ pub(crate) fn run_plan(plan: Plan) -> Outcome {
 }
 
 /// Runs the schedules of all seeds until `deadline`, and calls `ended` after each.
-pub(crate) fn run_all(
-    seeds: Range<u64>,
-    steps: u64,
-    deadline: Option<Instant>,
-    ended: impl Fn(u64, &Outcome) + Sync,
-) -> Summary {
-    run_plans(seeds, |seed| Plan::new(seed, steps), deadline, ended)
-}
-
-/// Like [`run_all`], with other plans.
 pub(crate) fn run_plans(
     seeds: Range<u64>,
     plan: impl Fn(u64) -> Plan + Sync,

@@ -393,6 +393,7 @@ impl Machine {
     }
 
     pub(crate) fn turn_clock(&self, by_ms: i64) {
+        self.witness.reach(witness::Path::ClockTurned);
         let off_ms = self.hardware.clock_off_ms.load(Ordering::Relaxed) + by_ms;
         self.hardware.clock_off_ms.store(off_ms.max(-MAX_CLOCK_LAG_MS), Ordering::Relaxed);
     }

@@ -1,5 +1,8 @@
 //! Derives the plan of a simulation from its seed.
 
+use std::time::Duration;
+
+use helix_server::config::compaction::CleanerConfig;
 use helix_server::levels::Level;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -26,6 +29,18 @@ pub(crate) struct FewReplicas {
     /// The operator forces partitions with up to this many replicas. The next disk is lost only once all others
     /// have replaced the last one.
     pub(crate) forced_up_to: usize,
+}
+
+/// A schedule at the feature level of compaction, with a compacted topic.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Compaction {
+    pub(crate) keys: u32,
+    /// Each round compacts everything.
+    pub(crate) is_eager: bool,
+    /// The policy is `compact,delete`.
+    pub(crate) deletes: bool,
+    pub(crate) delete_retention_ms: u64,
+    pub(crate) cleaner: CleanerConfig,
 }
 
 /// Everything that is decided before the simulation begins.
@@ -59,6 +74,7 @@ pub(crate) struct Plan {
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
+    pub(crate) compaction: Option<Compaction>,
     /// The length of the schedule.
     pub(crate) steps: u64,
     pub(crate) random: SmallRng,
@@ -115,9 +131,29 @@ impl Plan {
                 acls: releases.is_none() && random.random_bool(0.25),
             },
             releases,
+            compaction: None,
             // More partitions use up more steps.
             steps: if has_few { 2 * steps } else { steps },
             random: random.clone(),
+        }
+    }
+
+    /// The same with compaction.
+    pub(crate) fn compacting(seed: u64, steps: u64) -> Self {
+        let mut plan = Self { releases: None, ..Self::new(seed, 2 * steps) };
+        let mut one_of = |values: &[u64]| values[plan.random.random_range(0..values.len())];
+        let cleaner = CleanerConfig {
+            backoff: Duration::from_millis(one_of(&[200, 1000])),
+            key_bytes: Some(one_of(&[512, 1 << 20]) as usize),
+            least_log_bytes: one_of(&[0, 64 << 20]),
+            piece_bytes: one_of(&[3000, 20_000]),
+            page_bytes: one_of(&[100, 1000]) as usize,
+        };
+        let (keys, delete_retention_ms) = (one_of(&[5, 40, 200]) as u32, one_of(&[0, 500, 3000]));
+        let (is_eager, deletes) = (one_of(&[0, 1]) == 1, one_of(&[0, 0, 1]) == 1);
+        Self {
+            compaction: Some(Compaction { keys, is_eager, deletes, delete_retention_ms, cleaner }),
+            ..plan
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::clients::call::Nodes;
 use crate::clients::ledger::Ledger;
-use crate::clients::{access, admin};
+use crate::clients::{access, admin, keyed};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
@@ -128,7 +128,7 @@ impl World {
     /// Whether every node knows that the cluster has been raised to the newest feature level.
     fn is_raised(&self) -> Result<(), String> {
         let nodes = self.nodes.services();
-        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() == Level::NEWEST);
+        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::NEWEST);
         match raised.count() {
             count if count == self.machines.len() => Ok(()),
             count => Err(format!("the feature level is raised on {count} nodes")),
@@ -203,9 +203,15 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     let (raise_after_ms, newest) = plan.releases.clone().unwrap_or_default();
     let raise_after = format!("helix.levels.raise.after.ms={raise_after_ms}");
     words.extend(["--set", &raise_after]);
+    let retention =
+        plan.compaction.map(|it| format!("log.cleaner.delete.retention.ms={}", it.delete_retention_ms));
+    words.extend(retention.iter().flat_map(|retention| ["--set", retention.as_str()]));
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = newest.get(place).copied().map_or_else(Default::default, SupportedLevels::up_to);
+            if let Some(compaction) = plan.compaction {
+                (config.levels, config.cleaner) = (SupportedLevels::up_to(Level::SIXTH), compaction.cleaner);
+            }
             *config
         }
         other => panic!("invalid configuration of a simulated node: {other:?}"),
@@ -260,6 +266,9 @@ async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String
         admin::create(&world.nodes, ledger, TOPIC, plan.partitions, 3).await;
         for (topic, replicas) in plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS) {
             admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
+        }
+        if let Some(compaction) = plan.compaction {
+            keyed::create(&world.nodes, ledger, compaction).await;
         }
         if plan.extras.acls {
             admin::create(&world.nodes, ledger, access::CLOSED, 1, 3).await;

@@ -16,6 +16,7 @@ mod rules;
 mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod thin;
 mod validate;
 mod varint;
 

@@ -57,7 +57,7 @@ fn for_each_record(
 }
 
 /// Reads one record, including the length in front.
-fn read_record(
+pub(super) fn read_record(
     input: &mut impl Read,
     record: &mut Vec<u8>,
     left_bytes: u64,

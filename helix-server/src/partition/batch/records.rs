@@ -74,6 +74,30 @@ fn check_record(
     }
 }
 
+/// The fields of a stored record that compaction needs.
+pub(super) struct Fields<'a> {
+    pub(super) timestamp_delta_ms: i64,
+    pub(super) offset_delta: i32,
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) has_value: bool,
+    /// The size of the record with the length in front.
+    pub(super) bytes: usize,
+}
+
+/// Reads the first of some records.
+pub(super) fn fields(records: &[u8]) -> Result<Fields<'_>, &'static str> {
+    let mut batch = Cursor { rest: records };
+    let mut record = Cursor { rest: batch.nullable()?.ok_or("negative length")? };
+    record.take(1)?; // attributes: none are defined
+    Ok(Fields {
+        timestamp_delta_ms: record.varlong()?,
+        offset_delta: record.varint()?,
+        key: record.nullable()?,
+        has_value: record.skip_nullable()?,
+        bytes: records.len() - batch.rest.len(),
+    })
+}
+
 struct Cursor<'a> {
     rest: &'a [u8],
 }
@@ -87,12 +111,13 @@ impl<'a> Cursor<'a> {
 
     /// Skips a nullable field. Returns whether it is present; it may be empty.
     fn skip_nullable(&mut self) -> Result<bool, &'static str> {
+        Ok(self.nullable()?.is_some())
+    }
+
+    fn nullable(&mut self) -> Result<Option<&'a [u8]>, &'static str> {
         match self.varint()? {
-            -1 => Ok(false),
-            length => {
-                let length = usize::try_from(length).map_err(|_| "negative length")?;
-                self.take(length).map(|_| true)
-            }
+            -1 => Ok(None),
+            length => self.take(usize::try_from(length).map_err(|_| "negative length")?).map(Some),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use helix_wal::{GroupId, LogIndex, Offset, ReadError, ReadLimit, Wal};
 
+use super::head::{in_piece, with_head};
 use crate::entry::ToWal;
 use crate::partition::batch::{self, TimestampedOffset};
 use crate::partition::slices;
@@ -14,13 +15,25 @@ pub(crate) fn first_at_or_after(
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
     let (group, log_start, high_watermark) = (view.group.to_wal(), view.log_start(), view.high_watermark());
-    Since { wal, group, target_ms, log_start, high_watermark }.find()
+    let since = Since { wal, group, target_ms, log_start, high_watermark };
+    with_head(view, |head| {
+        for piece in head.pieces_from(log_start) {
+            if let Some(found) = in_piece(wal, view, piece, |group| Since { group, ..since }.find_indexed())?
+            {
+                return Ok(Some(found));
+            }
+        }
+        Since { log_start: log_start.max(head.end), ..since }.find()
+    })
 }
 
 /// When the first record at or after `offset` was written, in milliseconds since 1970, if that is known.
 pub(crate) fn written_ms(wal: &Wal, view: &PartitionView, offset: i64) -> Option<i64> {
-    let offset = Offset(u64::try_from(offset).ok()?);
-    wal.written_at(view.group.to_wal(), offset).ok()?.filter(|written_ms| *written_ms >= 0)
+    let at = Offset(u64::try_from(offset).ok()?);
+    let head = view.head();
+    let groups = head.pieces_from(offset).iter().map(|piece| piece.id.group()).chain([view.group.to_wal()]);
+    let written_ms = groups.map(|group| wal.written_at(group, at)).find_map(Result::transpose)?;
+    written_ms.ok().filter(|written_ms| *written_ms >= 0)
 }
 
 /// A search for the first record that is not older than a timestamp.
@@ -35,16 +48,22 @@ struct Since<'a> {
 
 impl Since<'_> {
     fn find(self) -> Result<Option<TimestampedOffset>, ReadError> {
+        let found = self.find_indexed()?;
+        Ok(self.find_before(found.map_or(self.high_watermark, |found| found.offset))?.or(found))
+    }
+
+    /// Trusts the index.
+    fn find_indexed(self) -> Result<Option<TimestampedOffset>, ReadError> {
         let mut from = LogIndex(0);
         // The index has an upper bound per entry, which includes deleted records.
         while let Some(index) = self.wal.index_at_timestamp(self.group, from, self.target_ms)? {
             match self.search_entry(index)? {
-                Search::Found(found) => return Ok(self.find_before(found.offset)?.or(Some(found))),
+                Search::Found(found) => return Ok(Some(found)),
                 Search::Nothing | Search::Removed => from = index.next(),
                 Search::Uncommitted => break,
             }
         }
-        self.find_before(self.high_watermark)
+        Ok(None)
     }
 
     fn search_entry(self, index: LogIndex) -> Result<Search, ReadError> {
@@ -92,7 +111,18 @@ pub(crate) fn of_max_timestamp(
     wal: &Wal,
     view: &PartitionView,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
-    let (group, high_watermark) = (view.group.to_wal(), view.high_watermark());
+    let high_watermark = view.high_watermark();
+    with_head(view, |head| {
+        let mut found = Vec::new();
+        for piece in head.pieces_from(view.log_start()) {
+            found.extend(in_piece(wal, view, piece, |piece| newest_of(wal, piece, high_watermark))?);
+        }
+        found.extend(newest_of(wal, view.group.to_wal(), high_watermark)?);
+        Ok(found.into_iter().max_by_key(|found| (found.timestamp_ms, -found.offset)))
+    })
+}
+
+fn newest_of(wal: &Wal, group: GroupId, high_watermark: i64) -> Result<Option<TimestampedOffset>, ReadError> {
     let end = Offset(high_watermark as u64);
     while let Some(index) = wal.index_of_max_timestamp(group, end)? {
         let mut best: Option<TimestampedOffset> = None;

@@ -1,9 +1,13 @@
-//! Finds the log start that retention requires. Reads only the WAL's index; blocks.
+//! Finds offsets by the age and size of what follows them, for retention and compaction. Blocks.
 
 use helix_raft::{GroupId, Index};
-use helix_wal::{Offset, ReadError, Wal};
+use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
+use super::head::{in_piece, with_head};
 use crate::entry::ToWal;
+use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
+use crate::partition::head::Head;
+use crate::partition::slices;
 use crate::partition::view::PartitionView;
 
 /// A topic's retention limits, and the current time.
@@ -22,29 +26,107 @@ pub(crate) struct Limits {
 /// # Errors
 /// If the WAL's index cannot be read.
 pub(crate) fn log_start(wal: &Wal, view: &PartitionView, limits: Limits) -> Result<Option<i64>, ReadError> {
-    let group = view.group.to_wal();
     let (current, end) = (view.log_start(), view.high_watermark());
-    if current >= end {
-        return Ok(None);
+    with_head(view, |head| {
+        // Right after a pass, the log still has what the head has too.
+        let overlaps =
+            wal.bounds(view.group.to_wal()).is_some_and(|log| (log.start_offset.0 as i64) < head.end);
+        if current >= end || overlaps {
+            return Ok(None);
+        }
+        let mut start = current;
+        if limits.retention_ms >= 0 {
+            let oldest_ms = limits.now_ms.saturating_sub(limits.retention_ms);
+            start = start.max(match first_young_in_head(wal, view, head, oldest_ms)? {
+                Some(offset) => offset,
+                None => first_young(wal, view.group, 0, oldest_ms)?.unwrap_or(end),
+            });
+        }
+        if let Ok(bytes) = u64::try_from(limits.retention_bytes) {
+            start = start.max(match first_of_newest(wal, view.group, bytes)? {
+                Some(offset) => offset,
+                None => first_of_newest_in_head(wal, view, head, bytes)?,
+            });
+        }
+        Ok(Some(start.min(end)).filter(|start| *start > current))
+    })
+}
+
+/// 0 if the entry has been removed meanwhile.
+fn base_offset(wal: &Wal, group: helix_wal::GroupId, index: helix_wal::LogIndex) -> Result<i64, ReadError> {
+    Ok(wal.base_offset_at(group, index)?.map_or(0, |base| base.0 as i64))
+}
+
+/// Where the first entry of the log begins that ends above `from` and is not older than `oldest_ms`.
+pub(crate) fn first_young(
+    wal: &Wal,
+    group: GroupId,
+    from: i64,
+    oldest_ms: i64,
+) -> Result<Option<i64>, ReadError> {
+    let group = group.to_wal();
+    // From the start, no offset is looked up: retention must get past damaged entries there.
+    let from = if from == 0 {
+        Some(helix_wal::LogIndex(0))
+    } else {
+        wal.index_at_offset(group, Offset(from as u64))?
+    };
+    let Some(from) = from else { return Ok(None) };
+    wal.next_written_since(group, from, oldest_ms)?.map(|index| base_offset(wal, group, index)).transpose()
+}
+
+/// Where the entries begin that hold the newest `bytes` of the log. `None` if it has fewer.
+pub(crate) fn first_of_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<Option<i64>, ReadError> {
+    let group = group.to_wal();
+    wal.index_keeping(group, bytes)?.map(|index| base_offset(wal, group, index)).transpose()
+}
+
+/// The end of the batches of the head that are all older than `oldest_ms`. `None` if that is the whole head.
+fn first_young_in_head(
+    wal: &Wal,
+    view: &PartitionView,
+    head: &Head,
+    oldest_ms: i64,
+) -> Result<Option<i64>, ReadError> {
+    let mut start = 0;
+    for piece in head.pieces_from(view.log_start()) {
+        let page = in_piece(wal, view, piece, |piece| {
+            let Some(index) = wal.index_written_since(piece, oldest_ms)? else { return Ok(None) };
+            Ok(wal.scan(piece, index, ReadLimit { max_bytes: 1, max_records: 1 })?.pop())
+        })?;
+        let Some(page) = page.map(|stored| stored.record) else {
+            start = piece.end;
+            continue;
+        };
+        if page.index.0 > 1 {
+            start = page.base_offset.0 as i64;
+        }
+        // A small table has a single page, which is always young.
+        let headers =
+            slices::headers::<BATCH_HEADER_BYTES>(&page.payload).map_while(|it| BatchHeader::parse(&it).ok());
+        let old = headers.take_while(|header| (0..oldest_ms).contains(&header.max_timestamp_ms));
+        return Ok(Some(old.last().map_or(start, |header| header.next_offset())));
     }
-    // The entry may have been removed meanwhile.
-    let base_offset =
-        |index| wal.base_offset_at(group, index).map(|base| base.map_or(current, |base| base.0 as i64));
-    let mut start = current;
-    if limits.retention_ms >= 0 {
-        let oldest_kept_ms = limits.now_ms.saturating_sub(limits.retention_ms);
-        start = start.max(match wal.index_written_since(group, oldest_kept_ms)? {
-            Some(index) => base_offset(index)?,
-            None => end,
-        });
+    Ok(None)
+}
+
+/// Where the pages begin that hold the newest `bytes` together with the whole log; 0 if all of them are needed.
+fn first_of_newest_in_head(
+    wal: &Wal,
+    view: &PartitionView,
+    head: &Head,
+    bytes: u64,
+) -> Result<i64, ReadError> {
+    let mut left_bytes = bytes.saturating_sub(wal.bounds(view.group.to_wal()).map_or(0, |log| log.bytes));
+    for piece in head.pieces.iter().rev() {
+        if left_bytes <= piece.bytes {
+            return in_piece(wal, view, piece, |piece| {
+                wal.index_keeping(piece, left_bytes)?.map_or(Ok(0), |index| base_offset(wal, piece, index))
+            });
+        }
+        left_bytes -= piece.bytes;
     }
-    if limits.retention_bytes >= 0
-        && let Some(index) = wal.index_keeping(group, limits.retention_bytes as u64)?
-    {
-        start = start.max(base_offset(index)?);
-    }
-    let start = start.min(end);
-    Ok((start > current).then_some(start))
+    Ok(0)
 }
 
 /// The first entry to keep when the log starts at `log_start`, and its base offset.

@@ -2,15 +2,16 @@
 //! records. All of it may block on the disk, except [`stored_bytes`].
 
 pub(crate) mod by_time;
+pub(crate) mod head;
 pub(crate) mod limits;
 pub(crate) mod records;
 
-use helix_raft::GroupId;
 use helix_wal::Wal;
 
 use crate::entry::ToWal;
+use crate::partition::view::PartitionView;
 
 /// The bytes that a partition takes on this node's disk; `None` if it has no log here.
-pub(crate) fn stored_bytes(wal: &Wal, group: GroupId) -> Option<u64> {
-    wal.bounds(group.to_wal()).map(|bounds| bounds.bytes)
+pub(crate) fn stored_bytes(wal: &Wal, view: &PartitionView) -> Option<u64> {
+    wal.bounds(view.group.to_wal()).map(|bounds| bounds.bytes + view.head().bytes())
 }

@@ -1,10 +1,13 @@
-//! Reads record batches from the WAL.
+//! Reads record batches from the WAL: those of the head first, then those of the log.
 
 use helix_raft::{GroupId, planted};
-use helix_wal::{ComingRead, Offset, ReadError, ReadLimit, RecordKind, Wal};
+use helix_wal::{ComingRead, Offset, ReadError, ReadLimit, Record, RecordKind, Wal};
 
+use super::head::{in_piece, with_head};
 use crate::entry::{EntryTag, ToWal};
+use crate::partition::head::{Head, Piece};
 use crate::partition::slices::{self, Slice};
+use crate::partition::view::PartitionView;
 
 /// The most entries read from the WAL at a time. The byte limit ends most reads earlier.
 const MAX_RECORDS_PER_READ: usize = 4096;
@@ -31,6 +34,8 @@ pub(crate) enum Stored {
     Records(Slice),
     /// The log now begins after the offset.
     Removed,
+    /// The offset is in a head that this replica may not show yet.
+    Hidden,
 }
 
 /// Has the disk begin these reads together. They get `max_bytes` in all, in this order.
@@ -44,7 +49,104 @@ pub(crate) fn will_read(wal: &Wal, wanted: impl Iterator<Item = Wanted>, max_byt
 }
 
 /// With `at_least_one`, the first batch is read whatever its size.
-pub(crate) fn read(wal: &Wal, wanted: Wanted, at_least_one: bool) -> Result<Stored, ReadError> {
+pub(crate) fn read(
+    wal: &Wal,
+    view: &PartitionView,
+    wanted: Wanted,
+    at_least_one: bool,
+) -> Result<Stored, ReadError> {
+    with_head(view, |head| {
+        if wanted.offset >= head.end {
+            return read_log(wal, wanted, at_least_one);
+        }
+        if !view.may_show(head) {
+            return Ok(Stored::Hidden);
+        }
+        match head.pieces_from(wanted.offset).first() {
+            Some(piece) => in_piece(wal, view, piece, |piece| read_piece(wal, piece, wanted, at_least_one)),
+            None => read_log(wal, Wanted { offset: head.end, ..wanted }, at_least_one),
+        }
+    })
+}
+
+/// A piece ends with a batch, so no gap leaves the reader empty-handed. It may return batches beyond the wanted end.
+fn read_piece(
+    wal: &Wal,
+    piece: helix_wal::GroupId,
+    wanted: Wanted,
+    at_least_one: bool,
+) -> Result<Stored, ReadError> {
+    let Some(first) = wal.index_at_offset(piece, Offset(wanted.offset as u64))? else {
+        return Ok(Stored::Removed);
+    };
+    let mut out = Slice::default();
+    for page in wal.read_some(piece, first, wanted.limit())? {
+        if !slices::take_batches(
+            &page.record.payload,
+            wanted.offset,
+            wanted.max_bytes,
+            at_least_one,
+            &mut out,
+        ) {
+            break;
+        }
+    }
+    Ok(Stored::Records(Slice { cut: true, ..out }))
+}
+
+/// The next pages of a piece, or the next entries with records before `wanted.end`, past the caches. Also returns
+/// the offset at which to continue. `None` if retention or a snapshot has removed them since `head` was current.
+pub(crate) fn scan(
+    wal: &Wal,
+    view: &PartitionView,
+    head: &Head,
+    wanted: Wanted,
+) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
+    if let Some(piece) = head.pieces_from(wanted.offset).first() {
+        return scan_piece(wal, view, piece, wanted);
+    }
+    let offset = wanted.offset.max(head.end);
+    if offset >= wanted.end {
+        return Ok(Some((Vec::new(), wanted.end)));
+    }
+    let mut entries = match scan_group(wal, wanted.group.to_wal(), Wanted { offset, ..wanted }) {
+        Err(ReadError::BelowStart { .. } | ReadError::UnknownGroup(_)) => return Ok(None),
+        entries => entries?,
+    };
+    entries.retain(|entry| has_records(entry) && entry.next_offset().0 <= wanted.end as u64);
+    let has_offset = entries.first().is_some_and(|first| first.base_offset.0 <= offset as u64);
+    let next = entries.last().filter(|_| has_offset).map(|last| last.next_offset().0 as i64);
+    Ok(next.map(|next| (entries, next)))
+}
+
+fn scan_piece(
+    wal: &Wal,
+    view: &PartitionView,
+    piece: &Piece,
+    wanted: Wanted,
+) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
+    match in_piece(wal, view, piece, |piece| scan_group(wal, piece, wanted)) {
+        Ok(pages) => {
+            let next = pages.last().map_or(piece.end, |last| last.next_offset().0 as i64);
+            Ok(Some((pages, next)))
+        }
+        Err(_) if !view.head().pieces.contains(piece) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn scan_group(wal: &Wal, group: helix_wal::GroupId, wanted: Wanted) -> Result<Vec<Record>, ReadError> {
+    let Some(first) = wal.index_at_offset(group, Offset(wanted.offset as u64))? else {
+        return Ok(Vec::new());
+    };
+    Ok(wal.scan(group, first, wanted.limit())?.into_iter().map(|stored| stored.record).collect())
+}
+
+fn has_records(entry: &Record) -> bool {
+    entry.kind == RecordKind::Entry { tag: EntryTag::Data.as_u8() }
+}
+
+fn read_log(wal: &Wal, wanted: Wanted, at_least_one: bool) -> Result<Stored, ReadError> {
     let Wanted { offset, end, max_bytes, .. } = wanted;
     let group = wanted.group.to_wal();
     let mut out = Slice::default();
@@ -60,7 +162,7 @@ pub(crate) fn read(wal: &Wal, wanted: Wanted, at_least_one: bool) -> Result<Stor
         if record.next_offset().0 > end as u64 {
             return Ok(Stored::Records(out));
         }
-        let data = matches!(record.kind, RecordKind::Entry { tag } if tag == EntryTag::Data as u8);
+        let data = has_records(&record);
         let is_later = data && out.bytes == 0 && record.base_offset.0 > offset as u64;
         if is_later && !planted("later-records-returned") {
             return Ok(Stored::Removed);
@@ -82,7 +184,7 @@ mod tests {
 
     use helix_raft::{Body, Entry, Index, Term};
     use helix_wal::disk::FaultyDisk;
-    use helix_wal::{Durability, Payload, Record, WalOptions};
+    use helix_wal::{Durability, Payload, WalOptions};
 
     use super::*;
     use crate::entry::{self, Command};
@@ -114,9 +216,9 @@ mod tests {
         };
         let bytes_at = |offset| {
             let wanted = Wanted { group: GroupId(1), offset, end: 2, max_bytes: 1 << 20 };
-            match read(&wal, wanted, true).unwrap() {
+            match read_log(&wal, wanted, true).unwrap() {
                 Stored::Records(slice) => Some(slice.bytes),
-                Stored::Removed => None,
+                Stored::Removed | Stored::Hidden => None,
             }
         };
         append(record(0));

@@ -275,6 +275,14 @@ fn repair_messages() -> Vec<RepairMessage> {
     vec![
         RepairMessage::Ask { id: 7, group: GroupId(5), first: Index(5), last: Index(7) },
         RepairMessage::Answer { id: 7, entries },
+        RepairMessage::AskRecords {
+            id: 7,
+            wanted: repair::WantedRecords { group: GroupId(5), from: 5, end: 9, last_epoch: 2 },
+        },
+        RepairMessage::Records {
+            id: 7,
+            part: Some(repair::HeadPart { gone: 1, through: 9, stamp: 3, batches: "batches".into() }),
+        },
     ]
 }
 

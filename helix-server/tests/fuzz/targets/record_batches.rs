@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use helix_server::config::{StoredCompression, TimestampRule};
 use helix_server::partition::batch::{
-    BatchHeader, Compression, NO_TIMESTAMP, ProduceRules, ValidBatch, first_at_or_after,
-    record_of_max_timestamp, validate_produce,
+    BatchError, BatchHeader, Compression, NO_TIMESTAMP, ProduceRules, ValidBatch, first_at_or_after,
+    record_of_max_timestamp, thin, validate_produce,
 };
 
 use super::batches::{self, NOW_MS};
@@ -123,6 +123,23 @@ fn search(batch: &Bytes) {
         let _ = record_of_max_timestamp(batch);
         let _ = first_at_or_after(batch, NOW_MS + 1, 0);
     });
+    compact(batch);
+}
+
+/// If the records of a batch can be read, so can every second one after the others are removed.
+fn compact(batch: &Bytes) {
+    let offsets = |batch: &[u8]| {
+        let mut offsets = Vec::new();
+        let read = thin::for_each_record::<BatchError>(batch, |record| {
+            offsets.push(record.offset);
+            Ok(())
+        });
+        read.map(|()| offsets)
+    };
+    let kept: Vec<i64> = offsets(batch).unwrap_or_default().into_iter().step_by(2).collect();
+    if let Ok(thinned) = thin::thin(batch, &kept) {
+        assert_eq!(offsets(&thinned), Ok(kept));
+    }
 }
 
 /// Every example in every mode. All of them are valid.

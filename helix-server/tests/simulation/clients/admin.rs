@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use helix_server::watch;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
@@ -26,7 +26,22 @@ const ELECT_VERSION: i16 = 2;
 
 /// Creates a topic, and returns once it certainly exists.
 pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, topic: &str, partitions: i32, replicas: i16) {
+    create_with(nodes, ledger, topic, (partitions, replicas), &[]).await;
+}
+
+/// The same with configurations.
+pub(crate) async fn create_with(
+    nodes: &Nodes,
+    ledger: &Ledger,
+    topic: &str,
+    (partitions, replicas): (i32, i16),
+    configs: &[(&'static str, &'static str)],
+) {
+    let config = |&(name, value): &(&'static str, &'static str)| {
+        CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
+    };
     let creatable = CreatableTopic::default()
+        .with_configs(configs.iter().map(config).collect())
         .with_name(topic_name(topic))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);

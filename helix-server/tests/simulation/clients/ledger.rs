@@ -75,6 +75,11 @@ impl Ledger {
         }
     }
 
+    /// The Raft group of a partition that exists.
+    pub(crate) fn group(&self, partition: &Partition) -> GroupId {
+        self.groups.lock()[partition]
+    }
+
     /// The first offset of the partition that unclean recoveries have taken. Later offsets are not checked
     /// any more.
     fn lost_from(&self, partition: &Partition) -> Option<i64> {

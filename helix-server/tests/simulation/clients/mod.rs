@@ -8,6 +8,7 @@ pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod call;
 mod fetch_session;
+pub(crate) mod keyed;
 pub(crate) mod ledger;
 pub(crate) mod member;
 pub(crate) mod message;

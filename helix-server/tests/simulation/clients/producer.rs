@@ -242,6 +242,11 @@ fn request(partition: &Partition, records: Bytes) -> ProduceRequest {
 /// Sends one message that belongs to no lane. Returns the error code of the response, if one arrives.
 pub(crate) async fn write_plain(connection: &Connection, partition: &Partition) -> Option<i16> {
     let records = message::batch(MessageId { lane: u32::MAX, number: 0 }, 1, 2000, NOT_IDEMPOTENT, -1);
+    write(connection, partition, records).await
+}
+
+/// The same with any batch.
+pub(crate) async fn write(connection: &Connection, partition: &Partition, records: Bytes) -> Option<i16> {
     let request = request(partition, records);
     let response: ProduceResponse = connection.ask(ApiKey::Produce, PRODUCE_VERSION, &request).await?;
     Some(response.responses.first()?.partition_responses.first()?.error_code)

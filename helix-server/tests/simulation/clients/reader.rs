@@ -128,7 +128,7 @@ impl Reader {
                 true
             }
             Some(ResponseError::OffsetOutOfRange) => {
-                let log_start = self.list_offset(&connection, EARLIEST).await;
+                let log_start = log_start(&connection, &self.partition).await;
                 self.out_of_range(&data, log_start);
                 false
             }
@@ -144,7 +144,7 @@ impl Reader {
     /// No node may report an end before a record that was acknowledged earlier, not even after a pause.
     async fn check_end(&self, connection: &Connection) {
         let known = self.ledger.end(&self.partition);
-        let end = self.list_offset(connection, LATEST).await;
+        let end = list_offset(connection, &self.partition, LATEST).await;
         if let Some(end) = end.filter(|end| *end < known && !self.ledger.has_lost(&self.partition)) {
             self.ledger
                 .report_violation(format!("{:?}: the end goes back from {known} to {end}", self.partition));
@@ -197,20 +197,6 @@ impl Reader {
         }
     }
 
-    async fn list_offset(&self, connection: &Connection, timestamp: i64) -> Option<i64> {
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(self.partition.number)
-            .with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default()
-            .with_name(topic_name(&self.partition.topic))
-            .with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-        let response: ListOffsetsResponse =
-            connection.ask(ApiKey::ListOffsets, LIST_VERSION, &request).await?;
-        let partition = response.topics.first()?.partitions.first()?;
-        (partition.error_code == 0).then_some(partition.offset)
-    }
-
     /// Retention may have removed the next records. Otherwise the log never ends before a record that was
     /// read.
     fn out_of_range(&mut self, data: &PartitionData, log_start: Option<i64>) {
@@ -253,4 +239,18 @@ pub(crate) fn request(partition: &Partition, offset: i64, max_bytes: i32) -> Fet
         .with_session_epoch(-1)
         .with_rack_id(StrBytes::from_static_str("near"))
         .with_topics(vec![topic])
+}
+
+/// The first offset of a partition, according to its leader.
+pub(crate) async fn log_start(leader: &Connection, of: &Partition) -> Option<i64> {
+    list_offset(leader, of, EARLIEST).await
+}
+
+async fn list_offset(connection: &Connection, of: &Partition, timestamp: i64) -> Option<i64> {
+    let partition = ListOffsetsPartition::default().with_partition_index(of.number).with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default().with_name(topic_name(&of.topic)).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_topics(vec![topic]);
+    let response: ListOffsetsResponse = connection.ask(ApiKey::ListOffsets, LIST_VERSION, &request).await?;
+    let partition = response.topics.first()?.partitions.first()?;
+    (partition.error_code == 0).then_some(partition.offset)
 }

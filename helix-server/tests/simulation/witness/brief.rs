@@ -22,6 +22,8 @@ pub(super) fn mark(event: &Event<'_>) -> [u64; 3] {
         Event::VoteStored(HardState { term, vote }) => [14, term.0, vote.map_or(0, |vote| vote.0)],
         Event::Committed { through, .. } => [15, through.0, 0],
         Event::Sorted => [17, 0, 0],
+        Event::HeadChanged { .. } => [18, 0, 0],
+        Event::HeadIncomplete => [19, 0, 0],
         Event::InstallingSnapshot { index, term } => [16, index.0, term.0],
     }
 }

@@ -19,12 +19,13 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use helix_raft::{
     Body, Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, ReplicaId, Role, Term,
     is_takeover_between,
 };
 use helix_server::controller::commands::METADATA_GROUP;
-use helix_server::entry::Command;
+use helix_server::entry::{Command, EntryTag};
 use helix_server::env::{Event, Observer};
 use helix_wal::disk::Crash;
 use parking_lot::Mutex;
@@ -117,6 +118,8 @@ struct Inner {
     /// For each process that serves clients, the first group that was created after its start.
     young_from: BTreeMap<Place, GroupId>,
     lasting: BTreeSet<GroupId>,
+    /// The committed batches of compacted topics.
+    payloads: BTreeMap<GroupId, Vec<Bytes>>,
     /// Nodes with bad disks: their replicas may give up.
     may_fail: BTreeSet<Place>,
     /// Nodes that run an earlier release.
@@ -168,6 +171,7 @@ impl Witness {
             leaders: HashMap::new(),
             young_from: BTreeMap::new(),
             lasting: BTreeSet::new(),
+            payloads: BTreeMap::new(),
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
             seen: Seen::default(),
@@ -207,6 +211,15 @@ impl Witness {
     /// The topic of this group is never deleted.
     pub(crate) fn note_lasting(&self, group: GroupId) {
         self.inner.lock().lasting.insert(group);
+    }
+
+    /// From now on, keeps the batches that a group commits.
+    pub(crate) fn keep_payloads(&self, group: GroupId) {
+        self.inner.lock().payloads.entry(group).or_default();
+    }
+
+    pub(crate) fn payloads(&self, group: GroupId) -> Vec<Bytes> {
+        self.inner.lock().payloads[&group].clone()
     }
 
     pub(crate) fn seen(&self) -> Seen {
@@ -397,6 +410,10 @@ impl Inner {
             }
             Event::Serving { .. } => {}
             Event::Sorted => self.seen.reach(Path::Sorted),
+            Event::HeadChanged { is_filled, loses_tombstones } => {
+                self.on_head_changed(is_filled, loses_tombstones)
+            }
+            Event::HeadIncomplete => self.on_head_incomplete(place, group),
             Event::UncleanRecovery => self.on_unclean(place, group),
             Event::Verified => self.on_sound(place, group),
             // The log is being deleted. Until that is durable, it may come back.
@@ -425,6 +442,22 @@ impl Inner {
                 self.replicas.remove(&(place, group));
                 self.votes.forget(place, group);
             }
+        }
+    }
+
+    fn on_head_changed(&mut self, is_filled: bool, loses_tombstones: bool) {
+        self.seen.reach(if is_filled { Path::HeadFilled } else { Path::Compacted });
+        if loses_tombstones && !is_filled {
+            self.seen.reach(Path::TombstonesRemoved);
+        }
+    }
+
+    fn on_head_incomplete(&mut self, place: Place, group: GroupId) {
+        if self.replicas.get(&(place, group)).is_some_and(|replica| !replica.damaged) {
+            self.report_violation(format!(
+                "node {}, group {group}: its snapshot names a missing piece",
+                place + 1
+            ));
         }
     }
 
@@ -622,6 +655,9 @@ impl Inner {
         body: &Body<Command>,
     ) {
         self.seen.reach(Path::Commit);
+        if let (Some(payloads), Body::Data(command)) = (self.payloads.get_mut(&group), body) {
+            payloads.extend((command.tag == EntryTag::Data).then(|| command.payload.to_bytes()));
+        }
         if !self.holdings.knows(group, index, term) {
             self.report_violation(format!(
                 "node {}, group {group}: {index} of {term} is applied, but was never appended",

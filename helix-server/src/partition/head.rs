@@ -1,0 +1,226 @@
+//! The head of a compacted partition: the records that survive from before the start of its Raft log. Pure.
+//!
+//! Each replica has its own. Between two heads a record may be missing, but never different.
+
+use serde::{Deserialize, Serialize};
+
+/// The ids of partitions end here.
+const FIRST_PIECE: u64 = 1 << 62;
+/// A tombstone may stay this share of `delete.retention.ms` longer, so that few passes have to be remembered.
+const RETENTION_PARTS: i64 = 16;
+
+/// Names the WAL group of a piece.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct PieceId(u64);
+
+impl PieceId {
+    /// Random ids need no counter that outlives the process. The WAL refuses one that is in use.
+    pub(crate) const fn random(bits: u64) -> Self {
+        Self(FIRST_PIECE | bits >> 2)
+    }
+
+    /// The piece that a WAL group is, if it is one.
+    pub(crate) fn of(group: helix_wal::GroupId) -> Option<Self> {
+        (group.0 >= FIRST_PIECE).then_some(Self(group.0))
+    }
+
+    pub(crate) const fn group(self) -> helix_wal::GroupId {
+        helix_wal::GroupId(self.0)
+    }
+}
+
+/// A part of a head. It has the surviving records from the end of the piece before it up to its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Piece {
+    pub(crate) id: PieceId,
+    pub(crate) end: i64,
+    /// Its size in the WAL. A piece with another size has lost pages.
+    pub(crate) bytes: u64,
+}
+
+/// Since this time, each key occurs only once below this offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Cleaned {
+    end: i64,
+    at_ms: i64,
+}
+
+/// What passes have done to a head, here or on the replicas that it was filled from.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// Tombstones below this offset may have been removed.
+    pub(crate) gone: i64,
+    /// Records up to this offset may have superseded records of the head.
+    pub(crate) through: i64,
+    /// A random number that changes whenever tombstones may go.
+    pub(crate) stamp: u64,
+    /// As of the last complete pass.
+    pub(crate) first_tombstone: Option<i64>,
+    /// The ends of complete passes, oldest first.
+    cleaned: Vec<Cleaned>,
+}
+
+impl Progress {
+    /// Below this offset each key occurs only once.
+    pub(crate) fn clean_end(&self) -> i64 {
+        self.cleaned.last().map_or(0, |cleaned| cleaned.end)
+    }
+
+    fn expired(&self, now_ms: i64, retention_ms: i64) -> &[Cleaned] {
+        let is_expired = |cleaned: &&Cleaned| cleaned.at_ms.saturating_add(retention_ms) <= now_ms;
+        &self.cleaned[..self.cleaned.iter().take_while(is_expired).count()]
+    }
+
+    /// Tombstones below this offset may go: nobody has read an older value of their keys for `retention_ms`.
+    pub(crate) fn expired_end(&self, now_ms: i64, retention_ms: i64) -> i64 {
+        self.expired(now_ms, retention_ms).last().map_or(0, |cleaned| cleaned.end)
+    }
+
+    /// A pass up to `end` is complete, and readers see its result.
+    pub(crate) fn note_cleaned(&mut self, end: i64, now_ms: i64, retention_ms: i64) {
+        if end <= self.clean_end() {
+            return;
+        }
+        self.cleaned.drain(..self.expired(now_ms, retention_ms).len().saturating_sub(1));
+        if let [.., before, _] = self.cleaned[..]
+            && now_ms.saturating_sub(before.at_ms) < retention_ms / RETENTION_PARTS
+        {
+            self.cleaned.pop();
+        }
+        self.cleaned.push(Cleaned { end, at_ms: now_ms });
+    }
+
+    /// What still holds if the records from `offset` on are replaced by those of another replica.
+    pub(crate) fn below(&self, offset: i64) -> Self {
+        if offset == 0 {
+            return Self::default();
+        }
+        let cleaned = self.cleaned.iter().copied().filter(|cleaned| cleaned.end <= offset).collect();
+        Self { cleaned, ..self.clone() }
+    }
+}
+
+/// The head of a replica. Only its snapshot names it. The default is none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Head {
+    pub(crate) pieces: Vec<Piece>,
+    /// The offset at which the log begins.
+    pub(crate) end: i64,
+    pub(crate) progress: Progress,
+    /// Counts the changes since the replica was opened, except those of retention.
+    #[serde(skip)]
+    pub(crate) version: u64,
+}
+
+/// New pieces in place of the records from `from` up to `to`. Both are ends of pieces or of log entries.
+#[derive(Debug)]
+pub(crate) struct HeadChange {
+    /// The version of the head on which it builds.
+    pub(crate) version: u64,
+    pub(crate) from: i64,
+    pub(crate) to: i64,
+    pub(crate) pieces: Vec<Piece>,
+    pub(crate) progress: Progress,
+}
+
+impl Head {
+    /// A head up to `end` whose snapshot is unreadable. It reads like one that is damaged throughout.
+    pub(crate) fn lost(end: i64) -> Self {
+        Self { pieces: vec![Piece { id: PieceId(FIRST_PIECE), end, bytes: 0 }], end, ..Self::default() }
+    }
+
+    pub(crate) const fn exists(&self) -> bool {
+        self.end > 0
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.pieces.iter().map(|piece| piece.bytes).sum()
+    }
+
+    /// The number of the first piece that ends above `offset`.
+    pub(crate) fn piece_at(&self, offset: i64) -> usize {
+        self.pieces.partition_point(|piece| piece.end <= offset)
+    }
+
+    pub(crate) fn pieces_from(&self, offset: i64) -> &[Piece] {
+        &self.pieces[self.piece_at(offset)..]
+    }
+
+    /// Without the pieces that clients can no longer read.
+    pub(crate) fn starting_at(&self, log_start: i64) -> Self {
+        if self.end <= log_start {
+            return Self { version: self.version, ..Self::default() };
+        }
+        Self { pieces: self.pieces_from(log_start).to_vec(), progress: self.progress.clone(), ..*self }
+    }
+
+    /// No head, in place of this one.
+    pub(crate) fn discarded(&self) -> Self {
+        Self { version: self.version + 1, ..Self::default() }
+    }
+
+    /// The head after a change; `None` if another change has come first.
+    pub(crate) fn after(&self, change: &HeadChange) -> Option<Self> {
+        let pieces =
+            [&self.pieces[..self.piece_at(change.from)], &change.pieces, self.pieces_from(change.to)];
+        (change.version == self.version).then(|| Self {
+            pieces: pieces.concat(),
+            end: self.end.max(change.to),
+            progress: change.progress.clone(),
+            version: self.version + 1,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pieces(ends: &[i64]) -> Vec<Piece> {
+        ends.iter().map(|&end| Piece { id: PieceId::random(end as u64 * 4), end, bytes: 1 }).collect()
+    }
+
+    #[test]
+    fn a_change_replaces_its_range_whatever_retention_has_done_meanwhile() {
+        let head = Head { pieces: pieces(&[10, 20, 30, 40]), end: 45, ..Head::default() };
+        let change = |from, to, ends: &[i64]| HeadChange {
+            version: 0,
+            from,
+            to,
+            pieces: pieces(ends),
+            progress: Progress::default(),
+        };
+        let after = |head: &Head, change| head.after(&change).map(|head| (head.pieces, head.end));
+        assert_eq!(after(&head, change(10, 30, &[25])), Some((pieces(&[10, 25, 40]), 45)));
+        assert_eq!(after(&head, change(30, 60, &[])), Some((pieces(&[10, 20, 30]), 60)));
+        assert_eq!(after(&head.starting_at(20), change(10, 30, &[25])), Some((pieces(&[25, 40]), 45)));
+        assert_eq!(after(&head.discarded(), change(10, 30, &[25])), None);
+        assert!(head.starting_at(44).exists() && !head.starting_at(45).exists());
+    }
+
+    #[test]
+    fn tombstones_keep_their_age_through_any_number_of_passes() {
+        const RETENTION_MS: i64 = 1600;
+        let mut progress = Progress::default();
+        // One pass every millisecond, up to the offset with the same number.
+        for now_ms in 1..10_000 {
+            progress.note_cleaned(now_ms, now_ms, RETENTION_MS);
+            let age_ms = now_ms - progress.expired_end(now_ms, RETENTION_MS);
+            assert!(
+                (RETENTION_MS.min(now_ms)..=RETENTION_MS + 100).contains(&age_ms),
+                "{age_ms} at {now_ms}"
+            );
+            assert!(progress.cleaned.len() < 40);
+        }
+    }
+
+    #[test]
+    fn records_from_another_replica_count_as_not_cleaned() {
+        let mut progress = Progress { gone: 5, through: 30, ..Progress::default() };
+        progress.note_cleaned(10, 0, 0);
+        progress.note_cleaned(30, 1, 0);
+        let kept = progress.below(20);
+        assert_eq!((kept.clean_end(), kept.expired_end(9, 0), kept.gone, kept.through), (10, 10, 5, 30));
+        assert_eq!(progress.below(0), Progress::default());
+    }
+}

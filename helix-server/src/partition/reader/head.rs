@@ -1,0 +1,49 @@
+//! How readers reach the head of a compacted partition and its pieces.
+
+use std::sync::Arc;
+
+use helix_raft::Index;
+use helix_wal::{GroupId, LogIndex, ReadError, Wal};
+
+use crate::entry::ToWal;
+use crate::partition::head::{Head, Piece};
+use crate::partition::view::PartitionView;
+
+/// The index under which damage in a head is reported. No entry has it.
+pub(crate) const HEAD_INDEX: Index = Index::ZERO;
+
+/// Reads with the current head, and again if that changes meanwhile: its pieces, or the log after it, may be gone.
+pub(super) fn with_head<T>(view: &PartitionView, read: impl Fn(&Head) -> T) -> T {
+    loop {
+        let head = view.head();
+        let result = read(&head);
+        if Arc::ptr_eq(&head, &view.head()) {
+            return result;
+        }
+    }
+}
+
+/// Whether the WAL has all pages of a piece. Reads none of them.
+pub(crate) fn is_complete(wal: &Wal, piece: &Piece) -> bool {
+    wal.bounds(piece.id.group()).is_some_and(|bounds| bounds.bytes == piece.bytes)
+}
+
+/// Whether all pages of a piece are readable. Reads all of them.
+pub(crate) fn is_sound(wal: &Wal, piece: &Piece) -> Result<bool, ReadError> {
+    Ok(is_complete(wal, piece) && wal.find_damage(piece.id.group(), LogIndex(1))?.is_empty())
+}
+
+/// Reads from the WAL group of a piece. Its damage becomes that of the partition's head.
+pub(super) fn in_piece<T>(
+    wal: &Wal,
+    view: &PartitionView,
+    piece: &Piece,
+    read: impl FnOnce(GroupId) -> Result<T, ReadError>,
+) -> Result<T, ReadError> {
+    match is_complete(wal, piece).then(|| read(piece.id.group())) {
+        None | Some(Err(ReadError::Damaged { .. } | ReadError::UnknownGroup(_))) => {
+            Err(ReadError::Damaged { group: view.group.to_wal(), index: HEAD_INDEX.to_wal() })
+        }
+        Some(result) => result,
+    }
+}

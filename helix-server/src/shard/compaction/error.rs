@@ -1,0 +1,22 @@
+//! Why a pass or a fill has ended early.
+
+use helix_wal::{ImportError, ReadError};
+use thiserror::Error;
+
+use crate::partition::batch::BatchError;
+
+/// What was handed to the shard before stays valid.
+#[derive(Debug, Error)]
+pub(super) enum CompactionError {
+    /// Retention, a snapshot or the end of the process has come first. Nothing is wrong.
+    #[error("the log has changed meanwhile")]
+    Overtaken,
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Write(#[from] ImportError),
+    #[error("a batch cannot be decoded; delete the records up to it: {0}")]
+    Batch(#[from] BatchError),
+    #[error("no reachable replica has the records")]
+    NoSource,
+}

@@ -1,0 +1,18 @@
+//! Compaction: each replica turns the old part of its log into a head with the newest record of each key.
+//!
+//! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and runs a
+//! `pass` over it. A replica that lacks a head, or has a damaged one, gets a `fill` from a `source`. Both write
+//! pieces (`piece_writer`) and hand them to the shard, which alone changes heads (`shard/head.rs`).
+
+mod allow;
+mod due;
+mod error;
+pub(crate) mod fill;
+pub(crate) mod parts;
+mod pass;
+mod piece_writer;
+mod select;
+mod sorter;
+mod source;
+mod sweep;
+pub(crate) mod worker;

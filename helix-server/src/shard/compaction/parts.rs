@@ -1,0 +1,51 @@
+//! What passes and fills need from the rest of the node.
+
+use std::sync::Arc;
+
+use helix_wal::Wal;
+
+use super::error::CompactionError;
+use crate::config::compaction::CleanerConfig;
+use crate::env::Env;
+use crate::partition::reader::limits;
+use crate::partition::table::PartitionTable;
+use crate::shard::Shards;
+use crate::shard::entries::delete_pieces;
+use crate::shard::mailbox::{HeadCause, NewHead};
+
+/// The parts of the node, and its settings.
+#[derive(Clone)]
+pub(crate) struct CompactionParts {
+    pub(crate) env: Env,
+    pub(crate) wal: Wal,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) shards: Shards,
+    pub(crate) config: CleanerConfig,
+    /// The memory for the keys of a pass.
+    pub(crate) key_bytes: usize,
+}
+
+impl CompactionParts {
+    /// Lends `state` to a blocking thread for one step. After an error it is dropped there, with its files.
+    pub(super) async fn step<S: Send + 'static, T: Send + 'static>(
+        &self,
+        mut state: S,
+        step: impl FnOnce(&mut S) -> Result<T, CompactionError> + Send + 'static,
+    ) -> Result<(S, T), CompactionError> {
+        let stepped = self.env.spawn_blocking(move || step(&mut state).map(|result| (state, result)));
+        stepped.await.map_err(|_| CompactionError::Overtaken)?
+    }
+
+    /// Has the shard change a head. If it refuses, the new pieces are deleted.
+    pub(super) async fn hand_over(&self, new: NewHead) -> Result<(), CompactionError> {
+        let (wal, group, to) = (self.wal.clone(), new.view.group, new.change.to);
+        let first_kept = if !matches!(new.cause, HeadCause::Install(_)) && to > new.view.head().end {
+            let found = self.step((), move |()| Ok(limits::first_kept(&wal, group, to)?)).await;
+            let delete = |_: &_| delete_pieces(&self.wal, new.change.pieces.iter().map(|piece| piece.id));
+            found.inspect_err(delete)?.1
+        } else {
+            None
+        };
+        if self.shards.change_head(new, first_kept).await { Ok(()) } else { Err(CompactionError::Overtaken) }
+    }
+}

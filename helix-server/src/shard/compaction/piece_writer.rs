@@ -1,0 +1,113 @@
+//! Writes batches as the pages of new pieces. All calls may block on the disk.
+
+use std::ops::Range;
+
+use helix_wal::{Import, ImportedEntry, Offset, Payload, Wal};
+
+use super::error::CompactionError;
+use super::parts::CompactionParts;
+use crate::config::compaction::CleanerConfig;
+use crate::entry::EntryTag;
+use crate::env::Env;
+use crate::partition::batch::BatchHeader;
+use crate::partition::head::{Piece, PieceId};
+use crate::shard::entries::delete_pieces;
+
+/// Dropping it deletes the pieces that were not taken.
+pub(super) struct PieceWriter {
+    wal: Wal,
+    env: Env,
+    config: CleanerConfig,
+    page: Vec<u8>,
+    page_offsets: Range<i64>,
+    page_newest_ms: i64,
+    import: Option<(PieceId, Import)>,
+    pieces: Vec<Piece>,
+    bytes: u64,
+}
+
+impl PieceWriter {
+    pub(super) fn new(parts: &CompactionParts) -> Self {
+        Self {
+            wal: parts.wal.clone(),
+            env: parts.env.clone(),
+            config: parts.config,
+            page: Vec::new(),
+            page_offsets: 0..0,
+            page_newest_ms: 0,
+            import: None,
+            pieces: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    /// The bytes added since the last piece was ended by the caller.
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds a batch after the others. Retention and searches take `newest_ms` for its time.
+    pub(super) fn add(&mut self, batch: &[u8], newest_ms: i64) -> Result<(), CompactionError> {
+        let header = BatchHeader::parse(batch)?;
+        let is_too_far = u32::try_from(header.next_offset() - self.page_offsets.start).is_err();
+        if is_too_far || self.page.len() + batch.len() > self.config.page_bytes {
+            self.write_page()?;
+        }
+        if self.page.is_empty() {
+            (self.page_offsets.start, self.page_newest_ms) = (header.base_offset, 0);
+        }
+        self.page.extend_from_slice(batch);
+        self.page_offsets.end = header.next_offset();
+        self.page_newest_ms = self.page_newest_ms.max(newest_ms);
+        self.bytes += batch.len() as u64;
+        Ok(())
+    }
+
+    fn write_page(&mut self) -> Result<(), CompactionError> {
+        if self.page.is_empty() {
+            return Ok(());
+        }
+        let (_, import) = match &mut self.import {
+            Some(import) => import,
+            None => {
+                let id = PieceId::random(self.env.random_u64());
+                self.import.insert((id, self.wal.import(id.group(), 2 * self.config.piece_bytes)?))
+            }
+        };
+        import.add(ImportedEntry {
+            tag: EntryTag::Data.as_u8(),
+            base_offset: Offset(self.page_offsets.start as u64),
+            offset_count: (self.page_offsets.end - self.page_offsets.start) as u32,
+            max_timestamp_ms: self.page_newest_ms,
+            payload: Payload::from_chunks(vec![std::mem::take(&mut self.page).into()]),
+        })?;
+        if import.is_full() { self.finish_import() } else { Ok(()) }
+    }
+
+    fn finish_import(&mut self) -> Result<(), CompactionError> {
+        if let Some((id, import)) = self.import.take() {
+            let bounds = import.finish()?;
+            self.pieces.push(Piece { id, end: bounds.next_offset.0 as i64, bytes: bounds.bytes });
+        }
+        Ok(())
+    }
+
+    /// Makes everything durable. The next batch begins another piece.
+    pub(super) fn end_piece(&mut self) -> Result<(), CompactionError> {
+        self.bytes = 0;
+        self.write_page()?;
+        self.finish_import()
+    }
+
+    /// Ends the piece and returns all of them. The caller must hand them to the shard.
+    pub(super) fn take_pieces(&mut self) -> Result<Vec<Piece>, CompactionError> {
+        self.end_piece()?;
+        Ok(std::mem::take(&mut self.pieces))
+    }
+}
+
+impl Drop for PieceWriter {
+    fn drop(&mut self) {
+        delete_pieces(&self.wal, self.pieces.iter().map(|piece| piece.id));
+    }
+}

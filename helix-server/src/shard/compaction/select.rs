@@ -1,0 +1,141 @@
+//! The first half of a pass: finds the records that survive. It writes nothing but temporary files.
+//!
+//! Sorting all records by the hash of their key brings the newest of each key to light; sorting those by offset
+//! gives the order in which the second half meets them.
+
+use helix_raft::planted;
+use helix_wal::Wal;
+use siphasher::sip128::SipHasher13;
+
+use super::due::PassPlan;
+use super::error::CompactionError;
+use super::parts::CompactionParts;
+use super::sorter::{Sorted, Sorter};
+use crate::partition::batch::thin::{StoredRecord, for_each_record};
+use crate::partition::reader::records::{self, Wanted};
+use crate::partition::slices;
+
+/// A record takes three numbers among the keys, and one among the survivors.
+const RECORD_BYTES: usize = 4 * size_of::<u64>();
+
+/// How many records a piece has, and how many of them survive.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Count {
+    pub(super) records: u64,
+    pub(super) survivors: u64,
+}
+
+/// The records that survive a pass.
+pub(super) struct Survivors {
+    pub(super) offsets: Sorted<1>,
+    /// For each piece of the head, and then for the log.
+    pub(super) counts: Vec<Count>,
+    pub(super) first_tombstone: Option<i64>,
+    /// The offset after the last tombstone that goes; 0 if none does.
+    pub(super) gone: i64,
+}
+
+/// A selection in progress.
+pub(super) struct Selection {
+    wal: Wal,
+    plan: PassPlan,
+    step_bytes: usize,
+    /// 128 bits with a secret key, so that neither chance nor a client makes two keys collide.
+    hasher: SipHasher13,
+    /// The next offset to read.
+    position: i64,
+    /// The hash of each key, then its offset, doubled, plus 1 for a tombstone.
+    keys: Sorter<3>,
+    newest: Option<Sorted<3>>,
+    survivors: Sorter<1>,
+    counts: Vec<Count>,
+    first_tombstone: Option<i64>,
+    gone: i64,
+}
+
+impl Selection {
+    pub(super) fn new(parts: &CompactionParts, plan: PassPlan) -> Self {
+        let capacity = (parts.key_bytes / RECORD_BYTES).min((plan.end - plan.start) as usize);
+        Self {
+            wal: parts.wal.clone(),
+            step_bytes: parts.config.step_bytes(),
+            hasher: SipHasher13::new_with_keys(parts.env.random_u64(), parts.env.random_u64()),
+            position: plan.start,
+            keys: Sorter::new(&parts.wal, capacity),
+            newest: None,
+            survivors: Sorter::new(&parts.wal, capacity),
+            counts: vec![Count::default(); plan.head.pieces.len() + 1],
+            first_tombstone: None,
+            gone: 0,
+            plan,
+        }
+    }
+
+    /// Does a bounded amount of work. Blocks on the disk.
+    pub(super) fn step(&mut self) -> Result<Option<Survivors>, CompactionError> {
+        if self.position < self.plan.end {
+            self.read_keys()?;
+            return Ok(None);
+        }
+        let mut newest = self.newest.take().map_or_else(|| self.keys.finish(), Ok)?;
+        for _ in 0..self.step_bytes.div_ceil(RECORD_BYTES) {
+            let Some([.., record]) = newest.next()? else {
+                let Self { first_tombstone, gone, .. } = *self;
+                let (offsets, counts) = (self.survivors.finish()?, std::mem::take(&mut self.counts));
+                return Ok(Some(Survivors { offsets, counts, first_tombstone, gone }));
+            };
+            self.judge((record / 2) as i64, record % 2 == 1)?;
+        }
+        self.newest = Some(newest);
+        Ok(None)
+    }
+
+    fn read_keys(&mut self) -> Result<(), CompactionError> {
+        let PassPlan { view, head, end, .. } = &self.plan;
+        let wanted =
+            Wanted { group: view.group, offset: self.position, end: *end, max_bytes: self.step_bytes };
+        let (entries, next) =
+            records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
+        let piece = head.piece_at(self.position);
+        for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
+            for_each_record(&batch, |record| self.note(piece, record))?;
+        }
+        self.position = next;
+        Ok(())
+    }
+
+    fn note(&mut self, piece: usize, record: StoredRecord<'_>) -> Result<(), CompactionError> {
+        if record.offset < self.plan.start {
+            return Ok(());
+        }
+        self.counts[piece].records += 1;
+        match record.key {
+            Some(key) => {
+                let (high, low) = self.hasher.hash(key).as_u64();
+                Ok(self.keys.push([high, low, record.offset as u64 * 2 + u64::from(record.is_tombstone)])?)
+            }
+            None if self.is_last(record.offset) => self.judge(record.offset, false),
+            // As in Kafka. It is from before the topic was compacted.
+            None => Ok(()),
+        }
+    }
+
+    /// The last record always stays: clients wait for the end of a partition, and only a record gets them there.
+    const fn is_last(&self, offset: i64) -> bool {
+        offset == self.plan.end - 1
+    }
+
+    /// Decides on the newest record of a key.
+    fn judge(&mut self, offset: i64, is_tombstone: bool) -> Result<(), CompactionError> {
+        let is_expired = offset < self.plan.expired_end || planted("tombstone-at-once");
+        if is_tombstone && is_expired && !self.is_last(offset) {
+            self.gone = self.gone.max(offset + 1);
+            return Ok(());
+        }
+        if is_tombstone {
+            self.first_tombstone = Some(self.first_tombstone.map_or(offset, |first| first.min(offset)));
+        }
+        self.counts[self.plan.head.piece_at(offset)].survivors += 1;
+        Ok(self.survivors.push([offset as u64])?)
+    }
+}

@@ -1,0 +1,160 @@
+//! The second half of a pass: copies the survivors into new pieces, first those of the head, then those of the log.
+//!
+//! It goes by rising offsets, and each step of the way is a valid head: the older values of a key go no later
+//! than its tombstone. A piece in which nothing is dead stays as it is, unread.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use helix_wal::{Record, Wal};
+
+use super::due::PassPlan;
+use super::error::CompactionError;
+use super::parts::CompactionParts;
+use super::piece_writer::PieceWriter;
+use super::select::{Count, Survivors};
+use crate::partition::batch::thin::thin;
+use crate::partition::batch::{BatchHeader, Compression, record_of_max_timestamp};
+use crate::partition::head::Piece;
+use crate::partition::reader::records::{self, Wanted};
+use crate::partition::slices;
+
+/// New pieces for a range of offsets.
+pub(super) struct Swept {
+    pub(super) range: Range<i64>,
+    pub(super) pieces: Vec<Piece>,
+    /// The pass ends with it.
+    pub(super) is_last: bool,
+}
+
+/// A sweep in progress.
+pub(super) struct Sweep {
+    wal: Wal,
+    plan: PassPlan,
+    piece_bytes: u64,
+    step_bytes: usize,
+    survivors: Survivors,
+    writer: PieceWriter,
+    /// What the writer has replaces this range. It ends where a piece or an entry does.
+    range: Range<i64>,
+    /// Part of the piece after the range has been copied.
+    is_in_piece: bool,
+}
+
+impl Sweep {
+    pub(super) fn new(parts: &CompactionParts, plan: PassPlan, survivors: Survivors) -> Self {
+        Self {
+            wal: parts.wal.clone(),
+            plan,
+            piece_bytes: parts.config.piece_bytes,
+            step_bytes: parts.config.step_bytes(),
+            survivors,
+            writer: PieceWriter::new(parts),
+            range: 0..0,
+            is_in_piece: false,
+        }
+    }
+
+    /// Does a bounded amount of work. Blocks on the disk.
+    pub(super) fn step(&mut self) -> Result<Option<Swept>, CompactionError> {
+        // Retention continues meanwhile.
+        self.skip_below(self.plan.view.log_start())?;
+        let number = self.plan.head.piece_at(self.range.end);
+        if let Some(piece) = self.plan.head.pieces.get(number).copied() {
+            return self.step_in_piece(number, piece);
+        }
+        let Some(offset) = self.next_survivor(self.plan.end) else {
+            self.range.end = self.plan.end;
+            return self.cut(true);
+        };
+        self.range.end = self.copy_from(offset)?;
+        if self.writer.bytes() >= self.piece_bytes { self.cut(false) } else { Ok(None) }
+    }
+
+    fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<Swept>, CompactionError> {
+        if !self.is_in_piece {
+            let Count { records, survivors } = self.survivors.counts[number];
+            let stays = survivors == records && records > 0 && !self.is_joined(number);
+            let coming_bytes = piece.bytes * survivors / records.max(1);
+            let fits = self.writer.bytes() + coming_bytes <= self.piece_bytes;
+            if !self.range.is_empty() && (stays || !fits) {
+                return self.cut(false);
+            }
+            if stays {
+                self.skip_below(piece.end)?;
+                self.range = piece.end..piece.end;
+                return Ok(None);
+            }
+        }
+        let next = self.next_survivor(piece.end);
+        self.is_in_piece = next.is_some();
+        match next {
+            Some(offset) => self.copy_from(offset).map(|_| None),
+            None => {
+                self.range.end = piece.end;
+                Ok(None)
+            }
+        }
+    }
+
+    /// Whether a small piece is rewritten together with a neighbour, so that the number of pieces stays low.
+    fn is_joined(&self, number: usize) -> bool {
+        let (head, half_bytes) = (&self.plan.head, self.piece_bytes / 2);
+        let is_small = |piece: &Piece| piece.bytes < half_bytes;
+        let has_next = head.pieces.get(number + 1).map_or(self.plan.end > head.end, is_small);
+        is_small(&head.pieces[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
+    }
+
+    fn cut(&mut self, is_last: bool) -> Result<Option<Swept>, CompactionError> {
+        let end = self.range.end;
+        let pieces = self.writer.take_pieces()?;
+        Ok(Some(Swept { range: std::mem::replace(&mut self.range, end..end), pieces, is_last }))
+    }
+
+    fn next_survivor(&self, end: i64) -> Option<i64> {
+        self.survivors.offsets.peek().map(|[offset]| offset as i64).filter(|offset| *offset < end)
+    }
+
+    fn skip_below(&mut self, end: i64) -> Result<(), CompactionError> {
+        while self.next_survivor(end).is_some() {
+            self.survivors.offsets.next()?;
+        }
+        Ok(())
+    }
+
+    /// Copies the survivors of some pages or entries, from this one on. Returns the offset after them.
+    fn copy_from(&mut self, offset: i64) -> Result<i64, CompactionError> {
+        let PassPlan { view, head, end, .. } = &self.plan;
+        let wanted = Wanted { group: view.group, offset, end: *end, max_bytes: self.step_bytes };
+        let (entries, next) =
+            records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
+        for entry in &entries {
+            slices::batches(&entry.payload).try_for_each(|batch| self.copy(entry, batch))?;
+        }
+        // A survivor that is not there any more would be lost silently.
+        if self.next_survivor(next).is_some() { Err(CompactionError::Overtaken) } else { Ok(next) }
+    }
+
+    fn copy(&mut self, entry: &Record, batch: Bytes) -> Result<(), CompactionError> {
+        let header = BatchHeader::parse(&batch)?;
+        let mut kept = Vec::new();
+        while let Some(offset) = self.next_survivor(header.next_offset()) {
+            kept.push(offset);
+            self.survivors.offsets.next()?;
+        }
+        if kept.is_empty() {
+            return Ok(());
+        }
+        let is_whole = kept.len() == header.record_count as usize;
+        let batch = if is_whole { batch } else { thin(&batch, &kept)? };
+        // The first releases stored the largest timestamp that the producer claimed for compressed records.
+        let is_doubtful = is_whole
+            && header.base_offset >= self.plan.head.end
+            && header.compression()? != Compression::None;
+        let newest_ms = match is_doubtful {
+            true => record_of_max_timestamp(&batch)?.map_or(-1, |newest| newest.timestamp_ms),
+            false => BatchHeader::parse(&batch)?.max_timestamp_ms,
+        };
+        self.writer.add(&batch, if newest_ms >= 0 { newest_ms } else { entry.written_ms() })
+    }
+}

@@ -1,0 +1,108 @@
+//! The task that runs a node's passes, one at a time and the dirtiest partition first.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_raft::GroupId;
+use helix_wal::SpaceClass;
+use tokio::time::{Instant, MissedTickBehavior};
+use tracing::{debug, warn};
+
+use super::due::{self, Circumstances, PassPlan};
+use super::error::CompactionError;
+use super::fill::Fills;
+use super::parts::CompactionParts;
+use super::pass;
+use crate::partition::view::PartitionView;
+use crate::shard::repair::Repairs;
+
+/// The disk is short of space if producers cannot use this many pieces of it.
+const SHORT_PIECES: u64 = 8;
+/// A pass reads the whole partition, so one that fails is repeated ever more rarely, down to once in this time.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
+
+/// Compacts the replicas of this node.
+pub(crate) struct Worker {
+    parts: CompactionParts,
+    fills: Fills,
+    repairs: Repairs,
+    /// When the last pass of a partition failed, and how long the next one waits.
+    failures: BTreeMap<GroupId, (Instant, Duration)>,
+}
+
+impl Worker {
+    pub(crate) fn new(parts: CompactionParts, fills: Fills, repairs: Repairs) -> Self {
+        Self { parts, fills, repairs, failures: BTreeMap::new() }
+    }
+
+    /// Runs until the task is aborted.
+    pub(crate) async fn run(mut self) {
+        let mut clock = tokio::time::interval(self.parts.config.backoff);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            clock.tick().await;
+            self.failures.retain(|group, _| self.parts.partitions.get(*group).is_some());
+            let mut due = self.due(self.parts.partitions.all()).await;
+            due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
+            for earlier in due {
+                // The passes before it may have taken long.
+                if let Some(plan) = self.due(vec![earlier.view]).await.pop() {
+                    self.compact(plan).await;
+                }
+            }
+        }
+    }
+
+    fn is_disk_short(&self) -> bool {
+        self.parts.wal.check_space(SHORT_PIECES * self.parts.config.piece_bytes, SpaceClass::Normal).is_err()
+    }
+
+    async fn due(&self, mut views: Vec<Arc<PartitionView>>) -> Vec<PassPlan> {
+        let has_failed = |group| self.failures.get(&group).is_some_and(|(at, pause)| at.elapsed() < *pause);
+        views.retain(|view| {
+            view.compactable().is_some() && !has_failed(view.group) && !self.fills.is_wanted(view.group)
+        });
+        if views.is_empty() {
+            return Vec::new();
+        }
+        views.sort_by_key(|view| view.group);
+        let now = Circumstances {
+            now_ms: self.parts.env.unix_ms(),
+            least_log_bytes: self.parts.config.least_log_bytes,
+            is_disk_short: self.is_disk_short(),
+            is_source: false,
+        };
+        let (wal, fills, repairs) = (self.parts.wal.clone(), self.fills.clone(), self.repairs.clone());
+        let plan = move |view: Arc<PartitionView>| {
+            let plan =
+                due::plan(&wal, &view, Circumstances { is_source: fills.is_source(view.group), ..now });
+            plan.inspect_err(|error| repairs.report_failed_read(error)).ok().flatten()
+        };
+        self.parts
+            .env
+            .spawn_blocking(move || views.into_iter().filter_map(plan).collect())
+            .await
+            .unwrap_or_default()
+    }
+
+    async fn compact(&mut self, plan: PassPlan) {
+        let (group, end, begun) = (plan.view.group, plan.end, Instant::now());
+        let outcome = pass::run(&self.parts, plan, self.is_disk_short()).await;
+        let before = self.failures.remove(&group);
+        match outcome {
+            Ok(()) => debug!(%group, end, took = ?begun.elapsed(), "compacted a partition"),
+            Err(error @ CompactionError::Overtaken) => debug!(%group, %error, "a pass has ended early"),
+            Err(error) => {
+                if let CompactionError::Read(error) = &error {
+                    self.repairs.report_failed_read(error);
+                }
+                let pause =
+                    before.map_or(self.parts.config.backoff, |(_, pause)| MAX_RETRY_PAUSE.min(2 * pause));
+                warn!(%group, %error, retry_in = ?pause, "cannot compact a partition");
+                self.failures.insert(group, (Instant::now(), pause));
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The heads of a shard's replicas: changes them, and deletes the pieces that no snapshot names any more.
+//!
+//! The order is always the same. New pieces are durable first, then the snapshot, and only then do old pieces go.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use helix_raft::{GroupId, Index, Message, MessageBody};
+use helix_wal::{Offset, RecoveredGroup, Wal};
+
+use crate::entry::Command;
+use crate::env::Event;
+use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::partition::head::{Head, PieceId};
+use crate::partition::reader::head::is_complete;
+use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
+use crate::shard::compaction::fill::{Goal, Need};
+use crate::shard::core::Shard;
+use crate::shard::entries::delete_pieces;
+use crate::shard::mailbox::{HeadCause, NewHead};
+
+/// The pieces that the stored snapshot of each group names, or a later one that may be stored.
+pub(super) type NamedPieces = HashMap<GroupId, BTreeSet<PieceId>>;
+
+/// The pieces that the snapshots of recovered groups name.
+pub(super) fn named_pieces(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedPieces {
+    let heads = recovered
+        .iter()
+        .filter_map(|(group, found)| Some((*group, stored_head(found).filter(Head::exists)?)));
+    heads.map(|(group, head)| (group, head.pieces.iter().map(|piece| piece.id).collect())).collect()
+}
+
+/// Deletes the pieces that a crash has left without a snapshot, unless an unreadable snapshot may name them.
+pub(crate) fn delete_unnamed(
+    wal: &Wal,
+    mut pieces: BTreeSet<PieceId>,
+    recovered: &HashMap<GroupId, RecoveredGroup>,
+) {
+    if pieces.is_empty() {
+        return;
+    }
+    for found in recovered.values() {
+        let Some(head) = stored_head(found) else { return };
+        head.pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
+    }
+    delete_pieces(wal, pieces);
+}
+
+/// The head with which a partition is opened.
+pub(super) fn opened_head(recovered: &RecoveredGroup, state: &PartitionCheckpoint) -> Head {
+    let end = recovered.bounds.start_offset.0 as i64;
+    let has_one = state.compactable.is_some() && state.log_start < end;
+    let stored = stored_head(recovered).filter(|head| head.exists() || !has_one);
+    stored.unwrap_or_else(|| if has_one { Head::lost(end) } else { Head::default() })
+}
+
+impl Shard {
+    /// Asks for a fill if a replica that has just been opened lacks pages.
+    pub(super) fn check_head(&self, group: GroupId) {
+        let Some(view) = self.context.partitions.get(group) else { return };
+        if !view.head().pieces.iter().all(|piece| is_complete(&self.context.wal, piece)) {
+            self.context.env.show(group, &Event::HeadIncomplete);
+            self.context.fills.want(group, Need::Head);
+        }
+    }
+
+    /// No reachable node has a damaged entry. If that is because they have compacted it, they have its survivors.
+    pub(super) fn fill_over_damage(&self, group: GroupId, index: Index) {
+        let is_applied =
+            self.replicas.get(group).is_some_and(|it| it.starts_after < index && index <= it.applied());
+        if is_applied && self.context.partitions.get(group).is_some_and(|view| view.compactable().is_some()) {
+            self.context.fills.want(group, Need::Log);
+        }
+    }
+
+    /// Keeps a snapshot with a head from the Raft core until the head is here. Returns all other messages.
+    pub(super) fn hold_for_fill(&self, message: Message<Command>) -> Option<Message<Command>> {
+        let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
+            return Some(message);
+        };
+        let has_entries = self.raft.committed(group).is_none_or(|committed| snapshot.index <= committed)
+            || self.raft.term_at(group, snapshot.index) == Some(snapshot.term);
+        let is_partition = self.context.partitions.get(group).is_some();
+        let state = || {
+            let checkpoint = GroupCheckpoint::decode(&snapshot.payload.payload.to_bytes()).ok()?;
+            let state = PartitionCheckpoint::decode(&checkpoint.state, 0).ok()?;
+            (state.compactable.is_some() && state.log_start < state.next_offset).then_some(state)
+        };
+        let Some(state) = (is_partition && !has_entries).then(state).flatten() else { return Some(message) };
+        let is_installing = self.replicas.get(group).is_some_and(|it| it.starts_after > it.applied());
+        let is_outdated = self.replicas.get(group).is_some_and(|it| message.term < it.hard_state.term);
+        if !is_installing && !is_outdated {
+            let goal =
+                Goal { start: state.log_start, end: state.next_offset, epochs: Arc::new(state.epochs) };
+            self.context.fills.want(group, Need::Install(Box::new(message), goal));
+        }
+        None
+    }
+
+    /// Takes the result of a pass or a fill. If the change ends in the log, `first_kept` is the entry after it.
+    /// Returns false, and deletes the new pieces, if the replica has changed meanwhile.
+    pub(super) fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
+        let NewHead { view, change, cause } = new;
+        let group = view.group;
+        let is_current = self.context.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
+        let applied = self.replicas.get(group).map_or(Index::ZERO, |replica| replica.applied());
+        // Entries after the last applied one have no records, or they would not lie before the first kept one.
+        let start =
+            first_kept.map_or_else(Default::default, |(index, offset)| (index.prev().min(applied), offset));
+        let before = view.head();
+        let event = Event::HeadChanged {
+            is_filled: matches!(cause, HeadCause::Repair | HeadCause::Install(_)),
+            loses_tombstones: change.progress.stamp != before.progress.stamp,
+        };
+        // After an unclean recovery, a head that is of no use may even reach beyond the leader's.
+        let is_replaced = matches!(cause, HeadCause::Install(_)) && change.from == 0;
+        let base = before.starting_at(if is_replaced { i64::MAX } else { 0 });
+        let is_taken = base.after(&change).filter(|_| is_current).is_some_and(|mut head| match cause {
+            HeadCause::Install(message) => self.install_filled(*message, head),
+            HeadCause::Pass | HeadCause::Repair => self.write_start(group, start, &head),
+            HeadCause::EndOfPass => {
+                let retention_ms = view.compactable().map_or(i64::MAX, |allowed| allowed.delete_retention_ms);
+                head.progress.note_cleaned(change.to, self.context.env.unix_ms(), retention_ms);
+                self.write_start(group, start, &head)
+            }
+        });
+        if is_taken {
+            self.context.env.show(group, &event);
+        }
+        // Retention may have passed some of them, too.
+        let is_named = |id: &PieceId| self.named_pieces.get(&group).is_some_and(|named| named.contains(id));
+        delete_pieces(
+            &self.context.wal,
+            change.pieces.iter().map(|piece| piece.id).filter(|id| !is_named(id)),
+        );
+        is_taken
+    }
+
+    /// Gives the Raft core the snapshot whose head is here now. Returns whether it has accepted it.
+    fn install_filled(&mut self, message: Message<Command>, head: Head) -> bool {
+        let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
+            return false;
+        };
+        let Some(replica) = self.replicas.get_mut(group) else { return false };
+        replica.filled = Some((snapshot.index, head));
+        self.raft.step(message);
+        self.process_ready();
+        self.replicas.get_mut(group).is_some_and(|replica| replica.filled.take().is_none())
+    }
+
+    /// The head that goes with a snapshot from the leader at `index`.
+    pub(super) fn head_to_install(&mut self, group: GroupId, index: Index) -> Head {
+        let filled =
+            self.replicas.get_mut(group).and_then(|replica| replica.filled.take_if(|(at, _)| *at == index));
+        let none = || self.context.partitions.get(group).map(|view| view.head().discarded());
+        filled.map(|(_, head)| head).or_else(none).unwrap_or_default()
+    }
+
+    /// A snapshot with this head is about to be written. Returns the pieces that can go once it is durable.
+    pub(super) fn name_pieces(&mut self, group: GroupId, head: &Head) -> Vec<PieceId> {
+        let now: BTreeSet<PieceId> = head.pieces.iter().map(|piece| piece.id).collect();
+        if now.is_empty() && !self.named_pieces.contains_key(&group) {
+            return Vec::new();
+        }
+        let named = self.named_pieces.entry(group).or_default();
+        named.extend(&now);
+        named.difference(&now).copied().collect()
+    }
+
+    /// A snapshot without these pieces is durable.
+    pub(super) fn delete_obsolete(&mut self, group: GroupId, pieces: &[PieceId]) {
+        let Some(named) = self.named_pieces.get_mut(&group) else { return };
+        delete_pieces(&self.context.wal, pieces.iter().copied().filter(|piece| named.remove(piece)));
+        if named.is_empty() {
+            self.named_pieces.remove(&group);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Moves the start of a replica's log, for retention and for compaction.
+
+use helix_raft::{GroupId, Index, Term, planted};
+use helix_wal::{Durability, Offset};
+use tracing::{debug, warn};
+
+use crate::env::Event;
+use crate::partition::head::{Head, PieceId};
+use crate::partition::reader::limits;
+use crate::shard::checkpoint::{checkpoint_record, snapshot_with_head};
+use crate::shard::core::Shard;
+use crate::shard::mailbox::ShardMessage;
+use crate::shard::replica::Replica;
+
+impl Shard {
+    /// A committed entry has moved the log start. Finds the first entry to keep, on a blocking thread. That
+    /// is at most the one after the last applied entry, because later entries may still be replaced.
+    pub(super) fn move_log_start(&self, group: GroupId, replica: &Replica, log_start: i64) {
+        let (generation, applied, next_offset) =
+            (replica.generation, replica.applied(), replica.track.committed_offset());
+        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
+        let repairs = self.context.repairs.clone();
+        self.context.env.spawn_blocking(move || {
+            match limits::first_kept(&wal, group, log_start) {
+                Ok(Some(found)) => {
+                    let (index, base_offset) = found.min((applied.next(), next_offset));
+                    shards.send(group, ShardMessage::FirstKeptFound { group, generation, index, base_offset });
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    repairs.report_failed_read(&error);
+                    warn!(%group, %error, "cannot find the first entry to keep; the WAL keeps data that clients can no longer read");
+                }
+            }
+        });
+    }
+
+    /// Lets the WAL reclaim the entries and pieces before the first entry that is kept.
+    pub(super) fn on_first_kept_found(
+        &mut self,
+        group: GroupId,
+        generation: u64,
+        first_kept: Index,
+        base_offset: Offset,
+    ) {
+        let Some(replica) = self.replicas.get(group).filter(|replica| replica.generation == generation)
+        else {
+            return;
+        };
+        let Some(view) = self.context.partitions.get(group) else { return };
+        let (index, head) = (first_kept.prev(), view.head());
+        // A snapshot from the leader, or a later search, may have moved the start further in the meantime.
+        if index > replica.starts_after || head.starting_at(view.log_start()) != *head {
+            tracing::info!(%group, %index, "moving the start of the log");
+            self.write_start(group, (index, base_offset), &head);
+        }
+    }
+
+    /// Writes again the snapshots with heads that the WAL has refused, usually on a full disk.
+    pub(super) fn write_refused_starts(&mut self) {
+        for group in std::mem::take(&mut self.refused_starts) {
+            if let Some(view) = self.context.partitions.get(group) {
+                self.guarded(group, |shard| _ = shard.write_start(group, Default::default(), &view.head()));
+            }
+        }
+    }
+
+    /// Publishes a head and writes the snapshot that names it. The log then begins after the index of `start`, at
+    /// its offset, unless it begins later already. Returns false if that does not fit the replica any more.
+    pub(super) fn write_start(&mut self, group: GroupId, start: (Index, Offset), head: &Head) -> bool {
+        let Some((replica, view)) = self.replicas.get(group).zip(self.context.partitions.get(group)) else {
+            return false;
+        };
+        let (index, offset) = start.max((replica.starts_after, replica.start_offset));
+        let head = head.starting_at(view.log_start());
+        // No record that clients may read must be left between the head and the log.
+        let is_seamless =
+            if head.exists() { head.end == offset.0 as i64 } else { offset.0 as i64 <= view.log_start() };
+        if !is_seamless || index == Index::ZERO || index > replica.applied() {
+            debug!(%group, %index, starts_after = %replica.starts_after, "ignoring an outdated start of the log");
+            return false;
+        }
+        let Some(term) = self.raft.term_at(group, index) else { return false };
+        let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
+        let Some(checkpoint) = self.checkpoint_of(group) else { return false };
+        let obsolete = self.name_pieces(group, &head);
+        if planted("pieces-go-first") {
+            self.delete_obsolete(group, &obsolete);
+        }
+        let Some(replica) = self.replicas.get_mut(group) else { return false };
+        (replica.starts_after, replica.start_offset) = (index, offset);
+        replica.checkpointed = replica.applied();
+        // The snapshot invalidates earlier checkpoints and does not include what was applied after it.
+        let records =
+            vec![snapshot_with_head(group, &snapshot, &head), checkpoint_record(group, replica, &checkpoint)];
+        let has_pieces = head.exists() || !obsolete.is_empty();
+        view.set_head(head);
+        let shards = self.context.shards.clone();
+        let durability = if has_pieces { Durability::Synced } else { Durability::PageCache };
+        self.context.wal.append(records, durability, move |result| match result {
+            Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete }),
+            Err(error) => {
+                warn!(%group, %error, "the new start of a log was not recorded");
+                if has_pieces {
+                    shards.send(group, ShardMessage::LogStartRefused { group });
+                }
+            }
+        });
+        true
+    }
+
+    /// The WAL has stored what [`Self::write_start`] wrote.
+    pub(super) fn on_log_start_recorded(
+        &mut self,
+        group: GroupId,
+        index: Index,
+        term: Term,
+        obsolete: &[PieceId],
+    ) {
+        self.context.env.show(group, &Event::LogStartMoved { index });
+        self.raft.log_start_moved(group, index, term);
+        self.delete_obsolete(group, obsolete);
+    }
+}

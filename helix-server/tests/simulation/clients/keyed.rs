@@ -1,0 +1,226 @@
+//! Clients of a compacted topic. A writer puts and deletes a few keys, and readers restore the table from the
+//! start of any replica. Each record that they get is a committed one, and at the end they have the newest value
+//! of each key, and no deleted key.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use helix_server::watch;
+use kafka_protocol::messages::{ApiKey, FetchResponse};
+use kafka_protocol::records::{
+    Compression, NO_SEQUENCE, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions,
+    TimestampType,
+};
+use rand::Rng;
+use rand::rngs::SmallRng;
+use tokio::time::Instant;
+
+use super::call::Nodes;
+use super::ledger::{Ledger, Partition};
+use super::{admin, producer, reader};
+use crate::network::Place;
+use crate::plan::Compaction;
+use crate::witness::Path;
+
+pub(crate) const TABLE: &str = "table";
+/// A day before the simulation begins, so that no record is young on a clock that is behind.
+const TIMESTAMP_MS: i64 = 1_800_000_000_000 - 86_400_000;
+/// A reader gives up after this many fetches without a record.
+const MAX_EMPTY_FETCHES: u32 = 5;
+
+/// The key and the value of a record.
+type Change = (Option<Bytes>, Option<Bytes>);
+/// Records by their offsets.
+type Records = BTreeMap<i64, Change>;
+
+/// The clients of the topic.
+#[derive(Clone)]
+pub(crate) struct Keyed {
+    pub(crate) nodes: Nodes,
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) plan: Compaction,
+    pub(crate) node_count: usize,
+}
+
+fn partition() -> Partition {
+    Partition { topic: TABLE.to_owned(), number: 0 }
+}
+
+/// Creates the topic, and has the witness keep its records.
+pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction) {
+    let mut configs = vec![("cleanup.policy", if plan.deletes { "compact,delete" } else { "compact" })];
+    if plan.is_eager {
+        configs.extend([("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
+    }
+    admin::create_with(nodes, ledger, TABLE, (1, 3), &configs).await;
+    ledger.witness().keep_payloads(ledger.group(&partition()));
+}
+
+impl Keyed {
+    async fn pause(&self, longest_ms: u64) {
+        let pause_ms = self.nodes.random(|random| random.random_range(0..=longest_ms));
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+    }
+
+    /// Writes until `stop` is true. Then every replica must show the table, compacted if the plan is eager.
+    pub(crate) async fn write(self, stop: watch::Receiver<bool>) {
+        while !self.write_batch().await || !stop.get() {
+            self.pause(60).await;
+        }
+        for place in 0..self.node_count {
+            while !self.ledger.has_lost(&partition()) && !self.is_done(place).await {
+                self.pause(500).await;
+            }
+        }
+    }
+
+    async fn write_batch(&self) -> bool {
+        let Some(leader) = self.nodes.connect_to_leader(TABLE, 0).await else { return false };
+        let batch = self.nodes.random(|random| batch(random, self.plan.keys));
+        let is_written = producer::write(&leader, &partition(), batch).await == Some(0);
+        if self.plan.deletes && self.nodes.random(|random| random.random_ratio(1, 40)) {
+            let end = self.committed().last_key_value().map_or(0, |(offset, _)| *offset);
+            let below = self.nodes.random(|random| random.random_range(0..=end));
+            admin::delete_below(&self.nodes, &partition(), below).await;
+        }
+        is_written
+    }
+
+    async fn is_done(&self, place: Place) -> bool {
+        let Some(services) = self.nodes.connect(place).and_then(|node| node.process.upgrade()) else {
+            return false;
+        };
+        let image = services.broker.image();
+        let Some(topic) = image.topic_named(TABLE) else { return false };
+        let broker = image.brokers().find(|broker| broker.node.get() as usize == place + 1);
+        if broker.is_some_and(|broker| !topic.partitions[0].target_replicas().contains(&broker.replica)) {
+            return true;
+        }
+        drop(services);
+        let Some(read) = self.restore(place, 0).await else { return false };
+        !self.plan.is_eager || newest(&read).len() == read.len()
+    }
+
+    /// Restores the table from one replica after the other, some of them slowly.
+    pub(crate) async fn read(self) {
+        loop {
+            let (place, pause_ms) =
+                self.nodes.random(|it| (it.random_range(0..self.node_count), it.random_range(0..3) * 150));
+            self.restore(place, pause_ms).await;
+            self.pause(400).await;
+        }
+    }
+
+    /// Reads a replica from its start to its end, and checks the result. `None` if that fails on the way.
+    async fn restore(&self, place: Place, pause_ms: u64) -> Option<Records> {
+        let start = reader::log_start(&self.nodes.connect_to_leader(TABLE, 0).await?, &partition()).await?;
+        let node = self.nodes.connect(place)?;
+        let (begun, before) = (Instant::now(), self.ledger.witness().seen());
+        let (mut read, mut position, mut end, mut empty) = (Records::new(), start, 0, 0);
+        let log_start = loop {
+            let request = reader::request(&partition(), position, if pause_ms > 0 { 1000 } else { 1 << 20 });
+            let mut response: FetchResponse =
+                node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await?;
+            let data = response.responses.pop()?.partitions.pop().filter(|data| data.error_code == 0)?;
+            let records = decode(data.records.unwrap_or_default()).split_off(&position);
+            empty += u32::from(records.is_empty());
+            position = records.last_key_value().map_or(position, |(offset, _)| offset + 1);
+            read.extend(records);
+            // A replica that is reset begins again.
+            if data.high_watermark < end.max(position) || empty > MAX_EMPTY_FETCHES {
+                return None;
+            }
+            end = data.high_watermark;
+            if position == end {
+                break data.log_start_offset.max(start);
+            }
+            self.pause(pause_ms).await;
+        };
+        let seen = self.ledger.witness().seen();
+        let has_happened = |path| seen.count(path) > before.count(path);
+        // A fill brings the state of another replica at once, and tombstones age by the node's clock.
+        let is_in_time = begun.elapsed() < Duration::from_millis(self.plan.delete_retention_ms)
+            || !has_happened(Path::TombstonesRemoved);
+        let sees_tombstones =
+            is_in_time && !has_happened(Path::HeadFilled) && !has_happened(Path::ClockTurned);
+        if !self.ledger.has_lost(&partition())
+            && let Err(text) = check(&read, &self.committed(), log_start..end, sees_tombstones)
+        {
+            self.ledger.report_violation(format!("node {}, compacted topic: {text}", place + 1));
+        }
+        self.ledger.witness().reach(Path::TableRestored);
+        Some(read)
+    }
+
+    fn committed(&self) -> Records {
+        self.ledger.witness().payloads(self.ledger.group(&partition())).into_iter().flat_map(decode).collect()
+    }
+}
+
+fn check(
+    read: &Records,
+    committed: &Records,
+    range: std::ops::Range<i64>,
+    sees_tombstones: bool,
+) -> Result<(), String> {
+    if let Some((offset, _)) = read.iter().find(|(offset, change)| committed.get(offset) != Some(change)) {
+        return Err(format!("the record at {offset} is not the committed one"));
+    }
+    let restored = newest(read);
+    for (key, (offset, has_value)) in newest(committed.range(range)) {
+        match restored.get(key) {
+            found if has_value && found != Some(&(offset, true)) => {
+                return Err(format!(
+                    "the newest value of {key:?}, at {offset}, is missing; the reader has {found:?}"
+                ));
+            }
+            Some((old, true)) if !has_value && sees_tombstones => {
+                return Err(format!("{key:?} is deleted at {offset}, and is back with its value at {old}"));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The offset of the last record of each key, and whether it has a value.
+fn newest<'a>(
+    records: impl IntoIterator<Item = (&'a i64, &'a Change)>,
+) -> BTreeMap<&'a Option<Bytes>, (i64, bool)> {
+    records.into_iter().map(|(offset, (key, value))| (key, (*offset, value.is_some()))).collect()
+}
+
+fn decode(mut batches: Bytes) -> Records {
+    let sets = RecordBatchDecoder::decode_all(&mut batches).expect("nodes send whole, valid batches");
+    sets.into_iter()
+        .flat_map(|set| set.records)
+        .map(|record| (record.offset, (record.key, record.value)))
+        .collect()
+}
+
+fn batch(random: &mut SmallRng, keys: u32) -> Bytes {
+    let count = random.random_range(1..=8);
+    let record = |offset: i64| Record {
+        transactional: false,
+        control: false,
+        delete_horizon: false,
+        partition_leader_epoch: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        timestamp_type: TimestampType::Creation,
+        offset,
+        // The encoder batches only records with consecutive sequences, and writes only the first.
+        sequence: NO_SEQUENCE + offset as i32,
+        timestamp: TIMESTAMP_MS,
+        key: Some(random.random_range(0..keys).to_string().into()),
+        value: random.random_bool(0.7).then(|| vec![random.random(); random.random_range(0..400)].into()),
+        headers: Default::default(),
+    };
+    let records: Vec<Record> = (0..count).map(record).collect();
+    let (mut bytes, options) =
+        (BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
+    RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("valid records");
+    bytes.freeze()
+}
