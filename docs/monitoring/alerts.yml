@@ -83,6 +83,13 @@ groups:
           summary: A consumer group is more than five minutes late
           description: Add consumers, or find the one that hangs.
 
+      - alert: HelixCompactionBehind
+        expr: helix_compaction_delay_seconds > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: A partition has needed compaction for more than an hour, and grows meanwhile
+          description: Find it by `helix_compaction_state`, and read the node's log. If passes are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
+
       - alert: HelixTooManyOpenFiles
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) helix_build_info
         for: 5m

@@ -27,10 +27,10 @@ impl Level {
     pub const FOURTH: Self = Self(4);
     /// Adds takeovers.
     pub const FIFTH: Self = Self(5);
-    /// Adds compaction, which is not finished: only tests support this level.
+    /// Adds compaction.
     pub const SIXTH: Self = Self(6);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::FIFTH;
+    pub const NEWEST: Self = Self::SIXTH;
 }
 
 impl fmt::Display for Level {

@@ -184,6 +184,12 @@ impl Wal {
         self.shared().index.read().groups.get(&group).map(crate::entry_index::GroupLog::bounds)
     }
 
+    /// All groups that have a log, in no order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        self.shared().index.read().groups.keys().copied().collect()
+    }
+
     /// Entries from `from` on, without gaps. Returns at least one if it exists, whatever its size, and none
     /// above the last entry. May block on the disk.
     pub fn read(

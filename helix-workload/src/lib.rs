@@ -48,6 +48,7 @@ pub mod progress;
 pub mod reader;
 pub mod report;
 pub mod server_binary;
+pub mod table;
 pub mod two_loads;
 pub mod upgrade;
 pub mod verify;

@@ -1,5 +1,5 @@
 //! Rolls a cluster under load from an earlier release to a later one and back, one node at a time, and raises
-//! the feature level at the end. No message may fail.
+//! the feature level at the end. No message may fail, and a compacted topic keeps all records until then.
 
 use std::fmt;
 use std::io;
@@ -20,6 +20,7 @@ use crate::history::ReadLog;
 use crate::metrics;
 use crate::progress::Progress;
 use crate::reader::ReadError;
+use crate::table::{Table, TableError};
 use crate::two_loads::{self, TOPICS, TwoLoads, TwoLoadsError, TwoLoadsOptions, Verdict};
 use crate::wait::{self, TimedOut};
 
@@ -27,6 +28,9 @@ const NODES: u32 = 3;
 const FEATURE: &str = "helix.version";
 /// How long the leaders may take to return to the preferred replicas after the last restart.
 const LEADERS_DEADLINE: Duration = Duration::from_secs(300);
+/// The feature level from which topics are compacted.
+const COMPACTION_LEVEL: i16 = 6;
+const TABLE_UPDATES: u64 = 5000;
 /// Messages acknowledged between two restarts.
 const MESSAGES_BETWEEN: u64 = 1000;
 
@@ -74,6 +78,9 @@ pub enum UpgradeError {
     /// The messages could not be read back.
     #[error(transparent)]
     Read(#[from] ReadError),
+    /// The compacted topic is wrong.
+    #[error(transparent)]
+    Table(#[from] TableError),
     /// The feature level could not be raised.
     #[error("the feature level can't be raised: {0}")]
     Level(String),
@@ -131,6 +138,9 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         settings: vec![("default.replication.factor".to_owned(), NODES.to_string())],
     })?;
     let earlier_level = newest_level(&cluster)?;
+    let table = Table::small("table", NODES, &[]);
+    table.create(&cluster.bootstrap())?;
+    table.write(&cluster.bootstrap(), 0..TABLE_UPDATES, None)?;
     let mut load = TwoLoadsOptions { timeline: true, ..TwoLoadsOptions::default() };
     load.messages_per_second =
         options.messages_per_second.div_ceil(load.producers.threads * TOPICS.len() as u32);
@@ -155,6 +165,13 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         None
     };
     let level = newest_level(&cluster)?;
+    let found = table.restore(&cluster.bootstrap(), || 0)?;
+    if earlier_level < COMPACTION_LEVEL && found.records != TABLE_UPDATES {
+        return Err(TableError::Wrong(format!(
+            "records were removed before the level was raised: {found:?}"
+        ))
+        .into());
+    }
     if level > earlier_level {
         raise_level(&cluster, level)?;
         progress.note("the feature level is raised");
@@ -163,6 +180,9 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
     loads.await_acknowledged(MESSAGES_BETWEEN)?;
     let (client, outcomes) = loads.stop();
     let verdict = two_loads::verify(&client, outcomes, [ReadLog::default(), ReadLog::default()], progress)?;
+    if level >= COMPACTION_LEVEL {
+        table.await_compacted(&cluster.bootstrap())?;
+    }
     cluster.check_alive()?;
     Ok(UpgradeReport { rolls, leaders_back, verdict })
 }

@@ -9,15 +9,19 @@ mod support;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::process::Command;
 
+use helix_workload::client::ClusterClient;
 use helix_workload::cluster::{Cluster, DEADLINE};
 use helix_workload::metrics::Samples;
 use helix_workload::progress::line;
 use helix_workload::reader::{self, ReadCounters};
+use helix_workload::server_binary::server_binary;
+use helix_workload::table::Table;
 use helix_workload::wait;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{OrPanic, TOPICS, TwoLoads, start_cluster, variable};
+use support::{OrPanic, TOPICS, TwoLoads, await_can_stop, start_cluster, variable};
 
 /// Small segments and a small cache, so that most reads use several files.
 const SETTINGS: [(&str, &str); 3] =
@@ -132,4 +136,69 @@ fn damaged_logs_are_repaired_from_other_replicas() {
     cluster.check_alive().or_panic();
     assert!(verdict.faults.is_empty(), "{}", verdict.faults.join("\n"));
     assert!(repaired > 0.0, "no damage was found, so the test has not damaged any data that is read");
+}
+
+/// Waits until `topics describe` says this of the compacted topic.
+fn await_described(cluster: &Cluster, wanted: &str) {
+    let described = wait::until(format!("the description to say {wanted}"), DEADLINE, || {
+        let arguments = ["topics", "describe", "table", "--bootstrap-server", &cluster.bootstrap()];
+        let output = Command::new(server_binary().or_panic()).args(arguments).output().or_panic();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if said.contains(wanted) { Ok(()) } else { Err(said) }
+    });
+    described.or_panic();
+}
+
+/// Deletes the files with compacted records. No other segment is so small.
+fn lose_heads(cluster: &mut Cluster, nodes: &[u32]) {
+    cluster.kill_all(nodes).or_panic();
+    for (path, _) in nodes.iter().flat_map(|node| segments(cluster, *node)) {
+        if fs::metadata(&path).or_panic().len() < 1 << 20 {
+            fs::remove_file(path).or_panic();
+        }
+    }
+    nodes.iter().for_each(|node| cluster.start_node(*node).or_panic());
+}
+
+#[test]
+fn a_lost_head_is_copied_and_no_node_may_stop_until_then() {
+    let settings = [("log.cleaner.backoff.ms", "100"), ("helix.wal.reclaim.interval.ms", "86400000")];
+    let mut cluster = start_cluster("lost-head", 3, &[&SETTINGS[..], &settings].concat());
+    let table = Table::small("table", 2, &[("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
+    table.create(&cluster.bootstrap()).or_panic();
+    table.write(&cluster.bootstrap(), 0..1000, None).or_panic();
+    await_described(&cluster, "everything is compacted");
+    let is_clean = |cluster: &Cluster, node: &u32| {
+        let samples = Samples::fetch(&cluster.http_address(*node)).ok();
+        samples.is_some_and(|all| {
+            all.value(r#"helix_compaction_state{topic="table",partition="0",state="clean"}"#).is_some()
+        })
+    };
+    let await_holders = |cluster: &Cluster| {
+        let holders = wait::until("two compacted replicas", DEADLINE, || {
+            let (holders, others): (Vec<u32>, _) =
+                cluster.ids().into_iter().partition(|node| is_clean(cluster, node));
+            if holders.len() == 2 { Ok((holders, others[0])) } else { Err(format!("{holders:?}")) }
+        });
+        holders.or_panic()
+    };
+    let (holders, other) = await_holders(&cluster);
+
+    // In the end, both heads are copies.
+    for node in &holders {
+        lose_heads(&mut cluster, &[*node]);
+        let copied = wait::until("the copy", DEADLINE, || {
+            cluster.log(*node).contains("copied the compacted records").then_some(()).ok_or_else(String::new)
+        });
+        copied.or_panic();
+        await_holders(&cluster);
+    }
+    assert_eq!(table.await_compacted(&cluster.bootstrap()).or_panic().end, 1000);
+
+    lose_heads(&mut cluster, &holders);
+    await_described(&cluster, "damaged, and can't be copied");
+    let refusal = await_can_stop(&cluster, other, 503);
+    assert!(refusal.contains("copying the compacted records of table-0"), "{refusal}");
+    ClusterClient::new(&cluster.bootstrap()).or_panic().delete_topic("table").or_panic();
+    await_can_stop(&cluster, other, 200);
 }

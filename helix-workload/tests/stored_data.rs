@@ -4,6 +4,9 @@
 //! version. To create archives for a new version, set `HELIX_KEEP_STORED=VERSION`: the test of the current
 //! version then saves the data that it has written. `HELIX_SERVER_BIN` selects the `helix-server` that writes
 //! it.
+//!
+//! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept all records.
+//! `HELIX_KEEP_TABLE=VERSION` makes the test of these write one instead.
 
 #[path = "stored_data/contents.rs"]
 mod contents;
@@ -14,8 +17,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use helix_workload::cluster::Cluster;
+use helix_workload::metrics::Samples;
 use helix_workload::progress::line;
-use support::{OrPanic, await_newest_level, prepare_cluster};
+use support::{OrPanic, await_newest_level, prepare_cluster, start_cluster};
 
 /// Small segments, so that little data fills several, and no expiry, because archives can be old.
 const SETTINGS: [(&str, &str); 3] = [
@@ -46,10 +50,13 @@ fn data_of_every_earlier_version_can_be_opened() {
         contents::check_users(&cluster, version);
         contents::check_quotas(&cluster, version);
         contents::check_replicas(&cluster, version);
+        if version >= contents::COMPACTION_FROM {
+            contents::update_table(&cluster);
+        }
         write_and_open_again(&mut cluster);
         opened += 1;
     }
-    assert!(opened >= 10, "only {opened} archives in {:?}", archives());
+    assert!(opened >= 12, "only {opened} archives in {:?}", archives());
 }
 
 #[test]
@@ -60,6 +67,8 @@ fn data_of_this_version_can_be_opened() {
         await_newest_level(&cluster);
         contents::take_over(&mut cluster);
         contents::found(&cluster);
+        contents::write_table(&cluster);
+        contents::check_table(&cluster, contents::TABLE_UPDATES);
         end(&mut cluster);
         if let Ok(version) = std::env::var("HELIX_KEEP_STORED") {
             keep(&cluster, &archives().join(format!("{version}-{nodes}.tar.gz")));
@@ -70,8 +79,38 @@ fn data_of_this_version_can_be_opened() {
     }
 }
 
+#[test]
+fn tables_of_earlier_releases_are_compacted_only_once_the_level_is_raised() {
+    if let Ok(version) = std::env::var("HELIX_KEEP_TABLE") {
+        let mut cluster = start_cluster("stored-table", 3, &SETTINGS);
+        contents::write_table(&cluster);
+        end(&mut cluster);
+        return keep(&cluster, &archives().join(format!("tables/{version}.tar.gz")));
+    }
+    for version in [1, 4] {
+        let mut cluster = prepare(&format!("stored-table-{version}"), 3);
+        let archive = archives().join(format!("tables/{version}.tar.gz"));
+        run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
+        cluster.start_all().or_panic();
+        let found = contents::table(&cluster).restore(&cluster.bootstrap(), || 0).or_panic();
+        assert_eq!(found.records, contents::TABLE_UPDATES);
+        let samples = Samples::fetch(&cluster.http_address(1)).or_panic();
+        let state = r#"helix_compaction_state{topic="table",partition="0",state="level_too_low"}"#;
+        assert_eq!(samples.value(state), Some(1.0));
+        end(&mut cluster);
+
+        for id in cluster.ids() {
+            cluster.set_settings(id, vec![("helix.levels.raise.after.ms".into(), "0".into())]);
+        }
+        cluster.start_all().or_panic();
+        contents::update_table(&cluster);
+        let logs: String = cluster.ids().into_iter().map(|id| cluster.log(id)).collect();
+        assert!(logs.contains("lose their old values"), "{logs}");
+    }
+}
+
 fn prepare(name: &str, nodes: u32) -> Cluster {
-    prepare_cluster(name, nodes, &SETTINGS)
+    prepare_cluster(name, nodes, &[&SETTINGS[..], &[("log.cleaner.backoff.ms", "100")]].concat())
 }
 
 fn write_and_open_again(cluster: &mut Cluster) {

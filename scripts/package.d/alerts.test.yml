@@ -21,6 +21,7 @@ tests:
       - {series: 'helix_build_info{job="helix", instance="a", version="1"}', values: 1x20}
       - {series: 'helix_certificate_expires_seconds{job="helix", instance="a", listener="SSL"}', values: 1200000x20}
       - {series: 'helix_panics_caught_total{job="helix", instance="a"}', values: 0x5 1x15}
+      - {series: 'helix_compaction_delay_seconds{job="helix", instance="a"}', values: 3601x20}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
@@ -38,6 +39,7 @@ tests:
           - {labels: '{alertname="HelixTooManyOpenFiles"}', value: 1}
           - {labels: '{alertname="HelixCertificateExpiresSoon"}', value: 1}
           - {labels: '{alertname="HelixPanic"}', value: 1}
+          - {labels: '{alertname="HelixCompactionBehind"}', value: 1}
 
   - name: a loss that was counted before the first scrape is reported for an hour
     interval: 1m
@@ -69,6 +71,7 @@ tests:
       - {series: 'helix_build_info{job="helix", instance="a", version="1"}', values: 1x20}
       - {series: 'helix_certificate_expires_seconds{job="helix", instance="a", listener="SSL"}', values: 1300000x20}
       - {series: 'helix_panics_caught_total{job="helix", instance="a"}', values: 2x20}
+      - {series: 'helix_compaction_delay_seconds{job="helix", instance="a"}', values: 3599x20}
       - {series: 'process_open_fds{job="other", instance="b"}', values: 95x20}
       - {series: 'process_max_fds{job="other", instance="b"}', values: 100x20}
     promql_expr_test:

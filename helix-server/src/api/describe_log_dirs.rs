@@ -14,7 +14,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use crate::broker::Broker;
 use crate::controller::image::{PartitionImage, TopicImage};
-use crate::partition::reader::stored_bytes;
+use crate::ops::compaction_report::REPORT_TAG;
+use crate::partition::reader::{dirt, stored_bytes};
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -23,12 +24,13 @@ pub(super) async fn handle(
     let (broker, version) = (context.broker(), context.version);
     let image = broker.image();
     let requested = request.topics.as_deref().map(requested_partitions);
+    let wants_reports = request.unknown_tagged_fields.contains_key(&REPORT_TAG);
     let topics = image.topics().filter_map(|topic| {
         let requested = match &requested {
             Some(requested) => Some(requested.get(topic.name.as_str())?),
             None => None,
         };
-        let partitions = hosted(broker, topic, requested);
+        let partitions = hosted(broker, topic, requested, wants_reports);
         (!partitions.is_empty()).then(|| {
             DescribeLogDirsTopic::default()
                 .with_name(TopicName(StrBytes::from_string(topic.name.clone())))
@@ -70,18 +72,27 @@ fn hosted(
     broker: &Broker,
     topic: &TopicImage,
     requested: Option<&HashSet<i32>>,
+    wants_reports: bool,
 ) -> Vec<DescribeLogDirsPartition> {
     let numbered = topic.partitions.iter().zip(0i32..);
     let matching =
         numbered.filter(|(_, number)| requested.is_none_or(|requested| requested.contains(number)));
-    matching.filter_map(|(partition, number)| describe(broker, partition, number)).collect()
+    matching.filter_map(|(partition, number)| describe(broker, partition, number, wants_reports)).collect()
 }
 
-fn describe(broker: &Broker, partition: &PartitionImage, number: i32) -> Option<DescribeLogDirsPartition> {
+fn describe(
+    broker: &Broker,
+    partition: &PartitionImage,
+    number: i32,
+    wants_report: bool,
+) -> Option<DescribeLogDirsPartition> {
     let view = broker.partition(partition.group)?;
     let bytes = stored_bytes(broker.wal(), &view).unwrap_or(0);
+    let report = wants_report.then(|| dirt::report(broker.wal(), &view, broker.image().levels().helix()));
+    let report = report.flatten().and_then(|report| serde_json::to_vec(&report).ok());
     Some(
         DescribeLogDirsPartition::default()
+            .with_unknown_tagged_fields(report.map(|json| (REPORT_TAG, json.into())).into_iter().collect())
             .with_partition_index(number)
             .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
             .with_offset_lag((view.high_watermark() - view.log_end()).max(0)),

@@ -153,6 +153,22 @@ impl LeaderRequests {
         self.shared.calls.call(node, until, send).await
     }
 
+    /// A replica that fills its head may be in sync, but it needs the others. They must not stop meanwhile.
+    fn has_whole_heads(&self) -> Result<(), String> {
+        let image = self.shared.image.load();
+        let is_filling =
+            |group| self.shared.partitions.get(group).is_some_and(|view| view.compaction_status().is_filling);
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let filling =
+            partitions.filter(|partition| partition.replicas.len() > 1 && is_filling(partition.group));
+        let names = partition_names(&image, &filling.map(|partition| partition.group).collect::<Vec<_>>());
+        if names.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("it is copying the compacted records of {}", names.join(", ")))
+        }
+    }
+
     async fn handle(&self, request: LeaderRequest) -> LeaderResponse {
         match request {
             LeaderRequest::TransferLeadership { group, to } => {
@@ -166,7 +182,9 @@ impl LeaderRequests {
             }
             LeaderRequest::Readiness => {
                 let ready_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-                LeaderResponse::Readiness(self.shared.ready.check().map(ready_ms))
+                LeaderResponse::Readiness(
+                    self.has_whole_heads().and_then(|()| self.shared.ready.check()).map(ready_ms),
+                )
             }
             LeaderRequest::HighWatermarks(groups) => {
                 let high_watermark = |group| {

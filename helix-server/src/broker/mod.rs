@@ -311,6 +311,11 @@ impl Broker {
         Ok(view)
     }
 
+    /// The number of stored pieces that belong to no head. Only running passes and fills should have any.
+    pub fn loose_pieces(&self) -> usize {
+        crate::partition::reader::head::loose_pieces(self.wal(), &self.parts.partitions.all())
+    }
+
     /// A partition replica of this node.
     pub(crate) fn partition(&self, group: GroupId) -> Option<Arc<PartitionView>> {
         self.parts.partitions.get(group)

@@ -1,6 +1,7 @@
 //! A client of Kafka's protocol for the command line. It works with any Kafka-compatible cluster.
 
 pub(crate) mod cluster;
+mod compaction;
 pub(crate) mod configs;
 mod connection;
 pub(crate) mod consumer;

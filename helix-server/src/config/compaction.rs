@@ -1,12 +1,16 @@
 //! The settings of compaction. They apply from [`Level::SIXTH`](crate::levels::Level::SIXTH) on.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::kind::Parsed;
+use super::kind::ConfigKind;
+use super::value::Value;
 
 /// When the records of a topic are compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicCompaction {
+    /// `log.cleaner.enable`.
+    pub is_enabled: bool,
     /// `delete.retention.ms`: how long tombstones stay after the older values of their keys have gone.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: younger records are not compacted.
@@ -24,6 +28,7 @@ pub struct TopicCompaction {
 impl Default for TopicCompaction {
     fn default() -> Self {
         Self {
+            is_enabled: true,
             delete_retention_ms: 86_400_000,
             min_lag_ms: 0,
             max_lag_ms: i64::MAX,
@@ -34,54 +39,71 @@ impl Default for TopicCompaction {
     }
 }
 
-impl TopicCompaction {
-    /// Applies a valid value of a topic configuration, if it is one of these.
-    pub(super) fn apply(&mut self, name: &str, value: &Parsed) {
-        match (name, value) {
-            ("delete.retention.ms", &Parsed::Number(ms)) => self.delete_retention_ms = ms,
-            ("min.compaction.lag.ms", &Parsed::Number(ms)) => self.min_lag_ms = ms,
-            ("max.compaction.lag.ms", &Parsed::Number(ms)) => self.max_lag_ms = ms,
-            ("segment.ms", &Parsed::Number(ms)) => self.segment_ms = ms,
-            ("min.cleanable.dirty.ratio", &Parsed::Double(ratio)) => {
-                self.min_dirty_ppm = (ratio * 1e6) as u64
-            }
-            _ => {}
-        }
-    }
-}
-
-/// How a node compacts.
+/// The sizes in which heads are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CleanerConfig {
-    /// How often leaders allow more to be compacted, and replicas look for work.
-    pub backoff: Duration,
-    /// The memory for the keys of a pass; by default an eighth of the budget.
-    pub key_bytes: Option<usize>,
-    /// So much of the newest log stays for followers, unless the head is smaller.
-    pub least_log_bytes: u64,
+pub struct HeadSizes {
     /// The usual size of a piece of a head.
     pub piece_bytes: u64,
     /// The usual size of a page of a piece.
     pub page_bytes: usize,
 }
 
-impl Default for CleanerConfig {
+impl Default for HeadSizes {
     fn default() -> Self {
-        Self {
-            backoff: Duration::from_secs(15),
-            key_bytes: None,
-            least_log_bytes: 64 << 20,
-            piece_bytes: 64 << 20,
-            // A fetch of the usual 1 MiB takes whole pages, and is still nearly full.
-            page_bytes: 256 << 10,
-        }
+        // A fetch of the usual 1 MiB takes whole pages, and is still nearly full.
+        Self { piece_bytes: 64 << 20, page_bytes: 256 << 10 }
     }
 }
 
-impl CleanerConfig {
+impl HeadSizes {
     /// What a pass reads in one step, and a replica sends in one message.
     #[must_use]
     pub const fn step_bytes(&self) -> usize {
         16 * self.page_bytes
+    }
+}
+
+/// Bytes per second. Kafka writes them as a double, and the largest one for "no limit".
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ByteRate(u64);
+
+impl ByteRate {
+    /// No limit.
+    pub const UNLIMITED: Self = Self(u64::MAX);
+
+    /// How long these bytes take.
+    #[must_use]
+    pub fn time_for(self, bytes: u64) -> Duration {
+        Duration::from_micros(bytes.saturating_mul(1_000_000) / self.0)
+    }
+}
+
+impl Value for ByteRate {
+    const TYPE: &'static str = "a number";
+    const KIND: ConfigKind = ConfigKind::Double;
+
+    fn read(text: &str, _: Option<&RangeInclusive<i64>>) -> Result<Self, String> {
+        let rate: f64 = text.parse().map_err(|_| "it must be a number of bytes per second".to_owned())?;
+        Ok(if rate >= 1.0 { Self(rate as u64) } else { Self::UNLIMITED })
+    }
+
+    fn show(&self) -> String {
+        if *self == Self::UNLIMITED { format!("{:E}", f64::MAX) } else { self.0.to_string() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_are_read_and_shown_as_in_kafka() {
+        let read = |text| ByteRate::read(text, None);
+        assert_eq!(read("2.5E6").map(|rate| rate.time_for(5_000_000)), Ok(Duration::from_secs(2)));
+        for text in ["1.7976931348623157E308", "0", "-1"] {
+            assert_eq!(read(text).map(|rate| rate.show()).as_deref(), Ok("1.7976931348623157E308"));
+        }
+        assert_eq!(ByteRate::UNLIMITED.time_for(1 << 30), Duration::ZERO);
+        assert!(read("fast").is_err());
     }
 }

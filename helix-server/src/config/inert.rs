@@ -103,14 +103,10 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "topics are not compacted",
+        why: "a node compacts one partition at a time, and sorts keys instead of keeping a table of them",
         properties: &[
-            alterable("log.cleaner.backoff.ms", Long),
-            alterable("log.cleaner.dedupe.buffer.size", Long),
-            fixed("log.cleaner.enable", Boolean),
             alterable("log.cleaner.io.buffer.load.factor", Double),
             alterable("log.cleaner.io.buffer.size", Int),
-            alterable("log.cleaner.io.max.bytes.per.second", Double),
             alterable("log.cleaner.threads", Int),
         ],
     },

@@ -8,7 +8,9 @@ const MIB: u64 = 1 << 20;
 /// The tail keeps at least this much whoever reads it, if its limit allows: followers read it too.
 const MIN_KEPT_TAIL_BYTES: usize = 24 << 20;
 
-/// The budget is divided into this many parts.
+/// Compaction gets one of this many shares of `helix.memory.bytes`.
+const KEY_SHARES: usize = 16;
+/// The rest is divided into this many parts.
 const PARTS: usize = 32;
 
 /// How much memory each use may take.
@@ -32,6 +34,8 @@ pub struct MemoryLimits {
     pub read_cache_bytes: usize,
     /// The index entries of old segments of the log.
     pub index_cache_bytes: usize,
+    /// The keys that a pass of compaction sorts.
+    pub key_bytes: usize,
     /// Entries that wait to be sent to one node on one lane. Not a part of its own: the queues share the
     /// entries with each other, with their requests and with the newest records.
     pub send_queue_bytes: usize,
@@ -67,7 +71,8 @@ impl BrokerConfig {
 
     /// The limits in force: those that are set, and parts of `helix.memory.bytes` for the others.
     pub fn memory(&self) -> MemoryLimits {
-        let parts = |count| self.memory_bytes / PARTS * count;
+        let key_bytes = self.memory_bytes / KEY_SHARES;
+        let parts = |count| (self.memory_bytes - key_bytes) / PARTS * count;
         let produce_bytes = self.produce_max_pending_bytes.unwrap_or(parts(8));
         let kept_tail_bytes = (parts(1) / 2).max(MIN_KEPT_TAIL_BYTES).min(parts(4));
         MemoryLimits {
@@ -80,9 +85,14 @@ impl BrokerConfig {
             peer_bytes: self.peer_max_pending_bytes.unwrap_or(parts(6)),
             read_cache_bytes: parts(3),
             index_cache_bytes: parts(1),
+            key_bytes: self
+                .cleaner_key_bytes
+                .and_then(|bytes| bytes.try_into().ok())
+                .filter(|bytes| *bytes > 0)
+                .unwrap_or(key_bytes),
             // A full queue drops entries, so it has room for all that producers wait for.
             send_queue_bytes: parts(10).max(produce_bytes),
-            kept_bytes: parts(25),
+            kept_bytes: self.memory_bytes / PARTS * 25,
         }
     }
 }
@@ -109,7 +119,10 @@ mod tests {
         let MemoryLimits { tail_bytes, produce_bytes, request_bytes, response_bytes, .. } = limits;
         let MemoryLimits { fetch_bytes, peer_bytes, read_cache_bytes, index_cache_bytes, .. } = limits;
         let all = [tail_bytes, produce_bytes, request_bytes, response_bytes, fetch_bytes, peer_bytes];
-        assert_eq!(all.iter().sum::<usize>() + read_cache_bytes + index_cache_bytes, budget);
+        assert_eq!(
+            all.iter().sum::<usize>() + read_cache_bytes + index_cache_bytes + limits.key_bytes,
+            budget
+        );
         config.tail_max_bytes = Some(7);
         assert_eq!(config.memory(), MemoryLimits { tail_bytes: 7, kept_tail_bytes: 7, ..limits });
     }
@@ -117,7 +130,7 @@ mod tests {
     #[test]
     fn send_queues_follow_the_budget_and_hold_all_unanswered_requests() {
         let mut config = BrokerConfig { memory_bytes: 64 << 20, ..BrokerConfig::default() };
-        assert_eq!(config.memory().send_queue_bytes, 20 << 20);
+        assert_eq!(config.memory().send_queue_bytes, 19_200 << 10);
         config.produce_max_pending_bytes = Some(100 << 20);
         assert_eq!(config.memory().send_queue_bytes, 100 << 20);
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
+use super::compaction::ByteRate;
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::topic;
@@ -192,6 +193,19 @@ properties! {
     "log.retention.bytes" => log_retention_bytes: i64 = -1, "bytes", Some(-1..=i64::MAX), dynamic;
     /// How often the leader of a partition checks for records to delete.
     "log.retention.check.interval.ms" => log_retention_check_interval_ms: u64 = 300_000, "ms", Some(100..=86_400_000);
+    /// Whether this node [compacts](compaction.md) topics. Internal topics are always compacted.
+    "log.cleaner.enable" => cleaner_enable: bool = true, "", None;
+    /// How often a node looks for partitions to compact. It uses at least 100 ms and at most five minutes.
+    "log.cleaner.backoff.ms" => cleaner_backoff_ms: i64 = 15_000, "ms", Some(-1..=i64::MAX), dynamic;
+    /// Memory in which compaction sorts keys, 32 bytes for each. More keys are sorted in a temporary file. By default
+    /// a sixteenth of `helix.memory.bytes`.
+    "log.cleaner.dedupe.buffer.size" => cleaner_key_bytes: Option<i64> = None, "bytes", Some(-1..=i64::MAX), dynamic;
+    /// Maximum rate at which compaction reads and writes records, unless the disk is nearly full. The default is no
+    /// limit, and so is 0.
+    "log.cleaner.io.max.bytes.per.second" => cleaner_rate: ByteRate = ByteRate::UNLIMITED, "bytes per second", None, dynamic;
+    /// So many of the newest bytes of a partition are not compacted, because followers catch up from them. If its
+    /// compacted records are fewer, their size applies. `segment.ms` and `max.compaction.lag.ms` take precedence.
+    "helix.compaction.least.bytes" => compaction_least_bytes: u64 = 64 << 20, "bytes", Some(0..=1024 * GIB), dynamic;
     /// Whether records keep the producer's timestamp or get the time of the append. Topics can override it
     /// with `message.timestamp.type`.
     "log.message.timestamp.type" => log_message_timestamp_type: TimestampType = TimestampType::CreateTime, "", None, dynamic;
@@ -239,8 +253,7 @@ properties! {
     /// Maximum number of members of a group.
     "group.max.size" => group_max_size: usize = 2_147_483_647, "", Some(1..=I32_MAX);
 
-    /// A coordinator compacts its log when the log is larger than this and several times as large as its live
-    /// records.
+    /// A coordinator's log is compacted only once this much has been added to it.
     "helix.coordinator.log.bytes" => coordinator_log_bytes: u64 = 4 << 20, "bytes", Some(KIB..=GIB);
     /// How long a partition collects batches for its next log entry while earlier entries are in flight. An
     /// idle partition doesn't wait.
@@ -250,7 +263,8 @@ properties! {
     /// A log entry with batches of this many requests is sent without waiting for more.
     "helix.batch.max.requests" => batch_max_requests: usize = 1000, "requests", Some(1..=100_000);
     /// Memory for requests, responses and replication traffic on their way, for the newest records, and for
-    /// caches. The following limits are parts of it unless they are set. The process itself needs more. By
+    /// caches. Compaction gets a sixteenth. The rest is the memory budget: the following limits are parts of it
+    /// unless they are set. The process itself needs more. By
     /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 4 GiB; below
     /// 768 MiB of memory, a quarter of it.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
@@ -309,7 +323,7 @@ properties! {
     /// segment is full, if it has at least four pieces there. That writes these records twice, and saves a disk request for each piece that is read
     /// later. `0` turns it off.
     "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 8 << 10, "bytes", Some(0..=MIB);
-    /// How often a node checks for log segments that it can delete or compact.
+    /// How often a node checks for log segments that it can delete or rewrite.
     "helix.wal.reclaim.interval.ms" => wal_reclaim_interval_ms: u64 = 10_000, "ms", Some(100..=86_400_000);
     /// Disk space that producers can't use. It leaves room for the cluster's metadata and for freeing space
     /// on a full disk.
@@ -370,6 +384,11 @@ impl BrokerConfig {
     /// `log.retention.check.interval.ms`.
     pub fn log_retention_check_interval(&self) -> Duration {
         Duration::from_millis(self.log_retention_check_interval_ms)
+    }
+
+    /// `log.cleaner.backoff.ms`, within limits: 0 must not spin, and a change must take effect soon.
+    pub fn cleaner_backoff(&self) -> Duration {
+        Duration::from_millis(self.cleaner_backoff_ms.clamp(100, 300_000).unsigned_abs())
     }
 
     /// `helix.batch.linger.ms`.

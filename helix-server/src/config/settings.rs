@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::address::{HostPort, Peer, parse_node_id, parse_peers};
 use super::authorizer::{AuthorizerMode, PeerSecurity};
+use super::compaction::HeadSizes;
 use super::error::ConfigError;
 use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::log_filter;
@@ -13,7 +14,6 @@ use super::properties::BrokerConfig;
 use super::value::{
     DISK_REPLACEMENTS, DURABILITIES, DiskReplacement, LOG_FORMATS, LogFormat, WriteDurability, read_word,
 };
-use crate::config::compaction::CleanerConfig;
 use crate::ids::NodeId;
 use crate::levels::SupportedLevels;
 use crate::security::login::Mechanism;
@@ -52,8 +52,8 @@ pub struct ServerConfig {
     pub provenance: Provenance,
     /// The feature levels that this node supports. Tests lower them to get a node of an earlier release.
     pub levels: SupportedLevels,
-    /// How the node compacts. Only tests change it.
-    pub cleaner: CleanerConfig,
+    /// The sizes in which compacted records are stored. Tests lower them.
+    pub head_sizes: HeadSizes,
 }
 
 impl ServerConfig {
@@ -341,7 +341,7 @@ impl RawSettings {
             broker,
             provenance,
             levels: SupportedLevels::default(),
-            cleaner: CleanerConfig::default(),
+            head_sizes: HeadSizes::default(),
         })
     }
 }

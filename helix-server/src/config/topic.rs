@@ -108,6 +108,8 @@ pub enum DefaultValue {
 pub enum Effect {
     /// Applies the number.
     Number(fn(&mut Draft, i64)),
+    /// Applies the fraction.
+    Fraction(fn(&mut Draft, f64)),
     /// Applies the word.
     Text(fn(&mut Draft, &str)),
     /// Applies the words.
@@ -184,9 +186,9 @@ impl TopicProperty {
             value: value.to_owned(),
             reason,
         })?;
-        draft.config.compaction.apply(self.name, &parsed);
         match (self.effect, &parsed) {
             (Effect::Number(set), Parsed::Number(number)) => set(draft, *number),
+            (Effect::Fraction(set), Parsed::Double(fraction)) => set(draft, *fraction),
             (Effect::Text(set), Parsed::Text(text)) => set(draft, text),
             (Effect::List(set), Parsed::List(words)) => set(draft, words),
             _ => {}
@@ -211,7 +213,10 @@ impl Draft {
                 retention_bytes: broker.log_retention_bytes,
                 deletes: true,
                 compacts: false,
-                compaction: TopicCompaction::default(),
+                compaction: TopicCompaction {
+                    is_enabled: broker.cleaner_enable,
+                    ..TopicCompaction::default()
+                },
                 timestamps: TimestampRule::LogAppendTime,
                 compression: StoredCompression::AsProduced,
                 write_durability: None,
@@ -282,8 +287,13 @@ impl TopicConfig {
 
     /// The same configuration for a coordinator's log. It is compacted above `min_bytes`, and loses no other records.
     pub fn of_coordinator(self, min_bytes: u64) -> Self {
-        let compaction = TopicCompaction { min_dirty_bytes: min_bytes, ..self.compaction };
+        let compaction = TopicCompaction { is_enabled: true, min_dirty_bytes: min_bytes, ..self.compaction };
         Self { compacts: true, compaction, ..self.without_retention() }
+    }
+
+    /// Whether passes run: the policy says so, and the node has not turned them off.
+    pub const fn is_compacted(&self) -> bool {
+        self.compacts && self.compaction.is_enabled
     }
 
     /// The same configuration, but without deletion of records.
@@ -365,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn compacted_topics_keep_all_records() {
+    fn topics_that_are_only_compacted_have_no_retention() {
         let resolved = |policy: &str| {
             let own = [("cleanup.policy", policy), ("retention.ms", "5"), ("retention.bytes", "6")];
             let own = own.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
@@ -401,7 +411,6 @@ mod tests {
             ("leader.replication.throttled.replicas", "0:1,1:1"),
             ("leader.replication.throttled.replicas", "*"),
             ("local.retention.ms", "1000"),
-            ("max.compaction.lag.ms", "86400000"),
             ("remote.storage.enable", "true"),
             ("unclean.leader.election.enable", "true"),
         ] {

@@ -4,7 +4,7 @@
 use super::kind::ConfigKind;
 use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::topic::DefaultValue::{Broker, Literal, Retired};
-use super::topic::Effect::{List, NoEffect, NoneNeeded, Number, Text};
+use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
 use super::topic::TopicProperty;
 use super::topic_defaults::OnBrokers::{NotSet, Nothing, Same};
 use super::value::{CompressionType, GzipLevel, TimestampType};
@@ -17,7 +17,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::List,
         valid: Words(&["compact", "delete"]),
         default: Literal { value: "delete", brokers: Same("log.cleanup.policy") },
-        doc: "What happens to old records. With `delete`, they are deleted after `retention.ms` and above `retention.bytes`. With `compact` alone, all records stay, including superseded ones, so the disk needs room for them. With `compact`, records without a key are refused.",
+        doc: "What happens to old records. With `delete`, they are deleted after `retention.ms` and above `retention.bytes`. With `compact`, the [newest record of each key](compaction.md) stays, and records without a key are refused.",
         effect: List(|draft, words| {
             draft.deletes = words.iter().any(|word| word == "delete");
             draft.config.compacts = words.iter().any(|word| word == "compact");
@@ -60,8 +60,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(0),
         default: Literal { value: "86400000", brokers: Same("log.cleaner.delete.retention.ms") },
-        doc: "Minimum time that tombstones stay in a compacted topic.",
-        effect: NoneNeeded("tombstones are never removed"),
+        doc: "Minimum time that a tombstone stays after compaction has removed the older values of its key.",
+        effect: Number(|draft, ms| draft.config.compaction.delete_retention_ms = ms),
     },
     TopicProperty {
         name: "file.delete.delay.ms",
@@ -138,8 +138,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(1),
         default: Literal { value: "9223372036854775807", brokers: Same("log.cleaner.max.compaction.lag.ms") },
-        doc: "Maximum time before a record is compacted.",
-        effect: NoEffect("topics are not compacted: superseded records and tombstones stay"),
+        doc: "A record that is older than this makes compaction due, however few records are new.",
+        effect: Number(|draft, ms| draft.config.compaction.max_lag_ms = ms),
     },
     TopicProperty {
         name: "max.message.bytes",
@@ -205,8 +205,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Double,
         valid: Between(0, 1),
         default: Literal { value: "0.5", brokers: Same("log.cleaner.min.cleanable.ratio") },
-        doc: "Share of superseded records at which a log is compacted.",
-        effect: NoneNeeded("nothing is compacted"),
+        doc: "A partition is compacted when this share of its bytes has not been compacted yet.",
+        effect: Fraction(|draft, ratio| draft.config.compaction.min_dirty_ppm = (ratio * 1e6) as u64),
     },
     TopicProperty {
         name: "min.compaction.lag.ms",
@@ -214,7 +214,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: AtLeast(0),
         default: Literal { value: "0", brokers: Same("log.cleaner.min.compaction.lag.ms") },
         doc: "Minimum time before a record is compacted.",
-        effect: NoneNeeded("nothing is compacted"),
+        effect: Number(|draft, ms| draft.config.compaction.min_lag_ms = ms),
     },
     TopicProperty {
         name: "min.insync.replicas",
@@ -303,8 +303,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(1),
         default: Literal { value: "604800000", brokers: NotSet("log.roll.ms") },
-        doc: "Time after which a new file starts, so that retention can delete the old one.",
-        effect: NoneNeeded("retention doesn't depend on when a file ends"),
+        doc: "Records that are older than this can be compacted even if they are the newest of their partition. Retention doesn't depend on it.",
+        effect: Number(|draft, ms| draft.config.compaction.segment_ms = ms),
     },
     TopicProperty {
         name: "unclean.leader.election.enable",

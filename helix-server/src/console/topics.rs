@@ -12,7 +12,8 @@ use super::viewer::Viewer;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::ids::NodeId;
-use crate::partition::reader::stored_bytes;
+use crate::ops::compaction_report::CompactionReport;
+use crate::partition::reader::{dirt, stored_bytes};
 use crate::security::acl::Operation;
 
 /// A topic in the list.
@@ -24,6 +25,8 @@ pub(super) struct TopicRow {
     replicas: usize,
     /// Records and bytes of the partitions that have a replica on this node.
     records: i64,
+    /// Compaction has removed records, so `records` counts offsets without one too.
+    has_gaps: bool,
     /// `None` if the user may not see the state of the nodes.
     bytes: Option<u64>,
     /// Partitions without a replica on this node.
@@ -58,6 +61,7 @@ fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: boo
             row.elsewhere += 1;
             continue;
         };
+        row.has_gaps |= view.head().exists();
         row.records += (view.high_watermark() - view.log_start()).max(0);
         if let Some(bytes) = &mut row.bytes {
             *bytes += stored_bytes(viewer.broker().wal(), &view).unwrap_or(0);
@@ -94,6 +98,8 @@ struct PartitionRow {
     oldest: Option<i64>,
     newest: Option<i64>,
     bytes: Option<u64>,
+    /// That of this node's replica.
+    compaction: Option<CompactionReport>,
 }
 
 /// One topic.
@@ -101,6 +107,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
     let topic = viewer.topic(Operation::Describe, &question.topic)?;
     let configs = configs::of_topic(viewer, &topic.name).await.unwrap_or_default();
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
+    let level = viewer.broker().image().levels().helix();
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);
     let list = numbers.map(|number| {
         let partition = &topic.partitions[number];
@@ -115,6 +122,9 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             oldest: view.as_ref().map(|view| view.log_start()),
             newest: view.as_ref().map(|view| view.high_watermark()),
             bytes: bytes.filter(|_| sees_cluster),
+            compaction: view
+                .filter(|_| sees_cluster)
+                .and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
         }
     });
     Ok(Topic { summary: row(viewer, &nodes, &topic, sees_cluster), list, configs })

@@ -223,14 +223,13 @@ fn repair_and_compaction(
     cluster: &ClusterLink,
     damaged: &[(GroupId, Index)],
 ) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
-    let config = parts.config.cleaner;
     let compaction = CompactionParts {
         env: parts.env.clone(),
         wal: wal.clone(),
         partitions: Arc::clone(&parts.partitions),
         shards: parts.shards.clone(),
-        config,
-        key_bytes: config.key_bytes.unwrap_or(parts.config.broker.memory_bytes / 8),
+        config: Arc::clone(&parts.live),
+        sizes: parts.config.head_sizes,
     };
     let fills = Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders));
     let repairs = Repairs::new(RepairParts {

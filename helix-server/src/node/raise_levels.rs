@@ -15,9 +15,11 @@ use crate::broker::controller::Controller;
 use crate::cluster::ClusterLink;
 use crate::cluster::leaders::LeaderTable;
 use crate::config::ServerConfig;
+use crate::config::live::LiveConfig;
+use crate::config::topic::TopicConfig;
 use crate::controller::commands::{LevelChange, METADATA_GROUP, MetadataCommand};
 use crate::controller::image::ClusterImage;
-use crate::controller::levels;
+use crate::controller::{internal_topics, levels};
 use crate::durable::founded::FoundedCluster;
 use crate::ids::{Index, ReplicaId};
 use crate::levels::{Level, Levels};
@@ -32,6 +34,7 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct LevelRaiser {
     me: ReplicaId,
     config: Arc<ServerConfig>,
+    live: Arc<LiveConfig>,
     image: Arc<ArcSwap<ClusterImage>>,
     leaders: Arc<LeaderTable>,
     cluster: ClusterLink,
@@ -45,6 +48,7 @@ impl LevelRaiser {
         Self {
             me: engine.me.replica,
             config: Arc::clone(&parts.config),
+            live: Arc::clone(&parts.live),
             image: Arc::clone(&parts.image),
             leaders: Arc::clone(&parts.leaders),
             cluster: engine.cluster.clone(),
@@ -73,14 +77,36 @@ impl LevelRaiser {
                 possible = None;
                 continue;
             };
-            let (levels, since) = possible
-                .take_if(|(levels, _)| *levels == highest)
-                .unwrap_or_else(|| (highest, Instant::now()));
+            let (levels, since) = possible.take_if(|(levels, _)| *levels == highest).unwrap_or_else(|| {
+                self.warn_of_compaction(&image, &highest);
+                (highest, Instant::now())
+            });
             let leads = self.leaders.get(METADATA_GROUP).is_some_and(|info| info.leader == Some(self.me));
             if leads && self.is_due(&image, since) {
                 self.raise(&image, levels.clone()).await;
             }
             possible = Some((levels, since));
+        }
+    }
+
+    /// Until the level is raised, operators can still save the old values by changing the policy.
+    fn warn_of_compaction(&self, image: &ClusterImage, next: &Levels) {
+        if image.levels().helix() >= Level::SIXTH || next.helix() < Level::SIXTH {
+            return;
+        }
+        let broker = self.live.get();
+        let topics: Vec<&str> = image
+            .topics()
+            .filter(|topic| !internal_topics::is_internal(&topic.name))
+            .filter(|topic| TopicConfig::resolve(&topic.configs, &broker).is_compacted())
+            .map(|topic| topic.name.as_str())
+            .collect();
+        if !topics.is_empty() {
+            warn!(
+                ?topics,
+                "once the feature level is raised to 6, these topics are compacted and lose their old values; \
+                 to keep them, set min.compaction.lag.ms or change cleanup.policy"
+            );
         }
     }
 

@@ -27,7 +27,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 
-pub use cluster::{ClusterSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic};
+pub use cluster::{
+    ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
+};
 use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
 pub use pauses::watch_pauses;
 use process::ProcessCollector;

@@ -66,6 +66,11 @@ impl Progress {
         self.cleaned.last().map_or(0, |cleaned| cleaned.end)
     }
 
+    /// When a pass last moved that offset.
+    pub(crate) fn cleaned_ms(&self) -> Option<i64> {
+        self.cleaned.last().map(|cleaned| cleaned.at_ms)
+    }
+
     fn expired(&self, now_ms: i64, retention_ms: i64) -> &[Cleaned] {
         let is_expired = |cleaned: &&Cleaned| cleaned.at_ms.saturating_add(retention_ms) <= now_ms;
         &self.cleaned[..self.cleaned.iter().take_while(is_expired).count()]

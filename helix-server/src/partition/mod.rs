@@ -10,6 +10,7 @@ pub mod batch;
 pub mod batcher;
 pub mod checkpoint;
 pub mod compactable;
+pub(crate) mod compaction_status;
 pub(crate) mod consumers;
 pub mod epochs;
 pub(crate) mod head;

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::compactable::Compactable;
+use super::compaction_status::CompactionStatus;
 use super::consumers::Consumers;
 use super::epochs::EpochCache;
 use super::head::Head;
@@ -70,6 +71,7 @@ pub struct PartitionView {
     epochs: ArcSwap<EpochCache>,
     head: ArcSwap<Head>,
     compactable: Mutex<Option<Compactable>>,
+    compaction_status: Mutex<CompactionStatus>,
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
@@ -121,6 +123,7 @@ impl PartitionView {
             epochs: ArcSwap::from_pointee(epochs),
             head: ArcSwap::default(),
             compactable: Mutex::default(),
+            compaction_status: Mutex::default(),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
             traffic: TrafficCounters::default(),
@@ -211,6 +214,11 @@ impl PartitionView {
     /// The leader's last permission to compact.
     pub(crate) fn compactable(&self) -> Option<Compactable> {
         *self.compactable.lock()
+    }
+
+    /// What passes and fills note for operators.
+    pub(crate) fn compaction_status(&self) -> MutexGuard<'_, CompactionStatus> {
+        self.compaction_status.lock()
     }
 
     /// The bytes of accepted produce requests for this partition that have no response yet.

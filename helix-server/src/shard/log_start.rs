@@ -84,17 +84,23 @@ impl Shard {
         let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
         let Some(checkpoint) = self.checkpoint_of(group) else { return false };
         let obsolete = self.name_pieces(group, &head);
-        if planted("pieces-go-first") {
-            self.delete_obsolete(group, &obsolete);
-        }
         let Some(replica) = self.replicas.get_mut(group) else { return false };
+        let is_same_start = replica.starts_after == index;
         (replica.starts_after, replica.start_offset) = (index, offset);
         replica.checkpointed = replica.applied();
         // The snapshot invalidates earlier checkpoints and does not include what was applied after it.
-        let records =
+        let mut records =
             vec![snapshot_with_head(group, &snapshot, &head), checkpoint_record(group, replica, &checkpoint)];
+        if is_same_start && planted("head-in-checkpoint") {
+            records.remove(0);
+        }
         let has_pieces = head.exists() || !obsolete.is_empty();
         view.set_head(head);
+        if !obsolete.is_empty() && planted("pieces-go-first") {
+            self.delete_obsolete(group, &obsolete);
+            self.refused_starts.insert(group);
+            return true;
+        }
         let shards = self.context.shards.clone();
         let durability = if has_pieces { Durability::Synced } else { Durability::PageCache };
         self.context.wal.append(records, durability, move |result| match result {

@@ -39,7 +39,7 @@ impl Shard {
         if self.ticks.is_multiple_of(check_every.max(1)) {
             self.apply_retention();
         }
-        let allow_every = self.context.config.started().cleaner.backoff.as_millis() / TICK.as_millis();
+        let allow_every = self.context.config.get().cleaner_backoff().as_millis() / TICK.as_millis();
         if self.ticks.is_multiple_of((allow_every as u64).max(1)) {
             self.allow_compaction();
         }

@@ -1,4 +1,4 @@
-//! Compacted topics on a whole node, at the feature level of compaction.
+//! Compacted topics on a whole node.
 
 use std::path::Path;
 
@@ -9,8 +9,13 @@ use super::support::node::free_address;
 use super::*;
 
 /// Everything is compacted as soon as it is written.
-const EAGER: [&str; 4] =
-    ["log.cleaner.min.cleanable.ratio=0", "log.roll.ms=1", "helix.levels.raise.after.ms=0", ANY_TIME];
+const EAGER: [&str; 5] = [
+    "log.cleaner.backoff.ms=100",
+    "log.cleaner.min.cleanable.ratio=0",
+    "log.roll.ms=1",
+    "helix.levels.raise.after.ms=0",
+    ANY_TIME,
+];
 
 async fn start(newest: Level, directory: &Path, settings: &[&str]) -> (Node, TcpStream) {
     let arguments: Vec<&str> = EAGER.iter().chain(settings).flat_map(|setting| ["--set", *setting]).collect();

@@ -69,17 +69,15 @@ impl Clients {
                 tasks.spawn(member.run(stop.subscribe()));
             }
         }
-        if let Some(compaction) = plan.compaction {
-            let keyed = Keyed {
-                nodes: nodes.clone(),
-                ledger: Arc::clone(ledger),
-                plan: compaction,
-                node_count: plan.nodes,
-            };
-            reading.spawn(keyed.clone().read());
-            reading.spawn(keyed.clone().read());
-            tasks.spawn(keyed.write(stop.subscribe()));
-        }
+        let keyed = Keyed {
+            nodes: nodes.clone(),
+            ledger: Arc::clone(ledger),
+            plan: plan.compaction,
+            node_count: plan.nodes,
+        };
+        reading.spawn(keyed.clone().read());
+        reading.spawn(keyed.clone().read());
+        tasks.spawn(keyed.write(stop.subscribe()));
         let mut clients = Self { tasks, stop, readers, _reading: reading };
         clients.start_others(nodes, plan, ledger);
         clients

@@ -24,11 +24,11 @@ use parking_lot::Mutex;
 use rand::Rng;
 
 use explore::Summary;
-use plan::Plan;
 use world::Outcome;
 
-/// Makes the plan of a seed.
-type Planner<'a> = dyn Fn(u64) -> Plan + Sync + 'a;
+/// Schedules spend a tenth of their time in the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Without a terminal, a line reports the progress this often.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,9 +52,6 @@ struct Arguments {
     /// Stop at the first seed that breaks a guarantee, and only print how long that took
     #[arg(long)]
     first: bool,
-    /// Run at the unreleased feature level of compaction, with a compacted topic
-    #[arg(long)]
-    compaction: bool,
     /// The length of each schedule, in steps
     #[arg(long, default_value_t = explore::STEPS)]
     steps: u64,
@@ -62,38 +59,29 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let plan = |seed| if arguments.compaction { Plan::compacting } else { Plan::new }(seed, arguments.steps);
     if let Some(seed) = arguments.seed {
-        return verdict(replay::replay(plan(seed)).verdict.is_none());
+        return verdict(replay::replay(seed, arguments.steps).verdict.is_none());
     }
     if let (true, Some(seeds)) = (arguments.first, &arguments.seeds) {
-        return find_first(seeds.clone(), &plan);
+        return find_first(seeds.clone(), arguments.steps);
     }
-    let summary = match arguments.seeds.clone() {
+    let summary = match arguments.seeds {
         Some(seeds) => {
             let count = seeds.end.saturating_sub(seeds.start);
-            explore(seeds, &plan, None, Some(count))
+            explore(seeds, arguments.steps, None, Some(count))
         }
         None => {
             let deadline = Instant::now() + Duration::from_secs_f64(arguments.minutes.unwrap_or(1.0) * 60.0);
             let first = u64::from(rand::rng().random::<u32>()) << 16;
             eprintln!("seeds from {first} on");
-            explore(first..u64::MAX, &plan, Some(deadline), None)
+            explore(first..u64::MAX, arguments.steps, Some(deadline), None)
         }
     };
     println!("{summary}");
     for (seed, broken) in &summary.broken {
-        let compaction = if arguments.compaction { " --compaction" } else { "" };
-        println!(
-            "seed {seed}: {broken}\n    scripts/simulate --seed {seed} --steps {}{compaction}",
-            arguments.steps
-        );
+        println!("seed {seed}: {broken}\n    scripts/simulate --seed {seed} --steps {}", arguments.steps);
     }
-    let missing = if summary.schedules < ENOUGH_SCHEDULES {
-        Vec::new()
-    } else {
-        summary.seen.missing(arguments.compaction)
-    };
+    let missing = if summary.schedules < ENOUGH_SCHEDULES { Vec::new() } else { summary.seen.missing() };
     if !missing.is_empty() {
         println!("no schedule reaches {missing:?}");
     }
@@ -101,10 +89,10 @@ fn main() -> ExitCode {
 }
 
 /// Prints for `scripts/planted` how many schedules and seconds it takes to find a violation, and which one.
-fn find_first(seeds: Range<u64>, plan: &Planner<'_>) -> ExitCode {
+fn find_first(seeds: Range<u64>, steps: u64) -> ExitCode {
     let started = Instant::now();
     for seed in seeds.clone() {
-        if let Some(broken) = explore::run_plan(plan(seed)).verdict {
+        if let Some(broken) = explore::run(seed, steps).verdict {
             let (schedules, seconds) = (seed - seeds.start + 1, started.elapsed().as_secs_f64());
             println!("{schedules}\t{seconds:.1}\t{}", broken.lines().next().unwrap_or_default());
             return ExitCode::SUCCESS;
@@ -118,9 +106,9 @@ fn verdict(kept: bool) -> ExitCode {
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn explore(seeds: Range<u64>, plan: &Planner<'_>, deadline: Option<Instant>, count: Option<u64>) -> Summary {
+fn explore(seeds: Range<u64>, steps: u64, deadline: Option<Instant>, count: Option<u64>) -> Summary {
     let progress = Progress::new(count);
-    let summary = explore::run_plans(seeds, plan, deadline, |seed, outcome| progress.ended(seed, outcome));
+    let summary = explore::run_all(seeds, steps, deadline, |seed, outcome| progress.ended(seed, outcome));
     progress.bar.finish_and_clear();
     summary
 }

@@ -13,7 +13,7 @@ use crate::witness::Seen;
 use crate::world::{self, Outcome};
 
 /// The default length of a schedule.
-pub(crate) const STEPS: u64 = 10_000;
+pub(crate) const STEPS: u64 = 13_000;
 
 /// Parses a range of seeds such as `100..200`.
 pub(crate) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {
@@ -84,6 +84,11 @@ fn watch_panics() {
     });
 }
 
+/// Runs the schedule of one seed.
+pub(crate) fn run(seed: u64, steps: u64) -> Outcome {
+    run_plan(Plan::new(seed, steps))
+}
+
 /// Runs one schedule.
 pub(crate) fn run_plan(plan: Plan) -> Outcome {
     watch_panics();
@@ -112,6 +117,16 @@ pub(crate) fn run_plan(plan: Plan) -> Outcome {
 }
 
 /// Runs the schedules of all seeds until `deadline`, and calls `ended` after each.
+pub(crate) fn run_all(
+    seeds: Range<u64>,
+    steps: u64,
+    deadline: Option<Instant>,
+    ended: impl Fn(u64, &Outcome) + Sync,
+) -> Summary {
+    run_plans(seeds, |seed| Plan::new(seed, steps), deadline, ended)
+}
+
+/// Like [`run_all`], with other plans.
 pub(crate) fn run_plans(
     seeds: Range<u64>,
     plan: impl Fn(u64) -> Plan + Sync,

@@ -357,6 +357,25 @@ impl Machine {
         true
     }
 
+    /// Flips a bit wherever the log has these bytes.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn damage_bytes(&self, wanted: &[u8]) {
+        let wal = self.hardware.wal();
+        for name in wal.list().expect("the disk works") {
+            let bytes = wal.contents(&name).unwrap_or_default();
+            for (at, _) in (0..).zip(bytes.windows(wanted.len())).filter(|(_, found)| *found == wanted) {
+                wal.flip_bit(&name, at, 0);
+            }
+        }
+        self.witness.disk_damaged(self.place());
+    }
+
+    /// From its next start on, the node compacts nothing.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) const fn disable_cleaner(&mut self) {
+        self.config.broker.cleaner_enable = false;
+    }
+
     /// Repairs the disks, except a stopped one.
     pub(crate) fn repair_disks(&self) {
         for disk in self.disks() {

@@ -33,18 +33,11 @@ fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
 
 fn explore(seeds: Range<u64>) -> explore::Summary {
     let steps = variable("HELIX_STEPS").unwrap_or(explore::STEPS);
-    let summary = explore::run_plans(
-        seeds,
-        |seed| plan::Plan::new(seed, steps),
-        None,
-        |seed, outcome| {
-            if let Some(verdict) = &outcome.verdict {
-                eprintln!(
-                    "seed {seed}: {verdict}; to replay it: scripts/simulate --seed {seed} --steps {steps}"
-                );
-            }
-        },
-    );
+    let summary = explore::run_all(seeds, steps, None, |seed, outcome| {
+        if let Some(verdict) = &outcome.verdict {
+            eprintln!("seed {seed}: {verdict}; to replay it: scripts/simulate --seed {seed} --steps {steps}");
+        }
+    });
     eprintln!("{summary}");
     assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
     summary
@@ -56,20 +49,11 @@ fn schedules_break_no_promise() {
     let is_standard = seeds.is_none() && variable::<u64>("HELIX_STEPS").is_none();
     let summary =
         explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
-    let missing = summary.seen.missing(false);
+    let missing = summary.seen.missing();
     assert!(
         !is_standard || missing.is_empty(),
         "no schedule reaches {missing:?}: make the plans reach them more often"
     );
-}
-
-#[test]
-fn compaction_keeps_the_newest_value_of_each_key() {
-    let seeds = 0..faults::FAULTS.len() as u64 / 2;
-    let summary =
-        explore::run_plans(seeds, |seed| plan::Plan::compacting(2 * seed, explore::STEPS), None, |_, _| {});
-    assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
-    assert_eq!(summary.seen.missing(true), []);
 }
 
 #[test]
@@ -81,7 +65,7 @@ fn new_schedules_break_no_promise() {
 #[test]
 fn a_seed_gives_the_same_run_twice() {
     for seed in SEEDS.take(4) {
-        let [first, second] = [(); 2].map(|()| explore::run_plan(plan::Plan::new(seed, explore::STEPS)));
+        let [first, second] = [explore::run(seed, explore::STEPS), explore::run(seed, explore::STEPS)];
         assert_eq!(first.fingerprint, second.fingerprint, "seed {seed}: {first:#?} and {second:#?}");
         assert_eq!(first.steps, second.steps);
     }

@@ -1,8 +1,7 @@
 //! Derives the plan of a simulation from its seed.
 
-use std::time::Duration;
-
-use helix_server::config::compaction::CleanerConfig;
+use helix_server::config::ServerConfig;
+use helix_server::config::compaction::HeadSizes;
 use helix_server::levels::Level;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -31,7 +30,7 @@ pub(crate) struct FewReplicas {
     pub(crate) forced_up_to: usize,
 }
 
-/// A schedule at the feature level of compaction, with a compacted topic.
+/// The compacted topic, and how the nodes compact.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Compaction {
     pub(crate) keys: u32,
@@ -40,7 +39,42 @@ pub(crate) struct Compaction {
     /// The policy is `compact,delete`.
     pub(crate) deletes: bool,
     pub(crate) delete_retention_ms: u64,
-    pub(crate) cleaner: CleanerConfig,
+    backoff_ms: u64,
+    key_bytes: u64,
+    least_bytes: u64,
+    sizes: HeadSizes,
+}
+
+impl Compaction {
+    fn new(random: &mut SmallRng) -> Self {
+        let mut one_of = |values: &[u64]| values[random.random_range(0..values.len())];
+        Self {
+            keys: one_of(&[5, 40, 200]) as u32,
+            is_eager: one_of(&[0, 1]) == 1,
+            deletes: one_of(&[0, 0, 1]) == 1,
+            delete_retention_ms: one_of(&[0, 500, 3000]),
+            backoff_ms: one_of(&[300, 1000]),
+            key_bytes: one_of(&[512, 1 << 20]),
+            least_bytes: one_of(&[0, 64 << 20]),
+            sizes: HeadSizes {
+                piece_bytes: one_of(&[3000, 20_000]),
+                page_bytes: one_of(&[100, 1000]) as usize,
+            },
+        }
+    }
+
+    /// The same, but everything is compacted at once, and tombstones go in the pass after that.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) const fn at_once(self) -> Self {
+        Self { is_eager: true, deletes: false, delete_retention_ms: 0, backoff_ms: 300, ..self }
+    }
+
+    pub(crate) fn configure(&self, config: &mut ServerConfig) {
+        config.head_sizes = self.sizes;
+        config.broker.cleaner_backoff_ms = self.backoff_ms as i64;
+        config.broker.cleaner_key_bytes = Some(self.key_bytes as i64);
+        config.broker.compaction_least_bytes = self.least_bytes;
+    }
 }
 
 /// Everything that is decided before the simulation begins.
@@ -74,7 +108,7 @@ pub(crate) struct Plan {
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
-    pub(crate) compaction: Option<Compaction>,
+    pub(crate) compaction: Compaction,
     /// The length of the schedule.
     pub(crate) steps: u64,
     pub(crate) random: SmallRng,
@@ -131,29 +165,10 @@ impl Plan {
                 acls: releases.is_none() && random.random_bool(0.25),
             },
             releases,
-            compaction: None,
+            compaction: Compaction::new(random),
             // More partitions use up more steps.
             steps: if has_few { 2 * steps } else { steps },
             random: random.clone(),
-        }
-    }
-
-    /// The same with compaction.
-    pub(crate) fn compacting(seed: u64, steps: u64) -> Self {
-        let mut plan = Self { releases: None, ..Self::new(seed, 2 * steps) };
-        let mut one_of = |values: &[u64]| values[plan.random.random_range(0..values.len())];
-        let cleaner = CleanerConfig {
-            backoff: Duration::from_millis(one_of(&[200, 1000])),
-            key_bytes: Some(one_of(&[512, 1 << 20]) as usize),
-            least_log_bytes: one_of(&[0, 64 << 20]),
-            piece_bytes: one_of(&[3000, 20_000]),
-            page_bytes: one_of(&[100, 1000]) as usize,
-        };
-        let (keys, delete_retention_ms) = (one_of(&[5, 40, 200]) as u32, one_of(&[0, 500, 3000]));
-        let (is_eager, deletes) = (one_of(&[0, 1]) == 1, one_of(&[0, 0, 1]) == 1);
-        Self {
-            compaction: Some(Compaction { keys, is_eager, deletes, delete_retention_ms, cleaner }),
-            ..plan
         }
     }
 

@@ -6,7 +6,6 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
 use crate::explore::{self, BEGUN};
-use crate::plan::Plan;
 use crate::world::Outcome;
 
 /// Shows the time since the start of the schedule.
@@ -21,7 +20,7 @@ impl FormatTime for SimulatedTime {
 }
 
 /// Runs the schedule of one seed with its log on standard error.
-pub(crate) fn replay(plan: Plan) -> Outcome {
+pub(crate) fn replay(seed: u64, steps: u64) -> Outcome {
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::new(filter))
@@ -29,7 +28,7 @@ pub(crate) fn replay(plan: Plan) -> Outcome {
         .with_ansi(false)
         .with_timer(SimulatedTime)
         .init();
-    let outcome = explore::run_plan(plan);
+    let outcome = explore::run(seed, steps);
     eprintln!("{outcome:#?}\nfingerprint {:016x}", outcome.fingerprint);
     outcome
 }

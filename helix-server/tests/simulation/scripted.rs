@@ -1,5 +1,7 @@
 //! Schedules that are written down step by step, for states that random faults hardly ever reach.
 
+mod compaction;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +35,7 @@ pub(crate) async fn calm_cluster(seed: u64) -> World {
         leader_return_delay_ms: None,
         sizes: random.sizes.calm(),
         extras: Extras::default(),
+        compaction: random.compaction.at_once(),
         ..random
     };
     let mut world = World::new(&mut plan);

@@ -128,10 +128,18 @@ impl World {
     /// Whether every node knows that the cluster has been raised to the newest feature level.
     fn is_raised(&self) -> Result<(), String> {
         let nodes = self.nodes.services();
-        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::NEWEST);
+        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() == Level::NEWEST);
         match raised.count() {
             count if count == self.machines.len() => Ok(()),
             count => Err(format!("the feature level is raised on {count} nodes")),
+        }
+    }
+
+    /// Whether no node keeps a piece that belongs to no head: nothing would ever delete it.
+    fn names_all_pieces(&self) -> Result<(), String> {
+        match self.nodes.services().iter().map(|node| node.broker.loose_pieces()).sum::<usize>() {
+            0 => Ok(()),
+            count => Err(format!("{count} pieces belong to no head")),
         }
     }
 
@@ -203,15 +211,12 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     let (raise_after_ms, newest) = plan.releases.clone().unwrap_or_default();
     let raise_after = format!("helix.levels.raise.after.ms={raise_after_ms}");
     words.extend(["--set", &raise_after]);
-    let retention =
-        plan.compaction.map(|it| format!("log.cleaner.delete.retention.ms={}", it.delete_retention_ms));
-    words.extend(retention.iter().flat_map(|retention| ["--set", retention.as_str()]));
+    let tombstones = format!("log.cleaner.delete.retention.ms={}", plan.compaction.delete_retention_ms);
+    words.extend(["--set", &tombstones]);
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = newest.get(place).copied().map_or_else(Default::default, SupportedLevels::up_to);
-            if let Some(compaction) = plan.compaction {
-                (config.levels, config.cleaner) = (SupportedLevels::up_to(Level::SIXTH), compaction.cleaner);
-            }
+            plan.compaction.configure(&mut config);
             *config
         }
         other => panic!("invalid configuration of a simulated node: {other:?}"),
@@ -267,9 +272,7 @@ async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String
         for (topic, replicas) in plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS) {
             admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
         }
-        if let Some(compaction) = plan.compaction {
-            keyed::create(&world.nodes, ledger, compaction).await;
-        }
+        keyed::create(&world.nodes, ledger, plan.compaction).await;
         if plan.extras.acls {
             admin::create(&world.nodes, ledger, access::CLOSED, 1, 3).await;
             access::create_acls(&world.nodes, TOPIC, plan.nodes).await;
@@ -306,7 +309,8 @@ async fn settle(
             .unfinished(ledger)
             .and_then(|()| world.witness.agreement())
             .and_then(|()| world.has_members(1))
-            .and_then(|()| world.is_raised());
+            .and_then(|()| world.is_raised())
+            .and_then(|()| world.names_all_pieces());
         match waits_for {
             Ok(()) => return Ok(()),
             Err(reason) if Instant::now() >= deadline => {

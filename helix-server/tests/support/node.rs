@@ -56,7 +56,6 @@ impl Node {
         arguments.extend(more.iter().map(Into::into));
         let Command::Run(mut config) = cli::parse(arguments).unwrap() else { unreachable!() };
         config.levels = SupportedLevels::up_to(newest);
-        config.cleaner.backoff = Duration::from_millis(100);
         let (stop, stopped) = watch::channel(false);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         let running = thread::spawn(move || runtime.block_on(node::run(Env::real(), *config, stopped)));

@@ -318,6 +318,7 @@ fn cluster_options(options: &ChaosOptions) -> ClusterOptions {
         ("default.replication.factor", options.nodes.to_string()),
         ("helix.wal.segment.bytes", (16 << 20).to_string()),
         ("helix.disk.reserve.bytes", (64 << 20).to_string()),
+        ("log.cleaner.backoff.ms", "500".to_owned()),
     ];
     ClusterOptions {
         binary: options.binary.clone(),

@@ -35,6 +35,9 @@ pub enum ChaosError {
     /// The loads could not be started.
     #[error(transparent)]
     Loads(#[from] TwoLoadsError),
+    /// The compacted topic could not be created.
+    #[error(transparent)]
+    Table(#[from] crate::table::TableError),
     /// The consumers could not be started.
     #[error("the consumers can't be started: {0}")]
     Tail(#[from] KafkaError),

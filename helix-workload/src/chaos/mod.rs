@@ -2,8 +2,10 @@
 //!
 //! [`schedule`] determines from a seed which [`fault`] happens when. [`cluster`] runs the nodes and injects
 //! the faults into them, their disks and the [`network`] between them. Meanwhile [`two_loads`] produce,
-//! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, and
-//! [`timeline`] records everything. At the end all records are read back and checked
+//! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, a
+//! compacted table is updated, and [`timeline`] records everything.
+//!
+//! At the end all records are read back and checked
 //! ([`check`](crate::check)), the logs of the replicas are compared ([`replicas`]), and [`report`] and [`page`]
 //! present the results.
 //!
@@ -11,6 +13,7 @@
 //! pure.
 
 pub mod cluster;
+mod compacted;
 mod error;
 pub mod fault;
 pub mod groups;
@@ -43,6 +46,7 @@ use crate::progress::{Progress, TimedStage};
 use crate::two_loads::{self, TOPICS, TwoLoads, TwoLoadsOptions};
 use crate::wait::{self, TimedOut};
 use cluster::ChaosCluster;
+use compacted::Compacted;
 use fault::Fault;
 use groups::{Groups, GroupsReport};
 use newcomers::Newcomers;
@@ -93,6 +97,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
     }
     let bootstrap = cluster.nodes().bootstrap();
     let newcomers = Newcomers::create_topics(&bootstrap)?;
+    let compacted = Compacted::start(&bootstrap, options.nodes)?;
     let loads = TwoLoads::start(&bootstrap, &options.loads())?;
     let tail =
         |load: usize| Tail::start(&bootstrap, TOPICS[load], PARTITIONS as i32, loads.messages(load).clone());
@@ -108,6 +113,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
             cluster: &mut cluster,
             loads: &loads,
             newcomers,
+            compacted: &compacted,
             timeline: &timeline,
             stage: &stage,
             status: &status,
@@ -116,6 +122,9 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
         done.store(true, Ordering::Relaxed);
     });
     stage.finish();
+    if let Err(error) = compacted.finish() {
+        timeline.violation(format!("the compacted topic at the end: {error}"));
+    }
     let clients = Clients { loads, tails, groups };
     let report = conclude(options, &mut cluster, clients, timeline, progress)?;
     if report.violations.is_empty() {
@@ -166,6 +175,7 @@ struct Run<'a> {
     cluster: &'a mut ChaosCluster,
     loads: &'a TwoLoads,
     newcomers: Newcomers,
+    compacted: &'a Compacted,
     timeline: &'a Timeline,
     stage: &'a TimedStage,
     status: &'a Mutex<String>,
@@ -274,6 +284,9 @@ impl Run<'_> {
             let (nodes, binary) = (self.cluster.nodes(), &self.options.binary);
             if let Err(error) = newcomer.and_then(|it| self.newcomers.finish(&it, nodes, binary, wiped)) {
                 self.violation(format!("a producer that began during {}: {error}", planned.fault));
+            }
+            if let Err(error) = self.compacted.check() {
+                self.violation(format!("the compacted topic after {}: {error}", planned.fault));
             }
         }
         self.timeline.episode(episode);

@@ -16,6 +16,9 @@ use crate::wait::TimedOut;
 /// A measurement failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CompareError {
+    /// A compacted table could not be written or restored.
+    #[error(transparent)]
+    Table(#[from] crate::table::TableError),
     /// Messages failed, or the stored records differ from those acknowledged.
     #[error("{0}")]
     Invalid(String),

@@ -119,6 +119,16 @@ pub(super) const DISK_BOUND_MB: &str = "bound of a node's disk MB";
 pub(super) const KEPT_P99_MS: &str = "p99 ms, nothing removed";
 /// The same, 99.9th percentile.
 pub(super) const KEPT_P999_MS: &str = "p99.9 ms, nothing removed";
+/// The size of the newest values of a table.
+pub(super) const LIVE_MB: &str = "live data MB";
+/// The disk space of a node once compaction has ended.
+pub(super) const IDLE_DISK_MB: &str = "idle disk of a node MB";
+/// The same without prepared and retired segments.
+pub(super) const USED_DISK_MB: &str = "idle disk without spare segments MB";
+/// The work of compaction.
+pub(super) const MOVED_PER_BYTE: &str = "bytes read and written per dirty byte";
+/// `helix.memory.bytes`.
+pub(super) const BUDGET_MB: &str = "memory budget MB";
 
 /// Whether a figure is a throughput. All others are costs or delays, of which less is better.
 pub(super) fn more_is_better(name: &str) -> bool {

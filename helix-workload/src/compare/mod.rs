@@ -27,6 +27,7 @@ mod results;
 mod row;
 mod rows;
 mod rows_backlog;
+mod rows_compaction;
 mod rows_consumers;
 mod rows_groups;
 mod rows_java;

@@ -1,18 +1,18 @@
 //! The list of all rows.
 
 use super::figures::{
-    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION, DISK_BOUND_MB, DISK_MB,
-    DISK_REQUESTS, ELECTIONS, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT, GROUPS_STABLE_S,
-    HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LOAD_50,
-    LONGEST_MS, MB_PER_S, MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S,
-    RESTART_S, SECONDS, WRITABLE_S,
+    ALONE_P99_MS, BUDGET_MB, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION,
+    DISK_BOUND_MB, DISK_MB, DISK_REQUESTS, ELECTIONS, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT,
+    GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_DISK_MB, IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS,
+    KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS,
+    P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, USED_DISK_MB, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
-    rows_backlog, rows_consumers, rows_groups, rows_java, rows_latency, rows_load, rows_partitions,
-    rows_read, rows_retention, rows_start,
+    rows_backlog, rows_compaction, rows_consumers, rows_groups, rows_java, rows_latency, rows_load,
+    rows_partitions, rows_read, rows_retention, rows_start,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -358,6 +358,33 @@ pub static ROWS: &[Row] = &[
             target(P99_MS, Own(KEPT_P99_MS), AtMost(2.0)),
         ],
         measure: rows_retention::retention,
+    },
+    Row {
+        name: "table",
+        title: "10 GB of updates to a million keys in a compacted topic",
+        method: "one librdkafka producer writes 40,000 values of 1 KiB a second to one partition with `min.cleanable.dirty.ratio=0.1` and \
+                 `segment.bytes` of 128 MiB, and before that 2 GB to a topic that keeps everything. When the disks are idle, their space is \
+                 measured and everything is removed from the page cache. The seconds are those of one consumer that then restores the table",
+        kafka: KafkaPart::Broker,
+        summary: &[P99_MS, IDLE_DISK_MB, SECONDS],
+        plotted: SECONDS,
+        targets: &[
+            target(USED_DISK_MB, Own(LIVE_MB), AtMost(1.5)),
+            target(P99_MS, Own(KEPT_P99_MS), AtMost(1.5)),
+            target(SECONDS, Kafka, AtMost(1.0)),
+        ],
+        measure: rows_compaction::table,
+    },
+    Row {
+        name: "many-keys",
+        title: "100 million keys in a compacted topic, then as many updates",
+        method: "one node with `helix.memory.bytes` of 512 MiB; one librdkafka producer writes values of 100 bytes to one partition as fast as \
+                 it can. Reads and writes include those that the page cache serves. The seconds are those of restoring the table",
+        kafka: KafkaPart::Nothing,
+        summary: &[MOVED_PER_BYTE, PEAK_MB],
+        plotted: PEAK_MB,
+        targets: &[target(MOVED_PER_BYTE, One, AtMost(6.0)), target(PEAK_MB, Own(BUDGET_MB), AtMost(1.0))],
+        measure: rows_compaction::many_keys,
     },
     // This row kills a node, whose restarted process is cold. So it comes last, and nothing else is measured
     // on the same cluster after it.

@@ -161,7 +161,7 @@ fn peak_disk_bytes(cluster: &Cluster, done: &AtomicBool) -> io::Result<u64> {
 }
 
 /// The disk space of a file or directory tree. Files that disappear meanwhile count as empty.
-fn disk_bytes(path: &Path) -> io::Result<u64> {
+pub(super) fn disk_bytes(path: &Path) -> io::Result<u64> {
     const BLOCK_BYTES: u64 = 512;
     let gone = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
     let metadata = match fs::symlink_metadata(path) {

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use helix_workload::client::{ClusterClient, TopicSpec, reader_config};
 use helix_workload::cluster::Cluster;
+use helix_workload::table::Table;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::{
@@ -100,6 +101,36 @@ pub(crate) fn check_replicas(cluster: &Cluster, version: u32) {
         client.await_in_sync(PAIR, DEADLINE).or_panic();
         (0..PARTITIONS).for_each(|partition| read(cluster, PAIR, partition, 0..MESSAGES));
     }
+}
+
+/// The lowest format version in which clusters compact topics.
+pub(crate) const COMPACTION_FROM: u32 = 6;
+pub(crate) const TABLE_UPDATES: u64 = 3000;
+
+/// A compacted topic with old values and tombstones. These never expire, so that archives don't change with age.
+pub(crate) fn table(cluster: &Cluster) -> Table {
+    let settings =
+        [("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1"), ("delete.retention.ms", "9000000000000")];
+    Table::small("table", cluster.ids().len() as u32, &settings)
+}
+
+/// Creates that topic, and writes its first updates.
+pub(crate) fn write_table(cluster: &Cluster) {
+    table(cluster).create(&cluster.bootstrap()).or_panic();
+    table(cluster).write(&cluster.bootstrap(), 0..TABLE_UPDATES, None).or_panic();
+}
+
+/// Waits until each key of so many updates has exactly its newest record.
+pub(crate) fn check_table(cluster: &Cluster, updates: u64) {
+    let found = table(cluster).await_compacted(&cluster.bootstrap()).or_panic();
+    assert_eq!((found.end, found.records), (updates, found.keys));
+}
+
+/// Checks the compacted table, and again after more updates.
+pub(crate) fn update_table(cluster: &Cluster) {
+    check_table(cluster, TABLE_UPDATES);
+    table(cluster).write(&cluster.bootstrap(), TABLE_UPDATES..2 * TABLE_UPDATES, None).or_panic();
+    check_table(cluster, 2 * TABLE_UPDATES);
 }
 
 /// Sets a quota that no test reaches.

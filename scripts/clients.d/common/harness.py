@@ -385,6 +385,30 @@ class Checks:
         expect_equal(numbers(self.client.read(topic)), list(range(LOGIN_RECORDS)), "numbers")
 
 
+def write_compacted(client, run):
+    """For each codec, a topic in which compaction leaves the shared records, with gaps inside and between batches."""
+    topics = {codec: f"{run}-compacted-{codec}-shared" for codec in CODECS}
+    settings = {"min.cleanable.dirty.ratio": "0", "segment.ms": "100", "delete.retention.ms": "0", "cleanup.policy": "compact"}
+    for codec, topic in topics.items():
+        client.create_topic(topic, SHARED_PARTITIONS)
+        wait_until(f"topic {topic}", lambda: client.partition_count(topic) == SHARED_PARTITIONS)
+        for name, value in settings.items():
+            client.set_topic_config(topic, name, value)
+        shared = [shared_record(codec, number) for number in range(PER_CODEC - SHARED_PARTITIONS)]
+        for part in (shared[:100], shared[100:]):
+            old = [record._replace(value=b"old") for record in part]
+            deleted = [record._replace(key=b"deleted-" + record.key) for record in part]
+            client.produce(topic, old + deleted, codec)
+            tombstones = [record._replace(value=None) for record in deleted]
+            client.produce(topic, [record for three in zip(old, part, tombstones) for record in three], codec)
+    # Kafka compacts a segment only once a later record has begun the next one.
+    for codec, topic in topics.items():
+        last = [shared_record(codec, number) for number in range(PER_CODEC - SHARED_PARTITIONS, PER_CODEC)]
+        client.produce(topic, [record._replace(timestamp=int(time.time() * 1000) + 1000) for record in last], codec)
+    for topic in topics.values():
+        wait_until(f"the compaction of {topic}", lambda: len(client.read(topic)) == PER_CODEC)
+
+
 def run(name, version, make_client):
     command, bootstrap, run_name = sys.argv[1:4]
     print("version", version, flush=True)
@@ -392,6 +416,8 @@ def run(name, version, make_client):
     checks = Checks(client, name, run_name)
     if command == "check":
         checks.all()
+    if command == "compact":
+        checks.check("compact", lambda: write_compacted(client, run_name))
     if command == "login":
         checks.check(f"login-{os.environ['HELIX_CLIENTS_MECHANISM']}", checks.login)
     for writer, codecs in (argument.split("=") for argument in sys.argv[4:]):

@@ -54,6 +54,10 @@ END {
     client[++client_count] = "kcat"
     head("written by")
     for (writer = 1; writer < client_count; writer++) if (client[writer] in version) line(client[writer], "read-", client[writer])
+    if ("compacted" in version) {
+        split("none gzip snappy lz4 zstd", codec, " ")
+        for (writer = 1; writer in codec; writer++) line("compacted, " codec[writer], "read-compacted-", codec[writer])
+    }
     client_count--
     print ""
     print "| tool | version | ok | FAIL |"

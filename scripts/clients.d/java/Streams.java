@@ -63,6 +63,8 @@ public final class Streams {
         settings.put(StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest");
         // A closed instance stays in its group for one session, which begins again if the coordinator moves.
         settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 10_000);
+        settings.put(StreamsConfig.topicPrefix("min.cleanable.dirty.ratio"), "0");
+        settings.put(StreamsConfig.topicPrefix("segment.ms"), "100");
         KafkaStreams streams = new KafkaStreams(topology(), settings);
         streams.start();
         return streams;
@@ -114,6 +116,22 @@ public final class Streams {
         }
     }
 
+    /** Counts while all nodes are renewed. Then it loses its state again, and has only the compacted changelog on new disks. */
+    private void restore(int first) throws Exception {
+        Compaction.needOwnCluster();
+        Compaction.awaitGap(bootstrap, application + "-KSTREAM-AGGREGATE-STATE-STORE-0000000003-changelog");
+        int[] total = {first};
+        try (KafkaStreams streams = start(Files.createTempDirectory("streams"))) {
+            Compaction.renewNodesDuring(() -> {
+                write(total[0], 100);
+                total[0] += 100;
+                awaitCounts(total[0]);
+            });
+            Harness.expect(streams.close(Harness.DEADLINE), "it did not stop");
+        }
+        count(total[0], 1000);
+    }
+
     private void create() throws Exception {
         try (Admin admin = Admin.create(Harness.connection(bootstrap))) {
             admin.createTopics(List.of(new NewTopic(lines, 3, (short) -1), new NewTopic(counts, 3, (short) -1))).all().get();
@@ -130,6 +148,7 @@ public final class Streams {
             streams.count(0, 1000);
         });
         harness.check("resume-with-lost-state", () -> streams.count(1000, 1000));
+        harness.check("restore-after-compaction", () -> streams.restore(2000));
         harness.exit();
     }
 }

@@ -1,7 +1,7 @@
 // Topics with partitions and configurations.
 
 import { choices, dialog, field, h, pager, show, table } from "./dom.js";
-import { bytes, count, plural } from "./format.js";
+import { bytes, count, plural, time } from "./format.js";
 
 const SECONDS = 10;
 export const link = (topic, ...parts) => `#/${["topics", topic, ...parts].map(encodeURIComponent).join("/")}`;
@@ -17,12 +17,16 @@ function state(row) {
 /** What this node knows of a topic whose other partitions are on other nodes. */
 const known = (row, text) => (row.elsewhere > 0 ? `at least ${text}` : text);
 
+/** The same for messages, which are counted by offsets: compaction leaves some of those empty. */
+const counted = (row, text) =>
+  row.has_gaps ? `${row.elsewhere > 0 ? "here " : ""}at most ${text}` : known(row, text);
+
 const COLUMNS = [
   { title: "Topic", head: true, cell: (row) => h("a", { href: link(row.name) }, row.name) },
   { title: "State", cell: state },
   { title: "Partitions", number: true, cell: (row) => count(row.partitions) },
   { title: "Replicas", number: true, cell: (row) => count(row.replicas) },
-  { title: "Messages", number: true, cell: (row) => known(row, count(row.records)) },
+  { title: "Messages", number: true, cell: (row) => counted(row, count(row.records)) },
   {
     title: "Size of a replica",
     number: true,
@@ -108,6 +112,27 @@ const PARTITIONS = [
   { title: "Size", number: true, cell: (row) => (row.bytes === null ? "" : bytes(row.bytes)) },
 ];
 
+const COMPACTION = [
+  { title: "Partition", head: true, cell: (row) => row.partition },
+  { title: "Dirty", number: true, cell: (row) => `${count(100 * row.compaction.dirty_ratio)} %` },
+  {
+    title: "Last pass",
+    cell: (row) => (row.compaction.last_pass_ms === null ? "none" : time(row.compaction.last_pass_ms)),
+  },
+  { title: "Freed since the start", number: true, cell: (row) => bytes(row.compaction.freed_bytes) },
+  {
+    title: "State",
+    cell: ({ compaction }) => h("span", compaction.state === "failed" ? { class: "error" } : null, compaction.reason),
+  },
+];
+
+/** Each replica compacts on its own, so this is only what the node of the console does. */
+function compaction(rows) {
+  const here = rows.filter((row) => row.compaction !== null);
+  if (here.length === 0) return [];
+  return [h("h2", null, "Compaction on this node"), h("div", { class: "card" }, table("Compaction", COMPACTION, here))];
+}
+
 const CONFIGS = [
   { title: "Name", head: true, cell: (row) => row.name },
   { title: "Value", cell: (row) => row.value ?? "" },
@@ -136,6 +161,7 @@ function remove(name, page) {
 
 export function topic(main, page, name) {
   let number = 0;
+  const compacted = h("div", { id: "compaction" });
   const [partitions, configs, summary] = [
     h("div", { class: "card" }),
     h("div", { class: "card" }),
@@ -154,9 +180,10 @@ export function topic(main, page, name) {
     show(
       summary,
       state(now),
-      `, ${plural(now.partitions, "partition")}, ${known(now, plural(now.records, "message"))}`,
+      `, ${plural(now.partitions, "partition")}, ${counted(now, plural(now.records, "message"))}`,
     );
     show(partitions, table("Partitions", PARTITIONS, now.list.rows), pager(now.list, turn));
+    show(compacted, compaction(now.list.rows));
     const shown = now.configs.filter((config) => config.is_own || only.value === "all");
     show(configs, table("Configuration", CONFIGS, shown, "The topic has no configuration of its own."));
   });
@@ -171,6 +198,7 @@ export function topic(main, page, name) {
     h("div", { class: "tools" }, h("a", { class: "button", href: link(name, "messages") }, "Messages"), drop),
     h("h2", null, "Partitions"),
     partitions,
+    compacted,
     h("h2", null, "Configuration"),
     h("div", { class: "tools" }, field("Show", only)),
     configs,

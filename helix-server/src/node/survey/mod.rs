@@ -19,8 +19,10 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
-use crate::ops::metrics::{ClusterSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic};
-use crate::partition::reader::by_time;
+use crate::ops::metrics::{
+    ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
+};
+use crate::partition::reader::{by_time, dirt};
 use crate::partition::view::PartitionView;
 use remote::Growth;
 
@@ -140,13 +142,24 @@ impl<'a> Survey<'a> {
 
     fn topic(&mut self, topic: &TopicImage, sample: &mut ClusterSample) -> TopicSample {
         let mut traffic = self.before.topics.get(&topic.topic_id).copied().unwrap_or_default();
-        let mut partitions = Vec::new();
+        let (name, mut partitions) = (Arc::<str>::from(topic.name.as_str()), Vec::new());
         for (number, partition) in (0..).zip(&topic.partitions) {
             let Some(view) = self.broker.partition(partition.group) else { continue };
             let counted = self.before.counted.get(&partition.group).copied().unwrap_or_default();
             let counts = view.traffic();
             traffic.add(counts.since(counted));
             self.now.counted.insert(partition.group, counts);
+            if let Some(report) = dirt::report(self.broker.wal(), &view, self.image.levels().helix()) {
+                let delay_ms =
+                    report.due_since_ms.map_or(0, |since_ms| self.broker.env().unix_ms() - since_ms);
+                sample.compaction_delay_seconds =
+                    sample.compaction_delay_seconds.max(delay_ms.max(0) as u64 / 1000);
+                sample.compacted.push(CompactedSample {
+                    topic: Arc::clone(&name),
+                    partition: number,
+                    report,
+                });
+            }
             if !view.leadership().serving {
                 continue;
             }
@@ -164,7 +177,7 @@ impl<'a> Survey<'a> {
         self.now.topics.insert(topic.topic_id, traffic);
         let leads_first = partitions.first().is_some_and(|first| first.partition == 0);
         TopicSample {
-            name: topic.name.as_str().into(),
+            name,
             partition_count: leads_first.then_some(topic.partitions.len() as u64),
             traffic,
             partitions,

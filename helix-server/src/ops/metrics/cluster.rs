@@ -3,7 +3,7 @@
 //! `kafka_consumergroup_...`).
 //!
 //! Only one node reports each number, so that sums over all nodes are correct: the leader of a partition, or
-//! the coordinator of a group.
+//! the coordinator of a group. Compaction is the exception, because each replica does its own.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetri
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
+
+use crate::ops::compaction_report::CompactionReport;
 
 /// The name of a metric, its help, and the function that reads its value from a sample.
 type Metric<Sample, Value> = (&'static str, &'static str, fn(&Sample) -> Value);
@@ -32,6 +34,10 @@ pub struct ClusterSample {
     pub topics: Vec<TopicSample>,
     /// Groups whose coordinator is on this node.
     pub groups: Vec<GroupSample>,
+    /// The replicas of compacted partitions on this node.
+    pub compacted: Vec<CompactedSample>,
+    /// The time for which the most overdue of them has needed a pass.
+    pub compaction_delay_seconds: u64,
     /// Most series of each metric with labels for topics or groups.
     pub max_series: usize,
 }
@@ -97,6 +103,17 @@ pub struct PartitionSample {
     pub in_sync: u64,
     /// Replicas that the partition should have.
     pub replicas: u64,
+}
+
+/// A replica of a compacted partition.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct CompactedSample {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: i32,
+    /// How its compaction is doing.
+    pub report: CompactionReport,
 }
 
 /// A consumer group, as its coordinator sees it.
@@ -171,6 +188,7 @@ impl Collector for ClusterSample {
         self.topics(&mut series)?;
         self.partitions(&mut series)?;
         self.groups(&mut series)?;
+        self.compaction(&mut series)?;
         let help = "Series that this node omits because of helix.metrics.max.series, by metric";
         let left_out = std::mem::take(&mut series.left_out);
         series.max_series = usize::MAX;
@@ -289,6 +307,41 @@ impl ClusterSample {
         Ok(())
     }
 
+    fn compaction(&self, series: &mut Series<'_, '_>) -> fmt::Result {
+        let help =
+            "The longest time for which a replica on this node has needed compaction without finishing it";
+        series.gauge("helix_compaction_delay_seconds", help, self.compaction_delay_seconds)?;
+        let all = || {
+            let replicas = self.compacted.iter();
+            replicas.map(|one| (([("topic", &*one.topic)], [("partition", one.partition)]), &one.report))
+        };
+        let ratios = all().map(|(labels, report)| (labels, ConstGauge::new(report.dirty_ratio)));
+        series.family(
+            "helix_compaction_dirty_ratio",
+            "Share of a replica's bytes that are not compacted",
+            ratios,
+        )?;
+        let passes =
+            all().filter_map(|(labels, report)| Some((labels, ConstGauge::new(report.last_pass_ms? / 1000))));
+        let help = "When a replica was last compacted, in seconds since 1970";
+        series.family("helix_compaction_last_pass_seconds", help, passes)?;
+        let freed = all().map(|(labels, report)| (labels, ConstCounter::new(report.freed_bytes)));
+        series.family(
+            "helix_compaction_freed_bytes",
+            "Bytes that compaction has removed from a replica",
+            freed,
+        )?;
+        let keyless = all().map(|(labels, report)| (labels, ConstCounter::new(report.keyless_records)));
+        let help = "Records without a key that compaction has removed from a replica";
+        series.family("helix_compaction_keyless_records", help, keyless)?;
+        let states = all().map(|(labels, report)| ((labels, [("state", report.state.as_str())]), gauge(1)));
+        series.family(
+            "helix_compaction_state",
+            "1, with what a replica's compaction does or waits for",
+            states,
+        )
+    }
+
     fn groups(&self, series: &mut Series<'_, '_>) -> fmt::Result {
         let members =
             self.groups.iter().map(|group| ([("consumergroup", group.id.as_str())], gauge(group.members)));
@@ -375,6 +428,16 @@ pub(super) mod tests {
             under_replicated: topics,
             topics: (0..topics).map(topic).collect(),
             groups: (0..topics).map(group).collect(),
+            compacted: vec![CompactedSample {
+                topic: name(0),
+                partition: 0,
+                report: CompactionReport {
+                    dirty_ratio: 0.25,
+                    last_pass_ms: Some(7000),
+                    state: "waiting".to_owned(),
+                    ..CompactionReport::default()
+                },
+            }],
             max_series: 1,
             ..ClusterSample::default()
         }
@@ -405,6 +468,8 @@ pub(super) mod tests {
                 "kafka_controller_kafkacontroller_offlinepartitionscount 0",
                 "kafka_server_replicamanager_underreplicatedpartitions 2",
                 "kafka_server_brokertopicmetrics_messagesin_total{topic=\"topic-1\"} 20",
+                "helix_compaction_dirty_ratio{topic=\"topic-0\",partition=\"0\"} 0.25",
+                "helix_compaction_state{topic=\"topic-0\",partition=\"0\",state=\"waiting\"} 1",
                 "kafka_topic_partitions{topic=\"topic-1\"} 1",
                 "kafka_topic_partition_current_offset{topic=\"topic-1\",partition=\"0\"} 25",
                 "kafka_topic_partition_oldest_offset{topic=\"topic-1\",partition=\"0\"} 5",
@@ -433,7 +498,7 @@ pub(super) mod tests {
                 "helix_metrics_series_left_out{metric=\"kafka_consumergroup_lag\"} 17",
             ],
         );
-        assert!(text.lines().count() < 120, "{text}");
+        assert!(text.lines().count() < 140, "{text}");
         let none = self::text(ClusterSample { max_series: 0, ..sample(10) });
         assert!(!none.contains("topic-") && none.contains("current_offset\"} 10\n"), "{none}");
     }

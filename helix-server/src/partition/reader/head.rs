@@ -1,12 +1,13 @@
 //! How readers reach the head of a compacted partition and its pieces.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use helix_raft::Index;
 use helix_wal::{GroupId, LogIndex, ReadError, Wal};
 
 use crate::entry::ToWal;
-use crate::partition::head::{Head, Piece};
+use crate::partition::head::{Head, Piece, PieceId};
 use crate::partition::view::PartitionView;
 
 /// The index under which damage in a head is reported. No entry has it.
@@ -31,6 +32,15 @@ pub(crate) fn is_complete(wal: &Wal, piece: &Piece) -> bool {
 /// Whether all pages of a piece are readable. Reads all of them.
 pub(crate) fn is_sound(wal: &Wal, piece: &Piece) -> Result<bool, ReadError> {
     Ok(is_complete(wal, piece) && wal.find_damage(piece.id.group(), LogIndex(1))?.is_empty())
+}
+
+/// The number of pieces in the WAL that none of these replicas names.
+pub(crate) fn loose_pieces(wal: &Wal, views: &[Arc<PartitionView>]) -> usize {
+    let mut pieces: BTreeSet<PieceId> = wal.groups().into_iter().filter_map(PieceId::of).collect();
+    for view in views {
+        view.head().pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
+    }
+    pieces.len()
 }
 
 /// Reads from the WAL group of a piece. Its damage becomes that of the partition's head.

@@ -60,7 +60,11 @@ pub(crate) fn read(
             return read_log(wal, wanted, at_least_one);
         }
         if !view.may_show(head) {
-            return Ok(Stored::Hidden);
+            return Ok(if planted("hidden-head-is-empty") {
+                Stored::Records(Slice::default())
+            } else {
+                Stored::Hidden
+            });
         }
         match head.pieces_from(wanted.offset).first() {
             Some(piece) => in_piece(wal, view, piece, |piece| read_piece(wal, piece, wanted, at_least_one)),
@@ -81,6 +85,9 @@ fn read_piece(
     };
     let mut out = Slice::default();
     for page in wal.read_some(piece, first, wanted.limit())? {
+        if out.bytes == 0 && page.record.base_offset.0 > wanted.offset as u64 && planted("void-ends-fetch") {
+            break;
+        }
         if !slices::take_batches(
             &page.record.payload,
             wanted.offset,
@@ -187,6 +194,7 @@ mod tests {
     use helix_wal::{Durability, Payload, WalOptions};
 
     use super::*;
+    use crate::config::topic::TopicConfig;
     use crate::entry::{self, Command};
     use crate::partition::batch::testing::BatchBuilder;
 
@@ -227,5 +235,22 @@ mod tests {
         append(Record { kind: RecordKind::Snapshot, base_offset: Offset(1), offset_count: 0, ..record(0) });
         assert!(bytes_at(1) > Some(0));
         assert_eq!(bytes_at(0), None);
+    }
+
+    /// An empty result would let a reader skip the head.
+    #[test]
+    fn a_head_is_hidden_until_the_log_has_the_records_that_superseded_its_own() {
+        let options = WalOptions { segment_bytes: 1 << 16, ..WalOptions::default() };
+        let (wal, _) = Wal::open_stepped(Arc::new(FaultyDisk::new(1)), options).unwrap();
+        let is_hidden = |high_watermark| {
+            let config = Arc::new(TopicConfig::resolve(&Default::default(), &Default::default()));
+            let view = PartitionView::new(GroupId(1), config, 0, high_watermark, Default::default());
+            let mut head = Head::lost(5);
+            head.progress.through = 8;
+            view.set_head(head);
+            let wanted = Wanted { group: GroupId(1), offset: 0, end: high_watermark, max_bytes: 1 << 20 };
+            matches!(read(&wal, &view, wanted, true), Ok(Stored::Hidden))
+        };
+        assert_eq!([5, 7, 8].map(is_hidden), [true, true, false]);
     }
 }

@@ -21,7 +21,8 @@ impl Shard {
     }
 
     fn allow_compaction_of(&mut self, group: GroupId) {
-        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().compacts) else {
+        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().is_compacted())
+        else {
             return;
         };
         let (end, min_lag_ms) = (view.high_watermark(), view.config().compaction.min_lag_ms);
@@ -45,7 +46,8 @@ impl Shard {
     /// An idle partition gets no entry, unless its `delete.retention.ms` has changed.
     pub(in crate::shard) fn allow_up_to(&mut self, group: GroupId, end: i64) {
         let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else { return };
-        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().compacts) else {
+        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().is_compacted())
+        else {
             return;
         };
         let compactable =

@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use helix_wal::{ReadError, Wal};
 
-use crate::entry::ToWal;
 use crate::partition::head::Head;
+use crate::partition::reader::dirt::Dirt;
 use crate::partition::reader::{by_time, limits};
 use crate::partition::view::PartitionView;
-
-const MILLION: u128 = 1_000_000;
 
 /// What the decision depends on, besides the partition.
 #[derive(Debug, Clone, Copy)]
@@ -44,11 +42,11 @@ pub(super) fn plan(
     now: Circumstances,
 ) -> Result<Option<PassPlan>, ReadError> {
     let (head, config, start) = (view.head(), view.config(), view.log_start());
-    let Some(allowed) = view.compactable().filter(|_| config.compacts && view.may_show(&head)) else {
+    let Some(allowed) = view.compactable().filter(|_| config.is_compacted() && view.may_show(&head)) else {
         return Ok(None);
     };
-    let Some(log) = wal.bounds(view.group.to_wal()) else { return Ok(None) };
-    let (rules, first_dirty) = (config.compaction, head.end.max(start));
+    let Some(dirt) = Dirt::of(wal, view, &head) else { return Ok(None) };
+    let (rules, first_dirty) = (config.compaction, dirt.start);
     let expired_end =
         if now.is_source { 0 } else { head.progress.expired_end(now.now_ms, allowed.delete_retention_ms) };
     // The last record of a head always stays.
@@ -62,17 +60,8 @@ pub(super) fn plan(
             .is_some_and(|written_ms| now.now_ms.saturating_sub(written_ms) > rules.max_lag_ms)
     };
     let is_urgent = allowed.end > first_dirty && (now.is_disk_short || is_overdue());
-    // Entries differ in size, so this is an estimate.
-    let dirty_bytes = |end: i64| {
-        let offsets = (log.next_offset.0 - log.start_offset.0).max(1);
-        (u128::from(log.bytes) * (end - first_dirty).max(0) as u128 / u128::from(offsets)) as u64
-    };
-    let dirty_ppm = |end| {
-        let dirty_bytes = u128::from(dirty_bytes(end));
-        (dirty_bytes * MILLION / (dirty_bytes + u128::from(head.bytes())).max(1)) as u64
-    };
     let is_due = |end| {
-        let is_dirty = dirty_bytes(end) >= rules.min_dirty_bytes && dirty_ppm(end) >= rules.min_dirty_ppm;
+        let is_dirty = dirt.bytes(end) >= rules.min_dirty_bytes && dirt.ppm(end) >= rules.min_dirty_ppm;
         is_urgent || has_expired || is_unfinished || is_dirty
     };
     // Most partitions stop here, without a read.
@@ -89,6 +78,6 @@ pub(super) fn plan(
     }
     let end = end.max(head.end);
     let view = Arc::clone(view);
-    let plan = PassPlan { view, head: Arc::clone(&head), start, end, expired_end, dirty_ppm: dirty_ppm(end) };
+    let plan = PassPlan { view, head: Arc::clone(&head), start, end, expired_end, dirty_ppm: dirt.ppm(end) };
     Ok((end > start && is_due(end)).then_some(plan))
 }

@@ -24,6 +24,7 @@ use crate::cluster::leaders::LeaderTable;
 use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::partition::batch::BatchHeader;
+use crate::partition::compaction_status::Activity;
 use crate::partition::epochs::EpochCache;
 use crate::partition::head::{Head, HeadChange, Progress};
 use crate::partition::reader::head::{HEAD_INDEX, is_complete, is_sound};
@@ -114,6 +115,13 @@ impl Fills {
                 self.0.added.notify_one();
             }
         }
+        self.show(group, true);
+    }
+
+    fn show(&self, group: GroupId, is_filling: bool) {
+        if let Some(view) = self.0.parts.partitions.get(group) {
+            view.compaction_status().is_filling = is_filling;
+        }
     }
 
     pub(super) fn is_wanted(&self, group: GroupId) -> bool {
@@ -175,6 +183,10 @@ impl Fills {
             let outcome = self.fill(group, need).await;
             if let Err(error) = &outcome {
                 warn!(%group, %error, "cannot copy the compacted records from other replicas; trying again later");
+                if let Some(view) = self.0.parts.partitions.get(group).filter(|_| is_retried) {
+                    let reason = format!("its compacted records are damaged, and can't be copied: {error}");
+                    view.compaction_status().begin(Activity::Failed(reason), self.0.parts.env.unix_ms());
+                }
             }
             let mut wanted = self.0.wanted.lock();
             match wanted.get_mut(&group) {
@@ -184,7 +196,10 @@ impl Fills {
                     known.due = Instant::now() + known.pause;
                     known.pause = (2 * known.pause).min(*RETRY_PAUSE.end());
                 }
-                _ => drop(wanted.remove(&group)),
+                _ => {
+                    wanted.remove(&group);
+                    self.show(group, false);
+                }
             }
         }
     }
@@ -206,7 +221,11 @@ impl Fills {
         if from.max(goal.start) >= goal.end && matches!(cause, HeadCause::Repair) {
             return Ok(());
         }
-        let copied = self.copy(group, &goal, Copied::after(parts, &head, from, &goal)).await?;
+        let mut copied = Copied::after(parts, &head, from, &goal);
+        if matches!(cause, HeadCause::Repair) && planted("page-of-anybody") {
+            copied.takes_any_part = true;
+        }
+        let copied = self.copy(group, &goal, copied).await?;
         let (Copied { from, mut progress, .. }, pieces) =
             parts.step(copied, |it| it.writer.take_pieces()).await?;
         progress.stamp = parts.env.random_u64();
@@ -224,8 +243,8 @@ impl Fills {
         while copied.next < goal.end {
             let wanted = WantedRecords { group, from: copied.next, end: goal.end, last_epoch };
             let (part, _permit) = self.request(&mut nodes, wanted).await.ok_or(CompactionError::NoSource)?;
-            if copied.may_continue_with(&part, goal) || planted("head-of-two-sources") {
-                let (end, piece_bytes, now_ms) = (goal.end, parts.config.piece_bytes, parts.env.unix_ms());
+            if copied.may_continue_with(&part, goal) {
+                let (end, piece_bytes, now_ms) = (goal.end, parts.sizes.piece_bytes, parts.env.unix_ms());
                 (copied, ()) = parts.step(copied, move |it| it.add(part, end, piece_bytes, now_ms)).await?;
             } else if restarts < MAX_RESTARTS {
                 restarts += 1;
@@ -293,17 +312,29 @@ struct Copied {
     stamp: Option<u64>,
     progress: Progress,
     writer: PieceWriter,
+    /// Only with a planted bug.
+    takes_any_part: bool,
 }
 
 impl Copied {
     fn after(parts: &CompactionParts, own: &Head, from: i64, goal: &Goal) -> Self {
         let (progress, writer) = (own.progress.below(from), PieceWriter::new(parts));
-        Self { from, next: from.max(goal.start), stamp: None, progress, writer }
+        Self {
+            from,
+            next: from.max(goal.start),
+            stamp: None,
+            progress,
+            writer,
+            takes_any_part: planted("head-of-two-sources"),
+        }
     }
 
     /// The source must not have removed a tombstone whose older value is here already: the key would be back.
     fn may_continue_with(&self, part: &HeadPart, goal: &Goal) -> bool {
-        self.next == goal.start || part.gone <= self.next || self.stamp == Some(part.stamp)
+        self.next == goal.start
+            || part.gone <= self.next
+            || self.stamp == Some(part.stamp)
+            || self.takes_any_part
     }
 
     fn add(

@@ -5,13 +5,25 @@ use std::sync::Arc;
 use helix_wal::Wal;
 
 use super::error::CompactionError;
-use crate::config::compaction::CleanerConfig;
+use crate::config::compaction::HeadSizes;
+use crate::config::live::LiveConfig;
 use crate::env::Env;
 use crate::partition::reader::limits;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, NewHead};
+
+/// Work that is done in steps, so that it can pause and stop.
+pub(super) trait Steps: Send + 'static {
+    type Result: Send + 'static;
+
+    /// Does a bounded amount of work. Blocks on the disk.
+    fn step(&mut self) -> Result<Option<Self::Result>, CompactionError>;
+
+    /// The bytes of records read and written so far.
+    fn moved_bytes(&self) -> u64;
+}
 
 /// The parts of the node, and its settings.
 #[derive(Clone)]
@@ -20,9 +32,8 @@ pub(crate) struct CompactionParts {
     pub(crate) wal: Wal,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) shards: Shards,
-    pub(crate) config: CleanerConfig,
-    /// The memory for the keys of a pass.
-    pub(crate) key_bytes: usize,
+    pub(crate) config: Arc<LiveConfig>,
+    pub(crate) sizes: HeadSizes,
 }
 
 impl CompactionParts {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::due::PassPlan;
 use super::error::CompactionError;
-use super::parts::CompactionParts;
+use super::parts::{CompactionParts, Steps};
 use super::select::Selection;
 use super::sweep::{Sweep, Swept};
 use crate::partition::head::HeadChange;
@@ -28,15 +28,16 @@ pub(super) async fn run(
     is_urgent: bool,
 ) -> Result<(), CompactionError> {
     let selection = Selection::new(parts, plan.clone());
-    let (_, survivors) = until_result(parts, selection, Selection::step, is_urgent).await?;
+    let (_, survivors) = until_result(parts, selection, is_urgent).await?;
     let mut progress = plan.head.progress.clone();
     progress.through = progress.through.max(plan.end);
     progress.gone = progress.gone.max(survivors.gone);
     let (first_tombstone, loses_tombstones) = (survivors.first_tombstone, survivors.gone > 0);
+    let (bytes_before, keyless_records) =
+        (plan.head.bytes() + survivors.log_bytes, survivors.keyless_records);
     let mut sweep = Sweep::new(parts, plan.clone(), survivors);
     for version in plan.head.version.. {
-        let (next, Swept { range, pieces, is_last }) =
-            until_result(parts, sweep, Sweep::step, is_urgent).await?;
+        let (next, Swept { range, pieces, is_last }) = until_result(parts, sweep, is_urgent).await?;
         sweep = next;
         if loses_tombstones {
             progress.stamp = parts.env.random_u64();
@@ -53,30 +54,47 @@ pub(super) async fn run(
         }
         wait_for_space(parts).await;
     }
+    let mut status = plan.view.compaction_status();
+    status.last_pass_ms = Some(parts.env.unix_ms());
+    status.freed_bytes += bytes_before.saturating_sub(plan.view.head().bytes());
+    status.keyless_records += keyless_records;
     Ok(())
 }
 
-async fn until_result<S: Send + 'static, T: Send + 'static>(
+async fn until_result<S: Steps>(
     parts: &CompactionParts,
-    mut state: S,
-    step: fn(&mut S) -> Result<Option<T>, CompactionError>,
+    mut steps: S,
     is_urgent: bool,
-) -> Result<(S, T), CompactionError> {
+) -> Result<(S, S::Result), CompactionError> {
     loop {
-        let begun = Instant::now();
-        match parts.step(state, step).await? {
-            (state, Some(result)) => return Ok((state, result)),
-            (next, None) => state = next,
-        }
+        let (begun, bytes_before) = (Instant::now(), steps.moved_bytes());
+        let result;
+        (steps, result) = parts.step(steps, S::step).await?;
         if !is_urgent {
-            tokio::time::sleep(begun.elapsed().min(MAX_PAUSE)).await;
+            pause(parts, begun, steps.moved_bytes() - bytes_before).await;
+        }
+        if let Some(result) = result {
+            return Ok((steps, result));
+        }
+    }
+}
+
+/// Pauses after a step. A rate that is raised meanwhile applies at once, or a mistaken one would hold up the pass.
+async fn pause(parts: &CompactionParts, begun: Instant, moved_bytes: u64) {
+    let mut pause = begun.elapsed().min(MAX_PAUSE);
+    loop {
+        tokio::time::sleep(pause).await;
+        let rate = parts.config.get().cleaner_rate;
+        pause = rate.time_for(moved_bytes).saturating_sub(begun.elapsed()).min(MAX_PAUSE);
+        if pause.is_zero() {
+            return;
         }
     }
 }
 
 async fn wait_for_space(parts: &CompactionParts) {
     for _ in 0..SPACE_CHECKS {
-        if parts.wal.check_space(2 * parts.config.piece_bytes, SpaceClass::Critical).is_ok() {
+        if parts.wal.check_space(2 * parts.sizes.piece_bytes, SpaceClass::Critical).is_ok() {
             return;
         }
         tokio::time::sleep(SPACE_PAUSE).await;

@@ -6,7 +6,7 @@ use helix_wal::{Import, ImportedEntry, Offset, Payload, Wal};
 
 use super::error::CompactionError;
 use super::parts::CompactionParts;
-use crate::config::compaction::CleanerConfig;
+use crate::config::compaction::HeadSizes;
 use crate::entry::EntryTag;
 use crate::env::Env;
 use crate::partition::batch::BatchHeader;
@@ -17,7 +17,7 @@ use crate::shard::entries::delete_pieces;
 pub(super) struct PieceWriter {
     wal: Wal,
     env: Env,
-    config: CleanerConfig,
+    sizes: HeadSizes,
     page: Vec<u8>,
     page_offsets: Range<i64>,
     page_newest_ms: i64,
@@ -31,7 +31,7 @@ impl PieceWriter {
         Self {
             wal: parts.wal.clone(),
             env: parts.env.clone(),
-            config: parts.config,
+            sizes: parts.sizes,
             page: Vec::new(),
             page_offsets: 0..0,
             page_newest_ms: 0,
@@ -50,7 +50,7 @@ impl PieceWriter {
     pub(super) fn add(&mut self, batch: &[u8], newest_ms: i64) -> Result<(), CompactionError> {
         let header = BatchHeader::parse(batch)?;
         let is_too_far = u32::try_from(header.next_offset() - self.page_offsets.start).is_err();
-        if is_too_far || self.page.len() + batch.len() > self.config.page_bytes {
+        if is_too_far || self.page.len() + batch.len() > self.sizes.page_bytes {
             self.write_page()?;
         }
         if self.page.is_empty() {
@@ -71,7 +71,7 @@ impl PieceWriter {
             Some(import) => import,
             None => {
                 let id = PieceId::random(self.env.random_u64());
-                self.import.insert((id, self.wal.import(id.group(), 2 * self.config.piece_bytes)?))
+                self.import.insert((id, self.wal.import(id.group(), 2 * self.sizes.piece_bytes)?))
             }
         };
         import.add(ImportedEntry {

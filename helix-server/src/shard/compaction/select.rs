@@ -9,7 +9,7 @@ use siphasher::sip128::SipHasher13;
 
 use super::due::PassPlan;
 use super::error::CompactionError;
-use super::parts::CompactionParts;
+use super::parts::{CompactionParts, Steps};
 use super::sorter::{Sorted, Sorter};
 use crate::partition::batch::thin::{StoredRecord, for_each_record};
 use crate::partition::reader::records::{self, Wanted};
@@ -33,6 +33,9 @@ pub(super) struct Survivors {
     pub(super) first_tombstone: Option<i64>,
     /// The offset after the last tombstone that goes; 0 if none does.
     pub(super) gone: i64,
+    /// The size of the batches that the pass takes from the log.
+    pub(super) log_bytes: u64,
+    pub(super) keyless_records: u64,
 }
 
 /// A selection in progress.
@@ -51,14 +54,18 @@ pub(super) struct Selection {
     counts: Vec<Count>,
     first_tombstone: Option<i64>,
     gone: i64,
+    read_bytes: u64,
+    log_bytes: u64,
+    keyless_records: u64,
 }
 
 impl Selection {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan) -> Self {
-        let capacity = (parts.key_bytes / RECORD_BYTES).min((plan.end - plan.start) as usize);
+        let capacity =
+            (parts.config.get().memory().key_bytes / RECORD_BYTES).min((plan.end - plan.start) as usize);
         Self {
             wal: parts.wal.clone(),
-            step_bytes: parts.config.step_bytes(),
+            step_bytes: parts.sizes.step_bytes(),
             hasher: SipHasher13::new_with_keys(parts.env.random_u64(), parts.env.random_u64()),
             position: plan.start,
             keys: Sorter::new(&parts.wal, capacity),
@@ -67,27 +74,11 @@ impl Selection {
             counts: vec![Count::default(); plan.head.pieces.len() + 1],
             first_tombstone: None,
             gone: 0,
+            read_bytes: 0,
+            log_bytes: 0,
+            keyless_records: 0,
             plan,
         }
-    }
-
-    /// Does a bounded amount of work. Blocks on the disk.
-    pub(super) fn step(&mut self) -> Result<Option<Survivors>, CompactionError> {
-        if self.position < self.plan.end {
-            self.read_keys()?;
-            return Ok(None);
-        }
-        let mut newest = self.newest.take().map_or_else(|| self.keys.finish(), Ok)?;
-        for _ in 0..self.step_bytes.div_ceil(RECORD_BYTES) {
-            let Some([.., record]) = newest.next()? else {
-                let Self { first_tombstone, gone, .. } = *self;
-                let (offsets, counts) = (self.survivors.finish()?, std::mem::take(&mut self.counts));
-                return Ok(Some(Survivors { offsets, counts, first_tombstone, gone }));
-            };
-            self.judge((record / 2) as i64, record % 2 == 1)?;
-        }
-        self.newest = Some(newest);
-        Ok(None)
     }
 
     fn read_keys(&mut self) -> Result<(), CompactionError> {
@@ -97,7 +88,10 @@ impl Selection {
         let (entries, next) =
             records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
         let piece = head.piece_at(self.position);
+        let is_log = piece == head.pieces.len();
         for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
+            self.read_bytes += batch.len() as u64;
+            self.log_bytes += if is_log { batch.len() as u64 } else { 0 };
             for_each_record(&batch, |record| self.note(piece, record))?;
         }
         self.position = next;
@@ -116,7 +110,10 @@ impl Selection {
             }
             None if self.is_last(record.offset) => self.judge(record.offset, false),
             // As in Kafka. It is from before the topic was compacted.
-            None => Ok(()),
+            None => {
+                self.keyless_records += 1;
+                Ok(())
+            }
         }
     }
 
@@ -137,5 +134,38 @@ impl Selection {
         }
         self.counts[self.plan.head.piece_at(offset)].survivors += 1;
         Ok(self.survivors.push([offset as u64])?)
+    }
+}
+
+impl Steps for Selection {
+    type Result = Survivors;
+
+    fn step(&mut self) -> Result<Option<Survivors>, CompactionError> {
+        if self.position < self.plan.end {
+            self.read_keys()?;
+            return Ok(None);
+        }
+        let mut newest = self.newest.take().map_or_else(|| self.keys.finish(), Ok)?;
+        for _ in 0..self.step_bytes.div_ceil(RECORD_BYTES) {
+            let Some([.., record]) = newest.next()? else {
+                let Self { first_tombstone, gone, log_bytes, keyless_records, .. } = *self;
+                let (offsets, counts) = (self.survivors.finish()?, std::mem::take(&mut self.counts));
+                return Ok(Some(Survivors {
+                    offsets,
+                    counts,
+                    first_tombstone,
+                    gone,
+                    log_bytes,
+                    keyless_records,
+                }));
+            };
+            self.judge((record / 2) as i64, record % 2 == 1)?;
+        }
+        self.newest = Some(newest);
+        Ok(None)
+    }
+
+    fn moved_bytes(&self) -> u64 {
+        self.read_bytes
     }
 }

@@ -7,8 +7,10 @@ use std::collections::BinaryHeap;
 
 use helix_wal::{ImportError, Scratch, Wal};
 
-/// The most items in a block of the file.
-const BLOCK_ITEMS: usize = 4096;
+/// The items in a block of the file, unless memory is tiny.
+const BLOCK_ITEMS: std::ops::RangeInclusive<usize> = 256..=4096;
+/// Blocks get small rather than that fewer runs are merged at once: each further merge copies all items.
+const WANTED_BLOCKS: usize = 1024;
 /// Memory holds at least this many blocks, so that at least as many runs are merged at once.
 const MIN_BLOCKS: usize = 8;
 
@@ -38,7 +40,9 @@ impl<const N: usize> Sorter<N> {
     /// A sorter that keeps up to `capacity` items in memory.
     pub(super) fn new(wal: &Wal, capacity: usize) -> Self {
         let capacity = capacity.max(MIN_BLOCKS);
-        let block_items = (capacity / MIN_BLOCKS).min(BLOCK_ITEMS);
+        let block_items = (capacity / WANTED_BLOCKS)
+            .clamp(*BLOCK_ITEMS.start(), *BLOCK_ITEMS.end())
+            .min(capacity / MIN_BLOCKS);
         Self { wal: wal.clone(), items: Vec::new(), capacity, block_items, file: None, runs: Vec::new() }
     }
 

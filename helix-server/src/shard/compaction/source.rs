@@ -24,7 +24,7 @@ pub(super) fn read_part(
         return Ok(None);
     }
     let stamp = view.head().progress.stamp;
-    let wanted = Wanted { group, offset: from, end, max_bytes: parts.config.step_bytes() };
+    let wanted = Wanted { group, offset: from, end, max_bytes: parts.sizes.step_bytes() };
     let Stored::Records(slice) = records::read(&parts.wal, &view, wanted, true)? else { return Ok(None) };
     let head = view.head();
     let is_unchanged = head.progress.stamp == stamp

@@ -10,7 +10,7 @@ use helix_wal::{Record, Wal};
 
 use super::due::PassPlan;
 use super::error::CompactionError;
-use super::parts::CompactionParts;
+use super::parts::{CompactionParts, Steps};
 use super::piece_writer::PieceWriter;
 use super::select::{Count, Survivors};
 use crate::partition::batch::thin::thin;
@@ -39,6 +39,7 @@ pub(super) struct Sweep {
     range: Range<i64>,
     /// Part of the piece after the range has been copied.
     is_in_piece: bool,
+    moved_bytes: u64,
 }
 
 impl Sweep {
@@ -46,29 +47,14 @@ impl Sweep {
         Self {
             wal: parts.wal.clone(),
             plan,
-            piece_bytes: parts.config.piece_bytes,
-            step_bytes: parts.config.step_bytes(),
+            piece_bytes: parts.sizes.piece_bytes,
+            step_bytes: parts.sizes.step_bytes(),
             survivors,
             writer: PieceWriter::new(parts),
             range: 0..0,
             is_in_piece: false,
+            moved_bytes: 0,
         }
-    }
-
-    /// Does a bounded amount of work. Blocks on the disk.
-    pub(super) fn step(&mut self) -> Result<Option<Swept>, CompactionError> {
-        // Retention continues meanwhile.
-        self.skip_below(self.plan.view.log_start())?;
-        let number = self.plan.head.piece_at(self.range.end);
-        if let Some(piece) = self.plan.head.pieces.get(number).copied() {
-            return self.step_in_piece(number, piece);
-        }
-        let Some(offset) = self.next_survivor(self.plan.end) else {
-            self.range.end = self.plan.end;
-            return self.cut(true);
-        };
-        self.range.end = self.copy_from(offset)?;
-        if self.writer.bytes() >= self.piece_bytes { self.cut(false) } else { Ok(None) }
     }
 
     fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<Swept>, CompactionError> {
@@ -136,6 +122,7 @@ impl Sweep {
     }
 
     fn copy(&mut self, entry: &Record, batch: Bytes) -> Result<(), CompactionError> {
+        self.moved_bytes += batch.len() as u64;
         let header = BatchHeader::parse(&batch)?;
         let mut kept = Vec::new();
         while let Some(offset) = self.next_survivor(header.next_offset()) {
@@ -155,6 +142,30 @@ impl Sweep {
             true => record_of_max_timestamp(&batch)?.map_or(-1, |newest| newest.timestamp_ms),
             false => BatchHeader::parse(&batch)?.max_timestamp_ms,
         };
+        self.moved_bytes += batch.len() as u64;
         self.writer.add(&batch, if newest_ms >= 0 { newest_ms } else { entry.written_ms() })
+    }
+}
+
+impl Steps for Sweep {
+    type Result = Swept;
+
+    fn step(&mut self) -> Result<Option<Swept>, CompactionError> {
+        // Retention continues meanwhile.
+        self.skip_below(self.plan.view.log_start())?;
+        let number = self.plan.head.piece_at(self.range.end);
+        if let Some(piece) = self.plan.head.pieces.get(number).copied() {
+            return self.step_in_piece(number, piece);
+        }
+        let Some(offset) = self.next_survivor(self.plan.end) else {
+            self.range.end = self.plan.end;
+            return self.cut(true);
+        };
+        self.range.end = self.copy_from(offset)?;
+        if self.writer.bytes() >= self.piece_bytes { self.cut(false) } else { Ok(None) }
+    }
+
+    fn moved_bytes(&self) -> u64 {
+        self.moved_bytes
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use helix_raft::GroupId;
 use helix_wal::SpaceClass;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::due::{self, Circumstances, PassPlan};
@@ -15,6 +15,7 @@ use super::error::CompactionError;
 use super::fill::Fills;
 use super::parts::CompactionParts;
 use super::pass;
+use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
 use crate::shard::repair::Repairs;
 
@@ -39,10 +40,10 @@ impl Worker {
 
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
-        let mut clock = tokio::time::interval(self.parts.config.backoff);
-        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut begun = Instant::now();
         loop {
-            clock.tick().await;
+            tokio::time::sleep_until(begun + self.parts.config.get().cleaner_backoff()).await;
+            begun = Instant::now();
             self.failures.retain(|group, _| self.parts.partitions.get(*group).is_some());
             let mut due = self.due(self.parts.partitions.all()).await;
             due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
@@ -56,7 +57,7 @@ impl Worker {
     }
 
     fn is_disk_short(&self) -> bool {
-        self.parts.wal.check_space(SHORT_PIECES * self.parts.config.piece_bytes, SpaceClass::Normal).is_err()
+        self.parts.wal.check_space(SHORT_PIECES * self.parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
     }
 
     async fn due(&self, mut views: Vec<Arc<PartitionView>>) -> Vec<PassPlan> {
@@ -70,7 +71,7 @@ impl Worker {
         views.sort_by_key(|view| view.group);
         let now = Circumstances {
             now_ms: self.parts.env.unix_ms(),
-            least_log_bytes: self.parts.config.least_log_bytes,
+            least_log_bytes: self.parts.config.get().compaction_least_bytes,
             is_disk_short: self.is_disk_short(),
             is_source: false,
         };
@@ -78,6 +79,12 @@ impl Worker {
         let plan = move |view: Arc<PartitionView>| {
             let plan =
                 due::plan(&wal, &view, Circumstances { is_source: fills.is_source(view.group), ..now });
+            let activity = match &plan {
+                Ok(None) => Activity::Idle,
+                Ok(Some(_)) => Activity::Waiting,
+                Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
+            };
+            view.compaction_status().begin(activity, now.now_ms);
             plan.inspect_err(|error| repairs.report_failed_read(error)).ok().flatten()
         };
         self.parts
@@ -89,7 +96,15 @@ impl Worker {
 
     async fn compact(&mut self, plan: PassPlan) {
         let (group, end, begun) = (plan.view.group, plan.end, Instant::now());
+        let view = Arc::clone(&plan.view);
+        view.compaction_status().begin(Activity::Running, self.parts.env.unix_ms());
         let outcome = pass::run(&self.parts, plan, self.is_disk_short()).await;
+        let activity = match &outcome {
+            Ok(()) => Activity::Idle,
+            Err(CompactionError::Overtaken) => Activity::Waiting,
+            Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
+        };
+        view.compaction_status().begin(activity, self.parts.env.unix_ms());
         let before = self.failures.remove(&group);
         match outcome {
             Ok(()) => debug!(%group, end, took = ?begun.elapsed(), "compacted a partition"),
@@ -98,8 +113,9 @@ impl Worker {
                 if let CompactionError::Read(error) = &error {
                     self.repairs.report_failed_read(error);
                 }
-                let pause =
-                    before.map_or(self.parts.config.backoff, |(_, pause)| MAX_RETRY_PAUSE.min(2 * pause));
+                let pause = before.map_or(self.parts.config.get().cleaner_backoff(), |(_, pause)| {
+                    MAX_RETRY_PAUSE.min(2 * pause)
+                });
                 warn!(%group, %error, retry_in = ?pause, "cannot compact a partition");
                 self.failures.insert(group, (Instant::now(), pause));
             }

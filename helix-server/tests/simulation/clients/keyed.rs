@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use helix_server::partition::batch::BatchHeader;
 use helix_server::watch;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use kafka_protocol::records::{
@@ -31,9 +32,9 @@ const TIMESTAMP_MS: i64 = 1_800_000_000_000 - 86_400_000;
 const MAX_EMPTY_FETCHES: u32 = 5;
 
 /// The key and the value of a record.
-type Change = (Option<Bytes>, Option<Bytes>);
+pub(crate) type Change = (Option<Bytes>, Option<Bytes>);
 /// Records by their offsets.
-type Records = BTreeMap<i64, Change>;
+pub(crate) type Records = BTreeMap<i64, Change>;
 
 /// The clients of the topic.
 #[derive(Clone)]
@@ -44,7 +45,7 @@ pub(crate) struct Keyed {
     pub(crate) node_count: usize,
 }
 
-fn partition() -> Partition {
+pub(crate) fn partition() -> Partition {
     Partition { topic: TABLE.to_owned(), number: 0 }
 }
 
@@ -78,7 +79,7 @@ impl Keyed {
 
     async fn write_batch(&self) -> bool {
         let Some(leader) = self.nodes.connect_to_leader(TABLE, 0).await else { return false };
-        let batch = self.nodes.random(|random| batch(random, self.plan.keys));
+        let batch = self.nodes.random(|random| batch(changes(random, self.plan.keys)));
         let is_written = producer::write(&leader, &partition(), batch).await == Some(0);
         if self.plan.deletes && self.nodes.random(|random| random.random_ratio(1, 40)) {
             let end = self.committed().last_key_value().map_or(0, |(offset, _)| *offset);
@@ -114,7 +115,7 @@ impl Keyed {
     }
 
     /// Reads a replica from its start to its end, and checks the result. `None` if that fails on the way.
-    async fn restore(&self, place: Place, pause_ms: u64) -> Option<Records> {
+    pub(crate) async fn restore(&self, place: Place, pause_ms: u64) -> Option<Records> {
         let start = reader::log_start(&self.nodes.connect_to_leader(TABLE, 0).await?, &partition()).await?;
         let node = self.nodes.connect(place)?;
         let (begun, before) = (Instant::now(), self.ledger.witness().seen());
@@ -124,10 +125,10 @@ impl Keyed {
             let mut response: FetchResponse =
                 node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await?;
             let data = response.responses.pop()?.partitions.pop().filter(|data| data.error_code == 0)?;
-            let records = decode(data.records.unwrap_or_default()).split_off(&position);
-            empty += u32::from(records.is_empty());
-            position = records.last_key_value().map_or(position, |(offset, _)| offset + 1);
-            read.extend(records);
+            let batches = data.records.unwrap_or_default();
+            empty += u32::from(batches.is_empty());
+            read.extend(decode(batches.clone()).split_off(&position));
+            position = end_of(&batches).unwrap_or(position);
             // A replica that is reset begins again.
             if data.high_watermark < end.max(position) || empty > MAX_EMPTY_FETCHES {
                 return None;
@@ -192,6 +193,17 @@ fn newest<'a>(
     records.into_iter().map(|(offset, (key, value))| (key, (*offset, value.is_some()))).collect()
 }
 
+/// The offset after the last batch. Clients continue there, even if its last records are gone.
+fn end_of(mut batches: &[u8]) -> Option<i64> {
+    let mut end = None;
+    while let Ok(header) = BatchHeader::parse(batches) {
+        end = Some(header.next_offset());
+        // The length is the second field, and counts the bytes after it.
+        batches = &batches[12 + u32::from_be_bytes(batches[8..12].try_into().ok()?) as usize..];
+    }
+    end
+}
+
 fn decode(mut batches: Bytes) -> Records {
     let sets = RecordBatchDecoder::decode_all(&mut batches).expect("nodes send whole, valid batches");
     sets.into_iter()
@@ -200,9 +212,20 @@ fn decode(mut batches: Bytes) -> Records {
         .collect()
 }
 
-fn batch(random: &mut SmallRng, keys: u32) -> Bytes {
+fn changes(random: &mut SmallRng, keys: u32) -> Vec<Change> {
     let count = random.random_range(1..=8);
-    let record = |offset: i64| Record {
+    let change = |_| {
+        let key = random.random_range(0..keys).to_string().into();
+        (
+            Some(key),
+            random.random_bool(0.7).then(|| vec![random.random(); random.random_range(0..400)].into()),
+        )
+    };
+    (0..count).map(change).collect()
+}
+
+pub(crate) fn batch(changes: Vec<Change>) -> Bytes {
+    let record = |(offset, (key, value)): (i64, Change)| Record {
         transactional: false,
         control: false,
         delete_horizon: false,
@@ -214,11 +237,11 @@ fn batch(random: &mut SmallRng, keys: u32) -> Bytes {
         // The encoder batches only records with consecutive sequences, and writes only the first.
         sequence: NO_SEQUENCE + offset as i32,
         timestamp: TIMESTAMP_MS,
-        key: Some(random.random_range(0..keys).to_string().into()),
-        value: random.random_bool(0.7).then(|| vec![random.random(); random.random_range(0..400)].into()),
+        key,
+        value,
         headers: Default::default(),
     };
-    let records: Vec<Record> = (0..count).map(record).collect();
+    let records: Vec<Record> = (0..).zip(changes).map(record).collect();
     let (mut bytes, options) =
         (BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
     RecordBatchEncoder::encode(&mut bytes, &records, &options).expect("valid records");

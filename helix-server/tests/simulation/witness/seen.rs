@@ -49,10 +49,6 @@ paths! {
     TableRestored,
 }
 
-/// Only schedules with compaction reach these.
-const OF_COMPACTION: &[Path] =
-    &[Path::Compacted, Path::TombstonesRemoved, Path::HeadFilled, Path::TableRestored];
-
 /// How often each path was reached.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Seen(BTreeMap<Path, u64>);
@@ -66,13 +62,9 @@ impl Seen {
         self.0.get(&path).copied().unwrap_or(0)
     }
 
-    /// The paths that were never reached: those of compaction, or the others.
-    pub(crate) fn missing(&self, compacts: bool) -> Vec<Path> {
-        ALL.iter()
-            .copied()
-            .filter(|path| OF_COMPACTION.contains(path) == compacts)
-            .filter(|path| self.count(*path) == 0)
-            .collect()
+    /// The paths that were never reached.
+    pub(crate) fn missing(&self) -> Vec<Path> {
+        ALL.iter().copied().filter(|path| self.count(*path) == 0).collect()
     }
 
     pub(crate) fn add(&mut self, other: &Self) {

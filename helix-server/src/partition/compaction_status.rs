@@ -1,0 +1,47 @@
+//! What the compaction of a replica is doing and has done since the node started, for operators. Pure.
+
+/// What the node's worker does with a replica.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum Activity {
+    #[default]
+    Idle,
+    Waiting,
+    Running,
+    Failed(String),
+}
+
+/// The part of a report that does not follow from the replica's log and head.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CompactionStatus {
+    pub(crate) activity: Activity,
+    /// The replica copies its head from others.
+    pub(crate) is_filling: bool,
+    pub(crate) due_since_ms: Option<i64>,
+    pub(crate) last_pass_ms: Option<i64>,
+    pub(crate) freed_bytes: u64,
+    pub(crate) keyless_records: u64,
+}
+
+impl CompactionStatus {
+    /// A pass stays due from the first time that it was, through failures and new attempts.
+    pub(crate) fn begin(&mut self, activity: Activity, now_ms: i64) {
+        self.due_since_ms = (activity != Activity::Idle).then(|| self.due_since_ms.unwrap_or(now_ms));
+        self.activity = activity;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_is_due_until_one_has_succeeded() {
+        let mut status = CompactionStatus::default();
+        let steps =
+            [Activity::Waiting, Activity::Running, Activity::Failed("disk".into()), Activity::Running];
+        (10..).zip(steps).for_each(|(now_ms, activity)| status.begin(activity, now_ms));
+        assert_eq!(status.due_since_ms, Some(10));
+        status.begin(Activity::Idle, 20);
+        assert_eq!(status.due_since_ms, None);
+    }
+}

@@ -1,0 +1,100 @@
+//! How much of a replica is dirty, which means not compacted yet, and why. Never blocks.
+
+use helix_wal::Wal;
+
+use crate::entry::ToWal;
+use crate::levels::Level;
+use crate::ops::compaction_report::CompactionReport;
+use crate::partition::compaction_status::{Activity, CompactionStatus};
+use crate::partition::head::Head;
+use crate::partition::view::PartitionView;
+
+const MILLION: u64 = 1_000_000;
+
+/// The sizes of a replica's log and head.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Dirt {
+    /// The first dirty offset.
+    pub(crate) start: i64,
+    log_offsets: u64,
+    log_bytes: u64,
+    head_bytes: u64,
+}
+
+impl Dirt {
+    /// `None` if the replica has no log here.
+    pub(crate) fn of(wal: &Wal, view: &PartitionView, head: &Head) -> Option<Self> {
+        wal.bounds(view.group.to_wal()).map(|log| Self {
+            start: head.end.max(view.log_start()),
+            log_offsets: log.next_offset.0 - log.start_offset.0,
+            log_bytes: log.bytes,
+            head_bytes: head.bytes(),
+        })
+    }
+
+    /// The dirty bytes below `end`. Entries differ in size, so this is an estimate.
+    pub(crate) fn bytes(&self, end: i64) -> u64 {
+        let offsets = (end - self.start).max(0) as u128;
+        (u128::from(self.log_bytes) * offsets / u128::from(self.log_offsets.max(1))) as u64
+    }
+
+    /// Their share of all bytes below `end`, in millionths.
+    pub(crate) fn ppm(&self, end: i64) -> u64 {
+        let bytes = u128::from(self.bytes(end));
+        (bytes * u128::from(MILLION) / (bytes + u128::from(self.head_bytes)).max(1)) as u64
+    }
+}
+
+/// `None` unless the partition's policy is `compact`. `level` is the feature level in force.
+pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<CompactionReport> {
+    let head = view.config().compacts.then(|| view.head())?;
+    let (dirt, status) = (Dirt::of(wal, view, &head)?, view.compaction_status().clone());
+    let (state, reason) = match &status.activity {
+        Activity::Failed(reason) => ("failed", reason.clone()),
+        _ => {
+            let (state, reason) = state(view, &status, dirt, level);
+            (state, reason.to_owned())
+        }
+    };
+    Some(CompactionReport {
+        dirty_ratio: dirt.ppm(view.high_watermark()) as f64 / MILLION as f64,
+        last_pass_ms: status.last_pass_ms.or(head.progress.cleaned_ms()),
+        due_since_ms: status.due_since_ms,
+        freed_bytes: status.freed_bytes,
+        keyless_records: status.keyless_records,
+        state: state.to_owned(),
+        reason,
+    })
+}
+
+fn state(
+    view: &PartitionView,
+    status: &CompactionStatus,
+    dirt: Dirt,
+    level: Level,
+) -> (&'static str, &'static str) {
+    let (rules, end) = (view.config().compaction, view.high_watermark());
+    let allowed = view.compactable().map_or(0, |allowed| allowed.end);
+    let is_too_little = |end| dirt.ppm(end) < rules.min_dirty_ppm || dirt.bytes(end) < rules.min_dirty_bytes;
+    if level < Level::SIXTH {
+        ("level_too_low", "compaction begins at feature level 6: finish the upgrade")
+    } else if status.is_filling {
+        ("filling", "copying the compacted records from another replica")
+    } else if !rules.is_enabled {
+        ("disabled", "log.cleaner.enable is false on this node")
+    } else if status.activity == Activity::Running {
+        ("running", "compacting")
+    } else if status.activity == Activity::Waiting {
+        ("waiting", "waiting for the passes of other partitions")
+    } else if end <= dirt.start {
+        ("clean", "everything is compacted")
+    } else if dirt.bytes(end) < rules.min_dirty_bytes {
+        ("too_little", "less than helix.coordinator.log.bytes is dirty")
+    } else if is_too_little(end) {
+        ("too_little", "the dirty share is below min.cleanable.dirty.ratio")
+    } else if rules.min_lag_ms > 0 && (allowed <= dirt.start || is_too_little(allowed)) {
+        ("too_young", "the dirty records are younger than min.compaction.lag.ms")
+    } else {
+        ("too_new", "the newest records wait for the next check, for more records, or for segment.ms")
+    }
+}

@@ -1,0 +1,77 @@
+//! Damage in compacted partitions. Random faults mostly hit bytes that are dead already.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::clients::keyed::{self, Keyed, TABLE};
+use crate::witness::Path;
+
+/// The value that gets damaged.
+const MARKED: &str = "a value that is nowhere else";
+
+async fn table(world: &World) -> Keyed {
+    let (ledger, plan) = (Ledger::new(Arc::clone(&world.witness)), Plan::new(0, 0).compaction.at_once());
+    keyed::create(&world.nodes, &ledger, plan).await;
+    Keyed { nodes: world.nodes.clone(), ledger, plan, node_count: world.machines.len() }
+}
+
+/// Writes one batch, and gives the replicas the time for two passes.
+async fn put(world: &World, changes: &[(&str, Option<&str>)]) {
+    let bytes = |text: &str| Bytes::from(text.to_owned());
+    let batch =
+        keyed::batch(changes.iter().map(|(key, value)| (Some(bytes(key)), value.map(bytes))).collect());
+    loop {
+        let leader = world.nodes.connect_to_leader(TABLE, 0).await;
+        if let Some(leader) = leader
+            && producer::write(&leader, &keyed::partition(), batch.clone()).await == Some(0)
+        {
+            return tokio::time::sleep(3 * SETTLED).await;
+        }
+        tokio::time::sleep(SETTLED / 10).await;
+    }
+}
+
+/// The keys with values that a replica shows, once it has been filled.
+async fn keys_after_fill(world: &World, table: &Keyed, place: Place) -> Vec<Bytes> {
+    for _ in 0..100 {
+        let is_filled = world.witness.seen().count(Path::HeadFilled) > 0;
+        if let Some(read) = table.restore(place, 0).await.filter(|_| is_filled) {
+            assert_eq!(world.witness.verdict(), None);
+            return read.into_values().filter_map(|(key, value)| value.and(key)).collect();
+        }
+        tokio::time::sleep(SETTLED).await;
+    }
+    panic!("the replica is not filled");
+}
+
+#[test]
+fn a_damaged_head_is_filled_again() {
+    for place in 0..3 {
+        block_on(async {
+            let world = calm_cluster(0).await;
+            let table = table(&world).await;
+            put(&world, &[("a", Some("1")), ("b", Some(MARKED)), ("a", Some("2"))]).await;
+            world.machines[place].damage_bytes(MARKED.as_bytes());
+            assert_eq!(keys_after_fill(&world, &table, place).await, ["b", "a"]);
+        });
+    }
+}
+
+#[test]
+fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let table = table(&world).await;
+        put(&world, &[("deleted", Some("1")), ("a", Some("1"))]).await;
+        world.machines[2].kill_process();
+        world.machines[2].disable_cleaner();
+        tokio::time::sleep(3 * SETTLED).await;
+        world.machines[2].start();
+        tokio::time::sleep(5 * SETTLED).await;
+        put(&world, &[("deleted", None), ("b", Some(MARKED))]).await;
+        // The tombstone leaves the memory.
+        put(&world, &[("c", Some(&"-".repeat(5000)))]).await;
+        world.machines[2].damage_bytes(MARKED.as_bytes());
+        assert_eq!(keys_after_fill(&world, &table, 2).await, ["a", "b", "c"]);
+    });
+}
