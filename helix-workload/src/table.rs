@@ -100,9 +100,10 @@ impl ProducerContext for Deliveries {
                 TableError::Wrong(format!("update {number} has got offset {}", message.offset()))
             }
             Ok(_) => {
-                return sent.into_iter().for_each(|at| {
-                    self.latency_us.lock().saturating_record(at.elapsed().as_micros() as u64)
-                });
+                if let Some(sent) = sent {
+                    self.latency_us.lock().saturating_record(sent.elapsed().as_micros() as u64);
+                }
+                return;
             }
             Err((error, _)) => error.clone().into(),
         };

@@ -20,7 +20,7 @@ pub struct ConsumeArgs {
     connection: ConnectionArgs,
     /// The topic
     topic: String,
-    /// Where to begin: beginning, end, an offset, -N for the last N records of each partition, or a time
+    /// Where to begin: beginning, end, an offset, -N for the last N offsets of each partition, or a time
     /// (2026-03-01T12:00:00Z, or 90m for 90 minutes ago) [default: beginning; with --follow: end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Position>,

@@ -197,11 +197,11 @@ properties! {
     "log.cleaner.enable" => cleaner_enable: bool = true, "", None;
     /// How often a node looks for partitions to compact. It uses at least 100 ms and at most five minutes.
     "log.cleaner.backoff.ms" => cleaner_backoff_ms: i64 = 15_000, "ms", Some(-1..=i64::MAX), dynamic;
-    /// Memory in which compaction sorts keys, 32 bytes for each. More keys are sorted in a temporary file. By default
-    /// a sixteenth of `helix.memory.bytes`.
+    /// Memory in which compaction sorts keys, 32 bytes for each. More keys are sorted in a temporary file. By default,
+    /// and with 0 or -1, a sixteenth of `helix.memory.bytes`.
     "log.cleaner.dedupe.buffer.size" => cleaner_key_bytes: Option<i64> = None, "bytes", Some(-1..=i64::MAX), dynamic;
     /// Maximum rate at which compaction reads and writes records, unless the disk is nearly full. The default is no
-    /// limit, and so is 0.
+    /// limit, and so is any value below 1.
     "log.cleaner.io.max.bytes.per.second" => cleaner_rate: ByteRate = ByteRate::UNLIMITED, "bytes per second", None, dynamic;
     /// So many of the newest bytes of a partition are not compacted, because followers catch up from them. If its
     /// compacted records are fewer, their size applies. `segment.ms` and `max.compaction.lag.ms` take precedence.

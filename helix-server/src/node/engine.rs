@@ -146,13 +146,10 @@ pub(super) fn start(
     };
     let is_current = reconciler.is_current.subscribe();
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
-    let suspect_log_keeper = parts.env.spawn(suspect_log_keeper::run(
-        disk.state,
-        received_updates,
-        suspect_log_keeper::Marker { wal: wal.clone(), cluster: cluster.clone() },
-        parts.env.clone(),
-        parts.fatal.clone(),
-    ));
+    let marker = suspect_log_keeper::Marker { wal: wal.clone(), cluster: cluster.clone() };
+    let (env, fatal) = (parts.env.clone(), parts.fatal.clone());
+    let suspect_log_keeper =
+        parts.env.spawn(suspect_log_keeper::run(disk.state, received_updates, marker, env, fatal));
     Ok(Engine {
         me,
         leader_requests: leader_requests(parts, me.node, &cluster),

@@ -284,14 +284,7 @@ impl Shard {
             ShardMessage::LogStartRecorded { group, index, term, obsolete } => {
                 self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
             }
-            ShardMessage::LogStartRefused { group } => _ = self.refused_starts.insert(group),
-            ShardMessage::GroupDeleted { group, obsolete } => self.delete_obsolete(group, &obsolete),
-            ShardMessage::AllowCompaction { group, end } => {
-                self.guarded(group, |shard| shard.allow_up_to(group, end))
-            }
-            ShardMessage::ChangeHead { new, first_kept, reply } => {
-                self.guarded(new.view.group, |shard| _ = reply.send(shard.change_head(*new, first_kept)));
-            }
+            ShardMessage::Head(group, message) => self.on_head_message(group, message),
             ShardMessage::Sealed { groups } => self.checkpoint_groups(&groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
             ShardMessage::ReportStatus(request) => self.report_status(request),

@@ -17,7 +17,7 @@ use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
 use crate::shard::compaction::fill::{Goal, Need};
 use crate::shard::core::Shard;
 use crate::shard::entries::delete_pieces;
-use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
 
 /// The pieces that the stored snapshot of each group names, or a later one that may be stored.
 pub(super) type NamedPieces = HashMap<GroupId, BTreeSet<PieceId>>;
@@ -55,6 +55,17 @@ pub(super) fn opened_head(recovered: &RecoveredGroup, state: &PartitionCheckpoin
 }
 
 impl Shard {
+    pub(super) fn on_head_message(&mut self, group: GroupId, message: HeadMessage) {
+        match message {
+            HeadMessage::StartRefused => _ = self.refused_starts.insert(group),
+            HeadMessage::GroupDeleted { obsolete } => self.delete_obsolete(group, &obsolete),
+            HeadMessage::Allow { end } => self.guarded(group, |shard| shard.allow_up_to(group, end)),
+            HeadMessage::Change { new, first_kept, reply } => {
+                self.guarded(group, |shard| _ = reply.send(shard.change_head(*new, first_kept)));
+            }
+        }
+    }
+
     /// Asks for a fill if a replica that has just been opened lacks pages.
     pub(super) fn check_head(&self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
@@ -99,7 +110,7 @@ impl Shard {
 
     /// Takes the result of a pass or a fill. If the change ends in the log, `first_kept` is the entry after it.
     /// Returns false, and deletes the new pieces, if the replica has changed meanwhile.
-    pub(super) fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
+    fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
         let NewHead { view, change, cause } = new;
         let group = view.group;
         let is_current = self.context.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));

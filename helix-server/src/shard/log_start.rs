@@ -9,7 +9,7 @@ use crate::partition::head::{Head, PieceId};
 use crate::partition::reader::limits;
 use crate::shard::checkpoint::{checkpoint_record, snapshot_with_head};
 use crate::shard::core::Shard;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{HeadMessage, ShardMessage};
 use crate::shard::replica::Replica;
 
 impl Shard {
@@ -108,7 +108,7 @@ impl Shard {
             Err(error) => {
                 warn!(%group, %error, "the new start of a log was not recorded");
                 if has_pieces {
-                    shards.send(group, ShardMessage::LogStartRefused { group });
+                    shards.send(group, ShardMessage::Head(group, HeadMessage::StartRefused));
                 }
             }
         });

@@ -101,14 +101,8 @@ pub(crate) enum ShardMessage {
     FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
     /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` pieces.
     LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<PieceId> },
-    /// The WAL has not stored a snapshot with a head.
-    LogStartRefused { group: GroupId },
-    /// The deletion of a group with these pieces is durable.
-    GroupDeleted { group: GroupId, obsolete: Vec<PieceId> },
-    /// The records of a group that this node leads are old enough to be compacted below this offset.
-    AllowCompaction { group: GroupId, end: i64 },
-    /// A pass or a fill has new pieces. `reply` tells whether they were taken.
-    ChangeHead { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
+    /// Concerns the head of a compacted partition.
+    Head(GroupId, HeadMessage),
     /// Damaged entries of a group have been repaired.
     Repaired { group: GroupId },
     /// No reachable node has the damaged entry of a group at this index.
@@ -143,6 +137,19 @@ pub(crate) enum ShardMessage {
     HandOver { done: oneshot::Sender<()> },
     /// Write checkpoints of all groups and stop. `done` is signalled once they are in the WAL.
     Stop { done: oneshot::Sender<()> },
+}
+
+/// What a shard is told about the head of a group.
+#[derive(Debug)]
+pub(crate) enum HeadMessage {
+    /// The WAL has not stored a snapshot with a head.
+    StartRefused,
+    /// The deletion of the group with these pieces is durable.
+    GroupDeleted { obsolete: Vec<PieceId> },
+    /// This node leads the group, whose records are old enough to be compacted below this offset.
+    Allow { end: i64 },
+    /// A pass or a fill has new pieces. `reply` tells whether they were taken.
+    Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
 }
 
 /// A change for the head of a replica.
@@ -352,7 +359,11 @@ impl Shards {
     /// Changes the head of a replica; see `Shard::change_head`.
     pub(crate) async fn change_head(&self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
         let (reply, answer) = oneshot::channel();
-        self.send(new.view.group, ShardMessage::ChangeHead { new: Box::new(new), first_kept, reply });
+        let group = new.view.group;
+        self.send(
+            group,
+            ShardMessage::Head(group, HeadMessage::Change { new: Box::new(new), first_kept, reply }),
+        );
         answer.await.unwrap_or(false)
     }
 

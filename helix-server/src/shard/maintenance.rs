@@ -16,7 +16,7 @@ use crate::partition::reader::limits;
 use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::delete_record;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{HeadMessage, ShardMessage};
 use crate::shard::members::RECONCILE_TICKS;
 use crate::shard::replica::Replica;
 
@@ -96,7 +96,7 @@ impl Shard {
         let durability = if obsolete.is_empty() { Durability::PageCache } else { Durability::Synced };
         self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| match result {
             Ok(()) if obsolete.is_empty() => {}
-            Ok(()) => shards.send(group, ShardMessage::GroupDeleted { group, obsolete }),
+            Ok(()) => shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete })),
             Err(error) => {
                 tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
             }

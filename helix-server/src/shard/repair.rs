@@ -124,7 +124,7 @@ impl Repairs {
                 self.inner.calls.respond(from, id, Response { records, _permit: permit });
             }
             RepairMessage::AskRecords { id, wanted } => {
-                self.inner.parts.fills.respond(from, id, wanted, permit)
+                self.inner.parts.fills.respond(from, id, wanted, permit);
             }
             RepairMessage::Records { id, part } => self.inner.parts.fills.take(from, id, part, permit),
         }

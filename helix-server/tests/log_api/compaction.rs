@@ -114,3 +114,20 @@ async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest(
         node.end().await;
     }
 }
+
+#[tokio::test]
+async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings =
+        ["log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "helix.levels.raise.after.ms=0"];
+    let arguments: Vec<&str> = settings.iter().flat_map(|setting| ["--set", *setting]).collect();
+    let node =
+        Node::of_release(Level::SIXTH, directory.path(), [&free_address(), &free_address()], &arguments);
+    let mut connection = node.connect_to(TOPIC).await;
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    put(&mut connection, now_ms, "aa").await;
+    until_table(&mut connection, "1a").await;
+    put(&mut connection, now_ms, &"ab".repeat(100)).await;
+    until_table(&mut connection, "200a 201b").await;
+    node.end().await;
+}

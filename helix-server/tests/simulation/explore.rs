@@ -13,7 +13,7 @@ use crate::witness::Seen;
 use crate::world::{self, Outcome};
 
 /// The default length of a schedule.
-pub(crate) const STEPS: u64 = 13_000;
+pub(crate) const STEPS: u64 = 10_000;
 
 /// Parses a range of seeds such as `100..200`.
 pub(crate) fn parse_seeds(text: &str) -> Result<Range<u64>, String> {

@@ -15,7 +15,7 @@ pub struct Scale {
     pub partitions: u32,
     /// Bytes to write and read back.
     pub fetch_bytes: u64,
-    /// Bytes that are stored when a node starts in the row `cold-start`.
+    /// Bytes that are stored in the rows `cold-start` and `table`. The row `many-keys` writes twice as much.
     pub stored_bytes: u64,
     /// Number of consumer groups in the row `groups`.
     pub groups: u32,

@@ -97,7 +97,9 @@ fn compaction(topic: &Topic, reports: &BTreeMap<TopicPartition, CompactionReport
     for partition in &topic.partitions {
         let report = reports.get(&(topic.name.clone(), partition.index));
         let unknown = match partition.leader {
-            Some(_) => "its leader doesn't tell: that needs Helix, and the right to describe the cluster",
+            Some(_) => {
+                "its leader doesn't tell: that needs Helix with compaction, and the right to describe the cluster"
+            }
             None => "it has no leader",
         };
         table.row([

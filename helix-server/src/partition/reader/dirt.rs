@@ -77,7 +77,10 @@ fn state(
     let allowed = view.compactable().map_or(0, |allowed| allowed.end);
     let is_too_little = |end| dirt.ppm(end) < rules.min_dirty_ppm || dirt.bytes(end) < rules.min_dirty_bytes;
     if level < Level::SIXTH {
-        ("level_too_low", "compaction begins at feature level 6: finish the upgrade")
+        (
+            "level_too_low",
+            "needs feature level 6, which comes helix.levels.raise.after.ms after the last upgrade",
+        )
     } else if status.is_filling {
         ("filling", "copying the compacted records from another replica")
     } else if !rules.is_enabled {
@@ -88,13 +91,18 @@ fn state(
         ("waiting", "waiting for the passes of other partitions")
     } else if end <= dirt.start {
         ("clean", "everything is compacted")
+    } else if rules.min_lag_ms > 0 && allowed < end && (allowed <= dirt.start || !is_too_little(end)) {
+        ("too_young", "dirty records are younger than min.compaction.lag.ms")
     } else if dirt.bytes(end) < rules.min_dirty_bytes {
         ("too_little", "less than helix.coordinator.log.bytes is dirty")
     } else if is_too_little(end) {
         ("too_little", "the dirty share is below min.cleanable.dirty.ratio")
-    } else if rules.min_lag_ms > 0 && (allowed <= dirt.start || is_too_little(allowed)) {
-        ("too_young", "the dirty records are younger than min.compaction.lag.ms")
+    } else if allowed < end {
+        ("not_allowed", "waiting for the leader's next check, which needs log.cleaner.enable there")
     } else {
-        ("too_new", "the newest records wait for the next check, for more records, or for segment.ms")
+        (
+            "too_new",
+            "if the next check starts no pass, the newest records stay for followers until segment.ms",
+        )
     }
 }

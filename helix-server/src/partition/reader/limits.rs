@@ -76,9 +76,15 @@ pub(crate) fn first_young(
 }
 
 /// Where the entries begin that hold the newest `bytes` of the log. `None` if it has fewer.
-pub(crate) fn first_of_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<Option<i64>, ReadError> {
+fn first_of_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<Option<i64>, ReadError> {
     let group = group.to_wal();
     wal.index_keeping(group, bytes)?.map(|index| base_offset(wal, group, index)).transpose()
+}
+
+/// Where the newest entries begin that have less than `bytes` together.
+pub(crate) fn first_within_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<i64, ReadError> {
+    let Some(index) = wal.index_keeping(group.to_wal(), bytes)? else { return Ok(0) };
+    Ok(wal.base_offset_at(group.to_wal(), index.next())?.map_or(i64::MAX, |base| base.0 as i64))
 }
 
 /// The end of the batches of the head that are all older than `oldest_ms`. `None` if that is the whole head.

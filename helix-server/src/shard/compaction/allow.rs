@@ -7,7 +7,7 @@ use crate::levels::Level;
 use crate::partition::compactable::Compactable;
 use crate::partition::reader::limits;
 use crate::shard::core::Shard;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{HeadMessage, ShardMessage};
 
 impl Shard {
     /// Looks at all compacted partitions that this node leads.
@@ -35,10 +35,10 @@ impl Shard {
         self.context.env.spawn_blocking(move || match limits::first_young(&wal, group, allowed, oldest_ms) {
             Ok(young) => {
                 let end = young.unwrap_or(end).clamp(allowed, end.max(allowed));
-                shards.send(group, ShardMessage::AllowCompaction { group, end });
+                shards.send(group, ShardMessage::Head(group, HeadMessage::Allow { end }));
             }
             Err(error) => {
-                warn!(%group, %error, "cannot find the records that are old enough to be compacted")
+                warn!(%group, %error, "cannot find the records that are old enough to be compacted");
             }
         });
     }

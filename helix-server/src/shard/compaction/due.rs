@@ -71,9 +71,9 @@ pub(super) fn plan(
     let mut end = allowed.end;
     if !is_urgent && end > first_dirty {
         // Followers catch up from the newest entries. A fill would cost them the whole head.
-        let newest = limits::first_of_newest(wal, view.group, head.bytes().min(now.least_log_bytes))?;
+        let newest = limits::first_within_newest(wal, view.group, head.bytes().min(now.least_log_bytes))?;
         let oldest_ms = now.now_ms.saturating_sub(rules.segment_ms);
-        let kept = limits::first_young(wal, view.group, newest.unwrap_or(0).max(first_dirty), oldest_ms)?;
+        let kept = limits::first_young(wal, view.group, newest.max(first_dirty), oldest_ms)?;
         end = kept.map_or(end, |kept| kept.min(end));
     }
     let end = end.max(head.end);

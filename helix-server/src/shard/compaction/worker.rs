@@ -24,6 +24,9 @@ const SHORT_PIECES: u64 = 8;
 /// A pass reads the whole partition, so one that fails is repeated ever more rarely, down to once in this time.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 
+/// A shorter `log.cleaner.backoff.ms` takes effect within this time.
+const MAX_SLEEP: Duration = Duration::from_secs(2);
+
 /// Compacts the replicas of this node.
 pub(crate) struct Worker {
     parts: CompactionParts,
@@ -42,7 +45,11 @@ impl Worker {
     pub(crate) async fn run(mut self) {
         let mut begun = Instant::now();
         loop {
-            tokio::time::sleep_until(begun + self.parts.config.get().cleaner_backoff()).await;
+            while let Some(left) = self.parts.config.get().cleaner_backoff().checked_sub(begun.elapsed())
+                && !left.is_zero()
+            {
+                tokio::time::sleep(left.min(MAX_SLEEP)).await;
+            }
             begun = Instant::now();
             self.failures.retain(|group, _| self.parts.partitions.get(*group).is_some());
             let mut due = self.due(self.parts.partitions.all()).await;

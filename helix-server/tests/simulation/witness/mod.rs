@@ -411,20 +411,12 @@ impl Inner {
             Event::Serving { .. } => {}
             Event::Sorted => self.seen.reach(Path::Sorted),
             Event::HeadChanged { is_filled, loses_tombstones } => {
-                self.on_head_changed(is_filled, loses_tombstones)
+                self.on_head_changed(is_filled, loses_tombstones);
             }
             Event::HeadIncomplete => self.on_head_incomplete(place, group),
             Event::UncleanRecovery => self.on_unclean(place, group),
             Event::Verified => self.on_sound(place, group),
-            // The log is being deleted. Until that is durable, it may come back.
-            Event::LogDiscarded => {
-                if let Some(replica) = self.replicas.get_mut(&(place, group)) {
-                    let before = replica.log.positions();
-                    replica.log.doubt();
-                    replica.opened = false;
-                    self.holdings.unmark_lost(place, group, before, |_, _| false);
-                }
-            }
+            Event::LogDiscarded => self.on_log_discarded(place, group),
             Event::Failed(_) if self.may_fail.contains(&place) => {
                 self.failed.insert(place);
             }
@@ -442,6 +434,16 @@ impl Inner {
                 self.replicas.remove(&(place, group));
                 self.votes.forget(place, group);
             }
+        }
+    }
+
+    /// The log is being deleted. Until that is durable, it may come back.
+    fn on_log_discarded(&mut self, place: Place, group: GroupId) {
+        if let Some(replica) = self.replicas.get_mut(&(place, group)) {
+            let before = replica.log.positions();
+            replica.log.doubt();
+            replica.opened = false;
+            self.holdings.unmark_lost(place, group, before, |_, _| false);
         }
     }
 
