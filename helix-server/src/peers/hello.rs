@@ -141,8 +141,8 @@ impl EarlierRun {
             // Every start on a disk has a number of its own.
             return self.process != about.process && self.process != 0 && about.process != 0;
         }
-        // A run in between may have been one of the first release, which leaves no marks.
-        self.incarnation.get() + 1 == from.incarnation.get() && about.mark < self.mark
+        // The first release tells no mark, and leaves none. A run in between may have been one of it.
+        about.process != 0 && self.incarnation.get() + 1 == from.incarnation.get() && about.mark < self.mark
     }
 }
 
@@ -645,6 +645,7 @@ mod tests {
         assert!(is_copy(3, 8, 60), "two processes with the same number of starts");
         assert!(!is_copy(3, 7, 50), "the same process connects again");
         assert!(is_copy(4, 8, 59) && !is_copy(4, 8, 60));
+        assert!(!is_copy(4, 0, 0), "the node has gone back to the first release");
         assert!(!is_copy(5, 8, 0), "the run in between may have been one of the first release");
         let me = identity(1, Some(CLUSTER));
         let known = Known { earlier: Some(earlier), ..KNOWN };
