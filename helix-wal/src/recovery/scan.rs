@@ -68,9 +68,14 @@ impl Scan {
 
 /// Reads the header of a segment.
 pub(crate) fn read_header(segment: &Segment) -> io::Result<HeaderFound> {
-    let mut bytes = [0; SEGMENT_HEADER_BYTES as usize];
+    Ok(SegmentHeader::decode(&first_bytes(segment)?, segment.id))
+}
+
+fn first_bytes(segment: &Segment) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; SEGMENT_HEADER_BYTES as usize];
     let count = segment.file.read_at(&mut bytes, 0)?;
-    Ok(SegmentHeader::decode(&bytes[..count], segment.id))
+    bytes.truncate(count);
+    Ok(bytes)
 }
 
 /// Finds all frames of a segment.
@@ -89,6 +94,9 @@ pub(crate) fn scan(segment: &Segment) -> io::Result<Scan> {
         found.items.push(Item::Frame(frame));
         position = frame.end();
         found.end = position;
+    }
+    if found.items.is_empty() && SegmentHeader::is_from_before(&first_bytes(segment)?, segment.id) {
+        found.header = HeaderFound::Unused;
     }
     Ok(found)
 }
@@ -247,5 +255,27 @@ mod tests {
         assert_eq!(ends_at(160 + 96 + 4), [(64, true)]);
         assert_eq!(ends_at(160), [(64, true)]);
         assert_eq!(ends_at(159), []);
+    }
+
+    /// Otherwise it counts as a lost segment whenever a later segment of copies has the newest records.
+    #[test]
+    fn a_prepared_file_that_a_machine_crash_has_set_back_is_unused() {
+        assert_eq!(scan(&segment(&[], 0)).unwrap().header, HeaderFound::Unused);
+        let header = SegmentHeader {
+            segment: SegmentId(0),
+            rewritten: false,
+            repair: false,
+            first_lsn: Lsn(1),
+            previous: SegmentId(0),
+            previous_end: 0,
+        };
+        let header_found = |places, bytes: &[u8]| {
+            let segment = segment(places, 4096);
+            segment.file.write_at(bytes, 0).unwrap();
+            scan(&segment).unwrap().header
+        };
+        assert_eq!(header_found(&[], &header.encode()), HeaderFound::Unused);
+        assert_eq!(header_found(&[(64, 8)], &header.encode()), HeaderFound::Invalid);
+        assert_eq!(header_found(&[], &header.encode()[..32]), HeaderFound::Invalid);
     }
 }
