@@ -38,6 +38,8 @@ const SMALL_BYTES: usize = 64 << 10;
 const BATCH_BYTES: usize = 1 << 20;
 /// How long a fetch waits for memory. Clients give a connection up after 30 s without a response.
 const MAX_QUEUED: Duration = Duration::from_secs(10);
+/// How long a fetch waits for leaderships to be confirmed. Clients ask again for the rest.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 
@@ -114,7 +116,8 @@ async fn fetch(
             Ok(context) => context,
             Err(error) => return FetchReply::failed(error.code(), 0),
         };
-    let planned = fetch_plan::resolve(broker, &context.partitions, Rights::of(broker, session).as_ref());
+    let mut planned = fetch_plan::resolve(broker, &context.partitions, Rights::of(broker, session).as_ref());
+    confirm_ends(broker, &mut planned).await;
     let begun = Instant::now();
     for one in &planned {
         if let Ok(view) = &one.view {
@@ -145,6 +148,21 @@ async fn fetch(
     let leaders = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.current_leader);
     let endpoints = leader_endpoints(broker, &session.listener, leaders);
     FetchReply { error_code: 0, session_id: answer.session_id, topics, endpoints, permit }
+}
+
+/// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset from the
+/// successor's log as out of range, the consumer would reset its position. So it asks its followers first.
+async fn confirm_ends(broker: &Broker, planned: &mut [PlannedPartition]) {
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    for one in planned {
+        let Ok(view) = &one.view else { continue };
+        if one.requested.fetch_offset > view.log_end() && view.leadership().serving && view.quorum_contact() {
+            let confirming = broker.confirm_leadership(view.group, view.leadership().epoch);
+            if tokio::time::timeout_at(deadline, confirming).await != Ok(true) {
+                one.view = Err(ResponseError::NotLeaderOrFollower);
+            }
+        }
+    }
 }
 
 /// Groups consecutive partitions of the same topic.

@@ -120,3 +120,25 @@ fn a_leader_serves_again_after_a_transfer_has_failed() {
         assert_eq!(world.witness.verdict(), None);
     });
 }
+
+#[test]
+fn only_a_confirmed_leader_says_that_an_offset_is_beyond_its_end() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        let (place, node) = leader(&world).await;
+        let fetch = async || loop {
+            let request = reader::request(&partition(), 1000, 1 << 20);
+            if let Some(response) =
+                node.ask::<FetchResponse>(ApiKey::Fetch, reader::FETCH_VERSION, &request).await
+            {
+                return ResponseError::try_from_code(response.responses[0].partitions[0].error_code);
+            }
+        };
+        assert_eq!(fetch().await, Some(ResponseError::OffsetOutOfRange));
+        for other in (0..3).filter(|other| *other != place) {
+            world.network.cut(place, other);
+            world.network.cut(other, place);
+        }
+        assert_eq!(fetch().await, Some(ResponseError::NotLeaderOrFollower));
+    });
+}
