@@ -4,8 +4,8 @@ use super::Groups;
 use super::call::{
     DescribedGroup, DescribedMember, GroupError, GroupMetrics, ListedGroup, OffsetMetrics, Reply,
 };
+use super::classic::membership::{Member, State};
 use super::continuation::{Action, Continuation};
-use super::group::{Member, State};
 use super::undecided::Change;
 use crate::coordinator::machine::Effects;
 
@@ -25,8 +25,8 @@ impl Groups {
         }
         let group = self.groups.get(id).filter(|group| group.is_visible())?;
         // During a rebalance no protocol is selected, but members still have their last assignment.
-        let stable = group.state == State::Stable;
-        let protocol = group.protocol.as_deref().filter(|_| stable);
+        let stable = group.classic.state == State::Stable;
+        let protocol = group.classic.protocol.as_deref().filter(|_| stable);
         let member = |member: &Member| DescribedMember {
             id: member.id.clone(),
             instance: member.instance.clone(),
@@ -36,10 +36,10 @@ impl Groups {
             assignment: member.assignment.clone(),
         };
         Some(DescribedGroup {
-            state: group.state.name(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
+            state: group.classic.state.name(),
+            protocol_type: group.classic.protocol_type.clone().unwrap_or_default(),
             protocol: protocol.unwrap_or_default().to_owned(),
-            members: group.members.values().map(member).collect(),
+            members: group.classic.members.values().map(member).collect(),
         })
     }
 
@@ -48,8 +48,8 @@ impl Groups {
             self.groups.values().filter(|group| group.is_visible() && !self.later.has_group(&group.id));
         let known = known.map(|group| ListedGroup {
             id: group.id.clone(),
-            protocol_type: group.protocol_type.clone().unwrap_or_default(),
-            state: group.state.name(),
+            protocol_type: group.classic.protocol_type.clone().unwrap_or_default(),
+            state: group.classic.state.name(),
         });
         let later = self.later.groups().map(|id| ListedGroup {
             id: id.clone(),
@@ -65,7 +65,7 @@ impl Groups {
             let offsets = group.offsets.iter();
             GroupMetrics {
                 id: group.id.clone(),
-                members: group.members.len(),
+                members: group.classic.members.len(),
                 offsets: offsets
                     .map(|(key, committed)| OffsetMetrics { key: key.clone(), offset: committed.offset })
                     .collect(),
@@ -83,7 +83,7 @@ impl Groups {
         let Some(group) = self.groups.get_mut(id) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };
-        if group.state != State::Empty {
+        if group.classic.state != State::Empty {
             return reply.send(Err(GroupError::NonEmptyGroup));
         }
         // Includes offsets that are being committed: once the client learns that the group is deleted, it

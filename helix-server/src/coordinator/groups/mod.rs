@@ -1,27 +1,19 @@
 //! Consumer groups of the classic protocol, and committed offsets.
 //!
-//! One [`Groups`] holds the groups of one partition of `__consumer_offsets`. Each file handles one kind of
-//! request: [`join`], [`sync`], [`heartbeat`] (and expired sessions), [`leave`], [`offsets`], [`describe`]
-//! (and deletion). [`group`] holds the state of one group and the rules that all requests share; [`records`]
-//! encodes what is stored. Durable state is the committed offsets, each group as of the end of its last
-//! rebalance, and records of later releases ([`later`]). The rest (waiting requests, pending members,
-//! deadlines) ends with the coordinator, and clients retry.
-//!
-//! The rules are those of Apache Kafka's `GroupMetadataManager` for classic groups (KIP-62, 98, 134, 345,
-//! 394, 429, 559, 814).
+//! One [`Groups`] holds the groups of one partition of `__consumer_offsets`. A [`group`] has members ([`classic`])
+//! and [`offsets`]. [`describe`] shows and deletes groups, and [`records`] encodes what is stored. Durable state is
+//! the committed offsets, each group as of the end of its last rebalance, and records of later releases ([`later`]).
+//! The rest (waiting requests, pending members, deadlines) ends with the coordinator, and clients retry.
 
 pub(crate) mod call;
+mod classic;
 pub(crate) mod committed;
 mod continuation;
 mod describe;
 mod group;
-mod heartbeat;
-mod join;
 mod later;
-mod leave;
 mod offsets;
 mod records;
-mod sync;
 mod undecided;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,7 +125,7 @@ impl Groups {
     /// Schedules the group's next deadline. This looks at all members, so a heartbeat costs as much as the
     /// group has members, which is little up to thousands of them.
     fn schedule_wake(&mut self, group: &mut Group) {
-        let next = group.next_deadline();
+        let next = group.classic.next_deadline();
         // Every heartbeat moves deadlines. Waking too early costs less than rescheduling each time.
         let later = matches!((group.wake_at, next), (Some(at), Some(next)) if at <= next);
         if group.wake_at == next || later {
@@ -231,8 +223,10 @@ impl StateMachine for Groups {
         let ids: Vec<String> = ids.cloned().collect();
         for id in ids {
             self.with(&id, |groups, group| {
-                group.restore(now);
-                if group.members.len() > groups.config.max_size {
+                if let Some(stored) = group.stored.clone() {
+                    group.classic.restore(stored, now);
+                }
+                if group.classic.members.len() > groups.config.max_size {
                     // `group.max.size` was lowered. The first members to rejoin stay.
                     groups.prepare_rebalance(group, now, effects);
                 }

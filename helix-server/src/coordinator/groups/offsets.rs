@@ -3,22 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Buf;
 use helix_raft::{GroupId, planted};
 
 use super::call::{GroupError, OffsetResults, Reply};
+use super::classic::membership::State;
 use super::committed::{
     CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets, FetchedOffsets,
     NewOffset, OffsetKey,
 };
 use super::continuation::{Action, Continuation};
-use super::group::{Group, State};
+use super::group::Group;
 use super::undecided::Change;
 use super::{Groups, records};
 use crate::coordinator::machine::{Effects, Now};
-
-/// The protocol type of consumers.
-const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
 impl Groups {
     pub(super) fn commit_offsets(
@@ -33,7 +30,7 @@ impl Groups {
             return refuse(request, reply, &GroupError::GroupIdNotFound);
         }
         let id = request.group.clone();
-        self.with_new(&id, now, |groups, group| match check_commit(group, &request, now) {
+        self.with_new(&id, now, |groups, group| match group.classic.check_commit(&request, now) {
             Ok(()) => groups.commit_in(group, request, reply, now, effects),
             Err(error) => refuse(request, reply, &error),
         });
@@ -115,8 +112,8 @@ impl Groups {
         let Some(group) = self.groups.get_mut(&request.group) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };
-        let subscribed = match subscribed_topics(group) {
-            _ if group.state == State::Empty => BTreeSet::new(),
+        let subscribed = match group.classic.subscribed_topics() {
+            _ if group.classic.state == State::Empty => BTreeSet::new(),
             Some(topics) => topics,
             // The topics that such members read are unknown.
             None => return reply.send(Err(GroupError::NonEmptyGroup)),
@@ -165,9 +162,9 @@ impl Groups {
     pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects<Continuation>) {
         for group in self.groups.values_mut().filter(|group| !self.later.has_group(&group.id)) {
             let expired = expired(group, self.config.offsets_retention_ms, now);
-            let nothing_left = group.state == State::Empty
+            let nothing_left = group.classic.state == State::Empty
                 && expired.len() == group.offsets.len()
-                && group.pending.is_empty()
+                && group.classic.pending.is_empty()
                 && group.undecided.is_none();
             let mut change = Change::default();
             expired.into_iter().for_each(|key| change.delete_offset(&group.id, key.clone()));
@@ -186,83 +183,40 @@ pub(super) fn refuse(request: CommitOffsets, reply: Reply<OffsetResults>, error:
     reply.send(request.offsets.into_iter().map(refused).collect());
 }
 
-/// Checks whether the client may commit. A commit of a member also restarts its session.
-fn check_commit(group: &mut Group, request: &CommitOffsets, now: Now) -> Result<(), GroupError> {
-    let is_member = request.generation >= 0 || !request.member.is_empty() || request.instance.is_some();
-    if request.generation < 0 && group.state == State::Empty {
-        return Ok(());
-    }
-    if !is_member {
-        // It would overwrite the offsets of the members.
-        return Err(GroupError::UnknownMemberId);
-    }
-    group.check_generation(&request.member, request.instance.as_deref(), request.generation)?;
-    if group.state == State::CompletingRebalance {
-        return Err(GroupError::RebalanceInProgress);
-    }
-    if let Some(member) = group.members.get_mut(&request.member) {
-        member.renew_session(now);
-    }
-    Ok(())
-}
-
 fn has_expired(since_ms: i64, retention_ms: i64, now: Now) -> bool {
     now.unix_ms.saturating_sub(since_ms) >= retention_ms
 }
 
 fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
-    let subscribed = subscribed_topics(group);
-    let is_expired = |key: &OffsetKey, offset: &CommittedOffset| match (group.state, offset.expires_ms) {
-        (State::Empty, Some(expires_ms)) => now.unix_ms >= expires_ms,
-        // The group never had members: the time runs from the last commit.
-        (State::Empty, None) if group.protocol_type.is_none() => {
-            has_expired(offset.committed_ms, retention_ms, now)
-        }
-        (State::Empty, None) => has_expired(group.since_ms.max(offset.committed_ms), retention_ms, now),
-        // While the group has members, only offsets of topics that they do not read expire.
-        (State::Stable, _)
-            if subscribed.as_ref().is_none_or(|subscribed| subscribed.contains(&*key.topic)) =>
-        {
-            false
-        }
-        (State::Stable, Some(expires_ms)) => now.unix_ms >= expires_ms,
-        (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
-        (State::PreparingRebalance | State::CompletingRebalance, _) => false,
-    };
+    let subscribed = group.classic.subscribed_topics();
+    let is_expired =
+        |key: &OffsetKey, offset: &CommittedOffset| match (group.classic.state, offset.expires_ms) {
+            (State::Empty, Some(expires_ms)) => now.unix_ms >= expires_ms,
+            // The group never had members: the time runs from the last commit.
+            (State::Empty, None) if group.classic.protocol_type.is_none() => {
+                has_expired(offset.committed_ms, retention_ms, now)
+            }
+            (State::Empty, None) => {
+                has_expired(group.classic.since_ms.max(offset.committed_ms), retention_ms, now)
+            }
+            // While the group has members, only offsets of topics that they do not read expire.
+            (State::Stable, _)
+                if subscribed.as_ref().is_none_or(|subscribed| subscribed.contains(&*key.topic)) =>
+            {
+                false
+            }
+            (State::Stable, Some(expires_ms)) => now.unix_ms >= expires_ms,
+            (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
+            (State::PreparingRebalance | State::CompletingRebalance, _) => false,
+        };
     let expired = |(key, offset): &(&OffsetKey, &CommittedOffset)| {
         is_expired(key, offset) && !group.undecided.has_offset(key)
     };
     group.offsets.iter().filter(expired).map(|(key, _)| key).collect()
 }
 
-/// The topics that the members read; `None` if they are not consumers, or a subscription cannot be decoded.
-fn subscribed_topics(group: &Group) -> Option<BTreeSet<String>> {
-    if group.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) || group.protocol.is_none() {
-        return None;
-    }
-    let mut all = BTreeSet::new();
-    for member in group.members.values() {
-        all.extend(topics_of(&member.metadata_for(group.protocol.as_deref()))?);
-    }
-    Some(all)
-}
-
 /// Whether a text is too long for Kafka, which counts UTF-16 code units. A text never has more of them than
 /// bytes.
 fn is_too_long(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().count() > limit
-}
-
-/// The topics of a consumer's subscription: every version of ConsumerProtocolSubscription begins with them.
-fn topics_of(mut bytes: &[u8]) -> Option<Vec<String>> {
-    let _version = bytes.try_get_i16().ok()?;
-    let count = usize::try_from(bytes.try_get_i32().ok()?).ok()?;
-    let mut topics = Vec::new();
-    for _ in 0..count {
-        let len = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
-        let (name, rest) = bytes.split_at_checked(len)?;
-        topics.push(String::from_utf8_lossy(name).into_owned());
-        bytes = rest;
-    }
-    Some(topics)
 }

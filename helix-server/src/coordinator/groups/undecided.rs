@@ -129,7 +129,7 @@ impl Group {
 
     /// Stores the group as it is now, without assignments.
     pub(super) fn store_state(&mut self, effects: &mut Effects<Continuation>) {
-        let stored = self.to_store(&BTreeMap::new());
+        let stored = self.classic.to_store(&BTreeMap::new());
         let change = Change::default().group(&self.id, Some(&stored));
         self.write(change, Action::GroupStored, effects);
     }

@@ -134,7 +134,7 @@ struct Seen {
 
 impl Seen {
     fn observe(&mut self, world: &mut World, clients: &mut [Client]) {
-        let begins = |group: &Group| group.stored.is_none() && group.generation == 0;
+        let begins = |group: &Group| group.stored.is_none() && group.classic.generation == 0;
         if world.groups.groups.get(GROUP).is_none_or(begins) {
             self.group_number += 1;
         }

@@ -11,7 +11,7 @@ fn supporting(member: &str, names: &[&str]) -> JoinGroup {
 fn could_join(world: &mut World, name: &str) -> bool {
     world
         .groups
-        .with(GROUP, |_, group| group.supports("consumer", &supporting("", &[name]).protocols))
+        .with(GROUP, |_, group| group.classic.supports("consumer", &supporting("", &[name]).protocols))
         .unwrap()
 }
 

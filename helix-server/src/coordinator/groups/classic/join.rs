@@ -2,12 +2,13 @@
 
 use tokio::time::Instant;
 
-use super::call::{GroupError, JoinGroup, JoinRefused, JoinResult, Reply, duration_of};
-use super::continuation::{Action, Continuation};
-use super::group::{Group, Member, Rebalance, State};
-use super::records::StoredGroup;
-use super::undecided::Change;
-use super::{Groups, records};
+use super::membership::{Member, Rebalance, State};
+use crate::coordinator::groups::call::{GroupError, JoinGroup, JoinRefused, JoinResult, Reply, duration_of};
+use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::group::Group;
+use crate::coordinator::groups::records::StoredGroup;
+use crate::coordinator::groups::undecided::Change;
+use crate::coordinator::groups::{Groups, records};
 use crate::coordinator::machine::{Effects, Now};
 
 /// How long a new member's JoinGroup may wait. It has no member id yet with which to send heartbeats, and the
@@ -36,7 +37,7 @@ impl Joining<'_> {
 }
 
 impl Groups {
-    pub(super) fn join(
+    pub(in super::super) fn join(
         &mut self,
         request: JoinGroup,
         reply: Reply<JoinResult>,
@@ -83,11 +84,11 @@ impl Groups {
 
     fn join_group(&self, group: &mut Group, joining: Joining<'_>) {
         let request = &joining.request;
-        if !group.supports(&request.protocol_type, &request.protocols) {
+        if !group.classic.supports(&request.protocol_type, &request.protocols) {
             return joining.refuse(GroupError::InconsistentGroupProtocol);
         }
-        if !group.has_room_for(&request.member, self.config.max_size) {
-            group.remove_member(&request.member, &GroupError::GroupMaxSizeReached);
+        if !group.classic.has_room_for(&request.member, self.config.max_size) {
+            group.classic.remove_member(&request.member, &GroupError::GroupMaxSizeReached);
             return joining.refuse(GroupError::GroupMaxSizeReached);
         }
         if request.member.is_empty() {
@@ -102,13 +103,13 @@ impl Groups {
         let uuid = (self.new_uuid)();
         let id = format!("{}-{uuid}", request.instance.as_ref().unwrap_or(&request.client_id));
         match &request.instance {
-            Some(instance) => match group.static_members.get(instance).cloned() {
+            Some(instance) => match group.classic.static_members.get(instance).cloned() {
                 Some(predecessor) => self.replace_static(group, &predecessor, id, joining),
                 None => self.add(group, id, joining),
             },
             None if request.requires_known_member_id => {
                 let until = joining.now.instant + duration_of(request.session_timeout_ms);
-                group.pending.insert(id.clone(), until);
+                group.classic.pending.insert(id.clone(), until);
                 refuse(joining.reply, GroupError::MemberIdRequired, id);
             }
             None => self.add(group, id, joining),
@@ -118,23 +119,23 @@ impl Groups {
     fn join_known(&self, group: &mut Group, joining: Joining<'_>) {
         let request = &joining.request;
         let id = request.member.clone();
-        if group.pending.contains_key(&id) && request.instance.is_none() {
+        if group.classic.pending.contains_key(&id) && request.instance.is_none() {
             return self.add(group, id, joining);
         }
-        if let Err(error) = group.check_member(&id, request.instance.as_deref()) {
+        if let Err(error) = group.classic.check_member(&id, request.instance.as_deref()) {
             return joining.refuse(error);
         }
-        let same = group.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
-        let unchanged = match group.state {
+        let same = group.classic.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
+        let unchanged = match group.classic.state {
             // The leader rejoins to trigger a new assignment.
-            State::Stable => same && !group.is_leader(&id),
+            State::Stable => same && !group.classic.is_leader(&id),
             // The first response may have been lost.
             State::CompletingRebalance => same,
             State::PreparingRebalance => false,
             State::Empty => return joining.refuse(GroupError::UnknownMemberId),
         };
         if unchanged {
-            return joining.reply.send(Ok(group.joined(&id)));
+            return joining.reply.send(Ok(group.classic.joined(&id)));
         }
         self.rejoin(group, joining);
     }
@@ -142,25 +143,25 @@ impl Groups {
     /// Adds a new member under its new id.
     fn add(&self, group: &mut Group, id: String, joining: Joining<'_>) {
         let Joining { request, reply, now, effects } = joining;
-        if let Some(rebalance) = &mut group.rebalance {
+        if let Some(rebalance) = &mut group.classic.rebalance {
             rebalance.member_added = true;
         }
         let protocol_type = request.protocol_type.clone();
         let mut member = Member::new(id, request, now);
         member.joining = Some(reply);
         member.deadline = now.instant + NEW_MEMBER_JOIN_TIMEOUT;
-        group.add(member, protocol_type);
+        group.classic.add(member, protocol_type);
         self.rebalance(group, now, effects);
     }
 
     fn rejoin(&self, group: &mut Group, joining: Joining<'_>) {
         let Joining { request, reply, now, effects } = joining;
-        let Some(member) = group.members.get_mut(&request.member) else { return };
+        let Some(member) = group.classic.members.get_mut(&request.member) else { return };
         member.rebalance_timeout = duration_of(request.rebalance_timeout_ms);
         member.session_timeout = duration_of(request.session_timeout_ms);
         // If an earlier request of this member is still waiting, its connection is gone.
         member.joining = Some(reply);
-        group.set_protocols(&request.member, request.protocols);
+        group.classic.set_protocols(&request.member, request.protocols);
         self.rebalance(group, now, effects);
     }
 
@@ -168,27 +169,29 @@ impl Groups {
     /// its predecessor (KIP-345).
     fn replace_static(&self, group: &mut Group, predecessor: &str, id: String, joining: Joining<'_>) {
         let Joining { request, reply, now, effects } = joining;
-        let old_leader = group.leader.clone();
+        let old_leader = group.classic.leader.clone();
         let can_skip_assignment = request.can_skip_assignment;
-        let was_leader = group.is_leader(predecessor);
+        let was_leader = group.classic.is_leader(predecessor);
         let protocol_type = request.protocol_type.clone();
-        let Some(old) = group.remove_member(predecessor, &GroupError::FencedInstanceId) else { return };
+        let Some(old) = group.classic.remove_member(predecessor, &GroupError::FencedInstanceId) else {
+            return;
+        };
         let mut member = Member::new(id.clone(), request, now);
         member.assignment = old.assignment;
         member.synced = old.synced;
         if was_leader {
-            group.leader = Some(id.clone());
+            group.classic.leader = Some(id.clone());
         }
-        if group.state != State::Stable || changes_protocol(group, &member) {
+        if group.classic.state != State::Stable || changes_protocol(group, &member) {
             member.joining = Some(reply);
             member.deadline = now.instant + NEW_MEMBER_JOIN_TIMEOUT;
-            group.add(member, protocol_type);
+            group.classic.add(member, protocol_type);
             return self.rebalance(group, now, effects);
         }
         member.is_new = false;
         member.renew_session(now);
-        group.add(member, protocol_type);
-        let mut joined = group.joined(&id);
+        group.classic.add(member, protocol_type);
+        let mut joined = group.classic.joined(&id);
         if can_skip_assignment {
             joined.skip_assignment = was_leader;
         } else {
@@ -197,9 +200,10 @@ impl Groups {
             joined.leader = old_leader.unwrap_or_default();
             joined.members.clear();
         }
-        let assignments = group.members.values().map(|m| (m.id.as_str(), m.assignment.clone())).collect();
-        let stored = group.to_store(&assignments);
-        if let Some(member) = group.members.get_mut(&id) {
+        let assignments =
+            group.classic.members.values().map(|m| (m.id.as_str(), m.assignment.clone())).collect();
+        let stored = group.classic.to_store(&assignments);
+        if let Some(member) = group.classic.members.get_mut(&id) {
             member.replacing = Some((joined, reply));
         }
         let change = Change::default().group(&group.id, Some(&stored));
@@ -207,48 +211,65 @@ impl Groups {
     }
 
     /// Starts a rebalance, or completes the current one if this was the last member to wait for.
-    pub(super) fn rebalance(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
-        if group.state == State::PreparingRebalance {
+    pub(in super::super) fn rebalance(
+        &self,
+        group: &mut Group,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
+        if group.classic.state == State::PreparingRebalance {
             self.maybe_complete_join(group, now, effects);
         } else {
             self.prepare_rebalance(group, now, effects);
         }
     }
 
-    pub(super) fn prepare_rebalance(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
-        if group.state == State::CompletingRebalance {
-            group.clear_assignments(&GroupError::RebalanceInProgress);
-        }
-        group.sync_deadline = None;
-        group.storing = false;
-        let timeout = group.rebalance_timeout();
-        let (wait, initial) = if group.state == State::Empty {
-            let delay = self.config.initial_rebalance_delay;
-            (delay, Some(timeout.saturating_sub(delay)))
-        } else {
-            (timeout, None)
-        };
-        group.rebalance = Some(Rebalance { deadline: now.instant + wait, initial, member_added: false });
-        group.enter(State::PreparingRebalance, now);
-        self.maybe_complete_join(group, now, effects);
-    }
-
-    pub(super) fn maybe_complete_join(
+    pub(in super::super) fn prepare_rebalance(
         &self,
         group: &mut Group,
         now: Now,
         effects: &mut Effects<Continuation>,
     ) {
-        let waits_for_more = group.rebalance.as_ref().is_some_and(|rebalance| rebalance.initial.is_some());
-        if group.state == State::PreparingRebalance && !waits_for_more && group.all_joined() {
+        if group.classic.state == State::CompletingRebalance {
+            group.classic.clear_assignments(&GroupError::RebalanceInProgress);
+        }
+        group.classic.sync_deadline = None;
+        group.classic.storing = false;
+        let timeout = group.classic.rebalance_timeout();
+        let (wait, initial) = if group.classic.state == State::Empty {
+            let delay = self.config.initial_rebalance_delay;
+            (delay, Some(timeout.saturating_sub(delay)))
+        } else {
+            (timeout, None)
+        };
+        group.classic.rebalance =
+            Some(Rebalance { deadline: now.instant + wait, initial, member_added: false });
+        group.classic.enter(State::PreparingRebalance, now);
+        self.maybe_complete_join(group, now, effects);
+    }
+
+    pub(in super::super) fn maybe_complete_join(
+        &self,
+        group: &mut Group,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
+        let waits_for_more =
+            group.classic.rebalance.as_ref().is_some_and(|rebalance| rebalance.initial.is_some());
+        if group.classic.state == State::PreparingRebalance && !waits_for_more && group.classic.all_joined() {
             self.complete_join(group, now, effects);
         }
     }
 
     /// The deadline for joining has passed.
-    pub(super) fn join_timed_out(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    pub(in super::super) fn join_timed_out(
+        &self,
+        group: &mut Group,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
         let delay = self.config.initial_rebalance_delay;
-        let Some(rebalance) = &mut group.rebalance else { return };
+        let Some(rebalance) = &mut group.classic.rebalance else { return };
         match &mut rebalance.initial {
             Some(left) if rebalance.member_added && !left.is_zero() => {
                 let wait = delay.min(*left);
@@ -263,30 +284,31 @@ impl Groups {
     /// Forms the next generation from the members that have joined. Absent static members keep their places.
     fn complete_join(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
         let absent = |member: &&Member| member.joining.is_none() && member.instance.is_none();
-        let absent: Vec<String> = group.members.values().filter(absent).map(|m| m.id.clone()).collect();
+        let absent: Vec<String> =
+            group.classic.members.values().filter(absent).map(|m| m.id.clone()).collect();
         for id in absent {
-            group.remove_member(&id, &GroupError::UnknownMemberId);
+            group.classic.remove_member(&id, &GroupError::UnknownMemberId);
         }
-        let waits_for_leader = !group.elect_joined_leader() && !group.members.is_empty();
+        let waits_for_leader = !group.classic.elect_joined_leader() && !group.classic.members.is_empty();
         if waits_for_leader {
             // Only static members are left, and none has rejoined. They stay until their sessions expire.
-            let deadline: Instant = now.instant + group.rebalance_timeout().max(MIN_WAIT_FOR_LEADER);
-            group.rebalance = Some(Rebalance { deadline, initial: None, member_added: false });
+            let deadline: Instant = now.instant + group.classic.rebalance_timeout().max(MIN_WAIT_FOR_LEADER);
+            group.classic.rebalance = Some(Rebalance { deadline, initial: None, member_added: false });
             return;
         }
-        group.rebalance = None;
-        group.generation = group.generation.checked_add(1).unwrap_or(1);
-        if group.members.is_empty() {
+        group.classic.rebalance = None;
+        group.classic.generation = group.classic.generation.checked_add(1).unwrap_or(1);
+        if group.classic.members.is_empty() {
             return self.become_empty(group, now, effects);
         }
-        group.protocol = group.select_protocol();
-        group.enter(State::CompletingRebalance, now);
-        group.sync_deadline = Some(now.instant + group.rebalance_timeout());
-        let ids: Vec<String> = group.members.keys().cloned().collect();
+        group.classic.protocol = group.classic.select_protocol();
+        group.classic.enter(State::CompletingRebalance, now);
+        group.classic.sync_deadline = Some(now.instant + group.classic.rebalance_timeout());
+        let ids: Vec<String> = group.classic.members.keys().cloned().collect();
         for id in ids {
-            let joined = group.joined(&id);
+            let joined = group.classic.joined(&id);
             let record_with_new_id = group.written_with_new_id(&id);
-            let Some(member) = group.members.get_mut(&id) else { continue };
+            let Some(member) = group.classic.members.get_mut(&id) else { continue };
             member.synced = false;
             let Some(reply) = member.joining.take() else { continue };
             member.is_new = false;
@@ -303,9 +325,9 @@ impl Groups {
     }
 
     fn become_empty(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
-        group.protocol = None;
-        group.leader = None;
-        group.enter(State::Empty, now);
+        group.classic.protocol = None;
+        group.classic.leader = None;
+        group.classic.enter(State::Empty, now);
         group.store_state(effects);
     }
 }
@@ -313,7 +335,7 @@ impl Groups {
 /// Whether this member would change the protocol of the group.
 fn changes_protocol(group: &Group, member: &Member) -> bool {
     let supports = |name: &String| member.protocols.iter().any(|protocol| protocol.name == *name);
-    !group.protocol.as_ref().is_some_and(supports)
+    !group.classic.protocol.as_ref().is_some_and(supports)
 }
 
 fn refuse(reply: Reply<JoinResult>, error: GroupError, member: String) {
@@ -325,7 +347,7 @@ impl Group {
     /// The new id must be stored before the member learns it: otherwise the next coordinator would know only
     /// the old id, and would refuse the member for good. (Kafka's coordinator has this defect.)
     fn written_with_new_id(&self, id: &str) -> Option<StoredGroup> {
-        let instance = self.members.get(id)?.instance.as_ref()?;
+        let instance = self.classic.members.get(id)?.instance.as_ref()?;
         let mut written = self.last_written()?.clone();
         let place = written.members.iter_mut().find(|one| one.instance_id.as_ref() == Some(instance))?;
         if place.id == id {
@@ -339,15 +361,15 @@ impl Group {
     }
 
     /// The replacement of a static member has been stored: answers the new one.
-    pub(super) fn replacement_stored(&mut self, member: &str) {
-        if let Some((joined, reply)) = self.members.get_mut(member).and_then(|m| m.replacing.take()) {
+    pub(in super::super) fn replacement_stored(&mut self, member: &str) {
+        if let Some((joined, reply)) = self.classic.members.get_mut(member).and_then(|m| m.replacing.take()) {
             reply.send(Ok(joined));
         }
     }
 
     /// The replacement of a static member was refused. The client retries.
-    pub(super) fn replacement_refused(&mut self, member: &str, error: &GroupError) {
-        if let Some((_, reply)) = self.members.get_mut(member).and_then(|m| m.replacing.take()) {
+    pub(in super::super) fn replacement_refused(&mut self, member: &str, error: &GroupError) {
+        if let Some((_, reply)) = self.classic.members.get_mut(member).and_then(|m| m.replacing.take()) {
             reply.send(Err(JoinRefused { error: error.clone(), member: member.to_owned() }));
         }
     }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::Groups;
-use super::call::{GroupError, Reply, SyncGroup, SyncResult};
-use super::continuation::{Action, Continuation};
-use super::group::{Group, State};
-use super::undecided::Change;
+use super::membership::State;
+use crate::coordinator::groups::Groups;
+use crate::coordinator::groups::call::{GroupError, Reply, SyncGroup, SyncResult};
+use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::group::Group;
+use crate::coordinator::groups::undecided::Change;
 use crate::coordinator::machine::{Effects, Now};
 
 impl Groups {
-    pub(super) fn sync(
+    pub(in super::super) fn sync(
         &mut self,
         request: &SyncGroup,
         reply: Reply<SyncResult>,
@@ -40,25 +41,25 @@ impl Groups {
         now: Now,
         effects: &mut Effects<Continuation>,
     ) {
-        let Some(member) = group.members.get_mut(&request.member) else { return };
+        let Some(member) = group.classic.members.get_mut(&request.member) else { return };
         member.synced = true;
         member.renew_session(now);
-        if group.state == State::Stable {
-            let member = &group.members[&request.member];
-            reply.send(Ok(group.synced(member)));
+        if group.classic.state == State::Stable {
+            let member = &group.classic.members[&request.member];
+            reply.send(Ok(group.classic.synced(member)));
         } else {
             member.syncing = Some(reply);
-            if group.is_leader(&request.member) && !group.storing {
+            if group.classic.is_leader(&request.member) && !group.classic.storing {
                 store_assignments(group, request, effects);
             }
         }
-        if group.members.values().all(|member| member.synced) {
-            group.sync_deadline = None;
+        if group.classic.members.values().all(|member| member.synced) {
+            group.classic.sync_deadline = None;
         }
     }
 
     /// The log refused the assignments: the members have to join again.
-    pub(super) fn assignment_refused(
+    pub(in super::super) fn assignment_refused(
         &self,
         group: &mut Group,
         generation: i32,
@@ -66,23 +67,33 @@ impl Groups {
         now: Now,
         effects: &mut Effects<Continuation>,
     ) {
-        if group.generation != generation || group.state != State::CompletingRebalance {
+        if group.classic.generation != generation || group.classic.state != State::CompletingRebalance {
             return;
         }
-        group.clear_assignments(error);
+        group.classic.clear_assignments(error);
         self.prepare_rebalance(group, now, effects);
     }
 
     /// Removes the members that have not sent SyncGroup in time.
-    pub(super) fn sync_timed_out(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
-        group.sync_deadline = None;
-        if !matches!(group.state, State::CompletingRebalance | State::Stable) {
+    pub(in super::super) fn sync_timed_out(
+        &self,
+        group: &mut Group,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
+        group.classic.sync_deadline = None;
+        if !matches!(group.classic.state, State::CompletingRebalance | State::Stable) {
             return;
         }
-        let expired: Vec<String> =
-            group.members.values().filter(|member| !member.synced).map(|member| member.id.clone()).collect();
+        let expired: Vec<String> = group
+            .classic
+            .members
+            .values()
+            .filter(|member| !member.synced)
+            .map(|member| member.id.clone())
+            .collect();
         for id in &expired {
-            group.remove_member(id, &GroupError::UnknownMemberId);
+            group.classic.remove_member(id, &GroupError::UnknownMemberId);
         }
         if !expired.is_empty() {
             self.prepare_rebalance(group, now, effects);
@@ -91,13 +102,15 @@ impl Groups {
 }
 
 fn check(group: &Group, request: &SyncGroup) -> Result<(), GroupError> {
-    group.check_generation(&request.member, request.instance.as_deref(), request.generation)?;
+    group.classic.check_generation(&request.member, request.instance.as_deref(), request.generation)?;
     let differs =
         |requested: &Option<String>, actual: &Option<String>| requested.is_some() && requested != actual;
-    if differs(&request.protocol_type, &group.protocol_type) || differs(&request.protocol, &group.protocol) {
+    if differs(&request.protocol_type, &group.classic.protocol_type)
+        || differs(&request.protocol, &group.classic.protocol)
+    {
         return Err(GroupError::InconsistentGroupProtocol);
     }
-    match group.state {
+    match group.classic.state {
         State::Empty => Err(GroupError::UnknownMemberId),
         State::PreparingRebalance => Err(GroupError::RebalanceInProgress),
         State::CompletingRebalance | State::Stable => Ok(()),
@@ -105,31 +118,31 @@ fn check(group: &Group, request: &SyncGroup) -> Result<(), GroupError> {
 }
 
 fn store_assignments(group: &mut Group, request: &SyncGroup, effects: &mut Effects<Continuation>) {
-    group.storing = true;
+    group.classic.storing = true;
     let assignments: BTreeMap<&str, _> =
         request.assignments.iter().map(|(member, bytes)| (member.as_str(), bytes.clone())).collect();
-    let change = Change::default().group(&group.id, Some(&group.to_store(&assignments)));
-    let generation = group.generation;
+    let change = Change::default().group(&group.id, Some(&group.classic.to_store(&assignments)));
+    let generation = group.classic.generation;
     group.write(change, Action::AssignmentStored { generation }, effects);
 }
 
 impl Group {
     /// The assignments of this generation have been committed and replayed into [`Group::stored`]: gives them
     /// to the members.
-    pub(super) fn assignment_stored(&mut self, generation: i32, now: Now) {
-        let is_current = self.storing && self.generation == generation;
+    pub(in super::super) fn assignment_stored(&mut self, generation: i32, now: Now) {
+        let is_current = self.classic.storing && self.classic.generation == generation;
         let Some(stored) = self.stored.as_ref().filter(|_| is_current) else { return };
-        self.storing = false;
+        self.classic.storing = false;
         for stored_member in &stored.members {
-            if let Some(member) = self.members.get_mut(&stored_member.id) {
+            if let Some(member) = self.classic.members.get_mut(&stored_member.id) {
                 member.assignment = stored_member.assignment.clone();
             }
         }
-        self.enter(State::Stable, now);
-        let ids: Vec<String> = self.members.keys().cloned().collect();
+        self.classic.enter(State::Stable, now);
+        let ids: Vec<String> = self.classic.members.keys().cloned().collect();
         for id in ids {
-            let synced = self.synced(&self.members[&id]);
-            let Some(member) = self.members.get_mut(&id) else { continue };
+            let synced = self.classic.synced(&self.classic.members[&id]);
+            let Some(member) = self.classic.members.get_mut(&id) else { continue };
             if let Some(reply) = member.syncing.take() {
                 member.renew_session(now);
                 reply.send(Ok(synced));

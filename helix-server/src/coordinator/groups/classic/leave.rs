@@ -1,13 +1,13 @@
 //! LeaveGroup: members leave, or an administrator removes them.
 
-use super::Groups;
-use super::call::{GroupError, LeaveGroup, LeavingMember, LeftMember};
-use super::continuation::Continuation;
-use super::group::Group;
+use crate::coordinator::groups::Groups;
+use crate::coordinator::groups::call::{GroupError, LeaveGroup, LeavingMember, LeftMember};
+use crate::coordinator::groups::continuation::Continuation;
+use crate::coordinator::groups::group::Group;
 use crate::coordinator::machine::{Effects, Now};
 
 impl Groups {
-    pub(super) fn leave(
+    pub(in super::super) fn leave(
         &mut self,
         request: &LeaveGroup,
         now: Now,
@@ -32,12 +32,12 @@ impl Groups {
         let results = members.iter().map(|leaving_member| {
             let result = match find_leaving(group, leaving_member) {
                 Ok(Leaving::Pending) => {
-                    group.pending.remove(&leaving_member.member);
+                    group.classic.pending.remove(&leaving_member.member);
                     pending_left = true;
                     Ok(())
                 }
                 Ok(Leaving::Member(id)) => {
-                    group.remove_member(&id, &GroupError::UnknownMemberId);
+                    group.classic.remove_member(&id, &GroupError::UnknownMemberId);
                     left.push(id);
                     Ok(())
                 }
@@ -63,15 +63,15 @@ enum Leaving {
 
 fn find_leaving(group: &Group, leaving_member: &LeavingMember) -> Result<Leaving, GroupError> {
     let Some(instance) = &leaving_member.instance else {
-        return if group.pending.contains_key(&leaving_member.member) {
+        return if group.classic.pending.contains_key(&leaving_member.member) {
             Ok(Leaving::Pending)
-        } else if group.members.contains_key(&leaving_member.member) {
+        } else if group.classic.members.contains_key(&leaving_member.member) {
             Ok(Leaving::Member(leaving_member.member.clone()))
         } else {
             Err(GroupError::UnknownMemberId)
         };
     };
-    let known = group.static_members.get(instance).ok_or(GroupError::UnknownMemberId)?;
+    let known = group.classic.static_members.get(instance).ok_or(GroupError::UnknownMemberId)?;
     // Administrators name only the instance id.
     if leaving_member.member.is_empty() || leaving_member.member == *known {
         Ok(Leaving::Member(known.clone()))

@@ -1,0 +1,65 @@
+//! What committed offsets need to know of the members: who may commit, and which topics are read.
+
+use std::collections::BTreeSet;
+
+use bytes::Buf;
+
+use super::membership::{Membership, State};
+use crate::coordinator::groups::call::GroupError;
+use crate::coordinator::groups::committed::CommitOffsets;
+use crate::coordinator::machine::Now;
+
+/// The protocol type of consumers.
+const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+
+impl Membership {
+    /// Checks whether the client may commit. A commit of a member also restarts its session.
+    pub(in super::super) fn check_commit(
+        &mut self,
+        request: &CommitOffsets,
+        now: Now,
+    ) -> Result<(), GroupError> {
+        let is_member = request.generation >= 0 || !request.member.is_empty() || request.instance.is_some();
+        if request.generation < 0 && self.state == State::Empty {
+            return Ok(());
+        }
+        if !is_member {
+            // It would overwrite the offsets of the members.
+            return Err(GroupError::UnknownMemberId);
+        }
+        self.check_generation(&request.member, request.instance.as_deref(), request.generation)?;
+        if self.state == State::CompletingRebalance {
+            return Err(GroupError::RebalanceInProgress);
+        }
+        if let Some(member) = self.members.get_mut(&request.member) {
+            member.renew_session(now);
+        }
+        Ok(())
+    }
+
+    /// The topics that the members read; `None` if they are not consumers, or a subscription cannot be decoded.
+    pub(in super::super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+        if self.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) || self.protocol.is_none() {
+            return None;
+        }
+        let mut all = BTreeSet::new();
+        for member in self.members.values() {
+            all.extend(topics_of(&member.metadata_for(self.protocol.as_deref()))?);
+        }
+        Some(all)
+    }
+}
+
+/// The topics of a consumer's subscription: every version of ConsumerProtocolSubscription begins with them.
+fn topics_of(mut bytes: &[u8]) -> Option<Vec<String>> {
+    let _version = bytes.try_get_i16().ok()?;
+    let count = usize::try_from(bytes.try_get_i32().ok()?).ok()?;
+    let mut topics = Vec::new();
+    for _ in 0..count {
+        let len = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
+        let (name, rest) = bytes.split_at_checked(len)?;
+        topics.push(String::from_utf8_lossy(name).into_owned());
+        bytes = rest;
+    }
+    Some(topics)
+}
