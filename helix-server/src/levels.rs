@@ -29,6 +29,8 @@ impl Level {
     pub const FIFTH: Self = Self(5);
     /// Adds compaction.
     pub const SIXTH: Self = Self(6);
+    /// Adds transactions. It is not finished, so only tests support it.
+    pub const SEVENTH: Self = Self(7);
     /// The highest level that this release supports.
     pub const NEWEST: Self = Self::SIXTH;
 }

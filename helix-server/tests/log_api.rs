@@ -8,6 +8,8 @@ mod compaction;
 #[allow(dead_code, reason = "a part of it is used here")]
 mod message;
 mod support;
+#[path = "log_api/transactions.rs"]
+mod transactions;
 
 use std::ops::Range;
 

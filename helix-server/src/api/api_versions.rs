@@ -8,15 +8,41 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors;
 use super::request::{Outcome, Reply};
-use super::table::SERVED;
+use super::table::{SERVED, ServedApi, TRANSACTIONAL};
 use crate::broker::Broker;
 use crate::levels::{HELIX_VERSION, Level, Levels};
 
+/// Kafka's feature from which clients learn the protocol of transactions, and its level with KIP-890.
+const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
+
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    let response = answer(&request, context.version);
-    if context.version >= 3 && response.error_code == errors::NONE {
-        return with_features(response, context.broker());
+    let (mut response, broker) = (answer(&request, context.version), context.broker());
+    if response.error_code != errors::NONE {
+        return response;
+    }
+    if broker.knows_transactions() {
+        response.api_keys.extend(TRANSACTIONAL.iter().map(versions_of));
+    }
+    if context.version >= 3 {
+        with_transaction_version(with_features(response, broker), broker)
+    } else {
+        response
+    }
+}
+
+/// It follows from `helix.version`, and can't be changed by itself.
+fn with_transaction_version(mut response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsResponse {
+    let (name, level) = TRANSACTION_VERSION;
+    if broker.knows_transactions() {
+        let supported = SupportedFeatureKey::default().with_name(name.into());
+        response.supported_features.push(supported.with_min_version(level).with_max_version(level));
+    }
+    if broker.has_transactions() {
+        let finalized = FinalizedFeatureKey::default().with_name(name.into());
+        response
+            .finalized_features
+            .push(finalized.with_min_version_level(level).with_max_version_level(level));
     }
     response
 }
@@ -66,16 +92,16 @@ pub(crate) fn unsupported(correlation_id: i32) -> Outcome {
 }
 
 fn with_table(error_code: i16) -> ApiVersionsResponse {
-    let keys = SERVED
-        .iter()
-        .map(|api| {
-            ApiVersion::default()
-                .with_api_key(api.key as i16)
-                .with_min_version(api.advertised_min)
-                .with_max_version(api.max)
-        })
-        .collect();
-    ApiVersionsResponse::default().with_error_code(error_code).with_api_keys(keys)
+    ApiVersionsResponse::default()
+        .with_error_code(error_code)
+        .with_api_keys(SERVED.iter().map(versions_of).collect())
+}
+
+fn versions_of(api: &ServedApi) -> ApiVersion {
+    ApiVersion::default()
+        .with_api_key(api.key as i16)
+        .with_min_version(api.advertised_min)
+        .with_max_version(api.max)
 }
 
 fn is_valid_name(name: &str) -> bool {

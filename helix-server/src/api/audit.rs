@@ -10,7 +10,8 @@ use kafka_protocol::messages::{
     CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
     DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    OffsetDeleteResponse, UpdateFeaturesRequest, UpdateFeaturesResponse, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
 };
 
 use super::configs;
@@ -197,6 +198,27 @@ impl Administrative for DeleteRecordsRequest {
                 .collect();
             if !starts.is_empty() {
                 log!(client, "records deleted", topic = topic.name.as_str(), begins_at = listed(starts));
+            }
+        }
+    }
+}
+
+impl Administrative for WriteTxnMarkersRequest {
+    type Response = WriteTxnMarkersResponse;
+
+    fn log_changes(&self, response: &WriteTxnMarkersResponse, client: &Session, _: &ClusterImage) {
+        for marker in &response.markers {
+            for topic in &marker.topics {
+                for aborted in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
+                    let (topic, partition) = (topic.name.as_str(), aborted.partition_index);
+                    log!(
+                        client,
+                        "hanging transaction aborted",
+                        topic,
+                        partition,
+                        producer_id = marker.producer_id.0
+                    );
+                }
             }
         }
     }

@@ -6,7 +6,7 @@ use super::response_budget::ResponseBudget;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
-use crate::coordinator::GroupCoordinators;
+use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::security::principal::Principal;
 use crate::security::stand_in::SaltSecret;
 use crate::security::users::UserDirectory;
@@ -16,6 +16,7 @@ pub struct Services {
     /// The cluster's metadata and the partitions.
     pub broker: Arc<Broker>,
     pub(crate) groups: Arc<GroupCoordinators>,
+    pub(crate) transactions: Arc<TransactionCoordinators>,
     /// The users of the users file.
     pub(crate) users: Arc<UserDirectory>,
     pub(crate) salt_secret: SaltSecret,
@@ -33,6 +34,8 @@ pub struct Session {
     pub listener: Arc<str>,
     /// Who the client has proved to be.
     pub principal: Principal,
+    /// Later connections to this process have higher numbers.
+    pub connection: u64,
 }
 
 impl Default for Session {
@@ -43,6 +46,7 @@ impl Default for Session {
             host: String::new(),
             listener: SecurityProtocol::Plaintext.name().into(),
             principal: Principal::default(),
+            connection: 0,
         }
     }
 }
@@ -75,6 +79,10 @@ impl Context {
 
     pub(super) fn groups(&self) -> &GroupCoordinators {
         &self.services.groups
+    }
+
+    pub(super) fn transactions(&self) -> &TransactionCoordinators {
+        &self.services.transactions
     }
 
     /// Releases the memory of the request, once its bytes are copied or no longer needed. A handler that

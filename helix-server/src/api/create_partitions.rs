@@ -80,7 +80,7 @@ fn resolve(image: &ClusterImage, topic: &CreatePartitionsTopic) -> Result<NewPar
     let found = image.topic_named(&topic.name).ok_or_else(|| {
         ApiError::new(ResponseError::UnknownTopicOrPartition, "this server does not host this topic")
     })?;
-    if internal_topics::is_internal(&topic.name) {
+    if internal_topics::is_internal(found) {
         let message =
             "an internal topic cannot grow: its number of partitions decides which partition holds which key";
         return Err(ApiError::new(ResponseError::InvalidTopicException, message));

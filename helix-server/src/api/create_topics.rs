@@ -22,6 +22,7 @@ use crate::broker::controller::SubmitError;
 use crate::config::{describe, topic};
 use crate::controller::commands::{CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::ClusterImage;
+use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::ids::NodeId;
 
 /// First version whose response contains the new topic's configuration (KIP-525).
@@ -92,6 +93,12 @@ fn resolve(
 ) -> Result<NewTopic, ApiError> {
     names::check(&topic.name)
         .map_err(|reason| ApiError::new(ResponseError::InvalidTopicException, reason))?;
+    if topic.name.as_str() == TRANSACTIONS_TOPIC && broker.knows_transactions() {
+        return Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "the first transactional producer creates this topic",
+        ));
+    }
     if topic.num_partitions == 0 || topic.num_partitions < -1 {
         return Err(ApiError::new(
             ResponseError::InvalidPartitions,

@@ -17,6 +17,7 @@ use super::mutation_quota::MutationQuota;
 use super::submit_valid::submit_valid;
 use crate::controller::commands::{CommandOutcome, MetadataCommand};
 use crate::controller::image::ClusterImage;
+use crate::controller::internal_topics::TRANSACTIONS_TOPIC_ID;
 
 /// First version with topic ids.
 const ID_FROM: i16 = 6;
@@ -99,6 +100,13 @@ fn find(image: &ClusterImage, topic: TopicRef) -> (TopicRef, Result<Uuid, ApiErr
         None => (image.topic(topic.1), ResponseError::UnknownTopicId),
     };
     match found {
+        Some(found) if found.topic_id == TRANSACTIONS_TOPIC_ID => (
+            topic,
+            Err(ApiError::new(
+                ResponseError::InvalidRequest,
+                "without this topic, open transactions would never end",
+            )),
+        ),
         Some(topic) => ((Some(TopicName(topic.name.clone().into())), topic.topic_id), Ok(topic.topic_id)),
         None => (topic, Err(ApiError::new(missing, NOT_HOSTED))),
     }

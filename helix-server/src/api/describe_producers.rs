@@ -1,4 +1,6 @@
-//! DescribeProducers (key 61, KIP-664): the idempotent producers that a partition's leader remembers.
+//! DescribeProducers (key 61, KIP-664): the producers that a partition's leader remembers.
+
+use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -14,6 +16,7 @@ use super::names;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
 use crate::broker::Broker;
 use crate::partition::producers::ProducerBatch;
+use crate::partition::transactions::Standing;
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -68,16 +71,35 @@ async fn describe(
     };
     let view = broker.leading_view(&topic.name, number, -1).map_err(refused)?;
     let producers = broker.producers(view.group).await.ok_or(refused(ResponseError::NotLeaderOrFollower))?;
-    Ok(producers.iter().map(shape).collect())
+    let mut states: BTreeMap<i64, ProducerState> =
+        producers.iter().map(|last| (last.producer_id, shape(last))).collect();
+    for (id, standing) in view.transactions().producers() {
+        add_transactions(states.entry(*id).or_insert_with(|| unknown(*id)), standing);
+    }
+    Ok(states.into_values().collect())
+}
+
+fn unknown(producer_id: i64) -> ProducerState {
+    ProducerState::default()
+        .with_producer_id(ProducerId(producer_id))
+        .with_last_sequence(-1)
+        .with_last_timestamp(-1)
+        .with_coordinator_epoch(-1)
+        .with_current_txn_start_offset(-1)
 }
 
 fn shape(last: &ProducerBatch) -> ProducerState {
-    ProducerState::default()
-        .with_producer_id(ProducerId(last.producer_id))
+    unknown(last.producer_id)
         .with_producer_epoch(i32::from(last.epoch))
         .with_last_sequence(last.last_sequence)
         .with_last_timestamp(last.timestamp_ms)
-        // There are no transactions.
-        .with_coordinator_epoch(-1)
-        .with_current_txn_start_offset(-1)
+}
+
+fn add_transactions(state: &mut ProducerState, standing: &Standing) {
+    let epoch = standing.open.map(|open| open.epoch).or(standing.ended.map(|ended| ended.epoch));
+    if let Some(epoch) = epoch.map(i32::from).filter(|epoch| *epoch > state.producer_epoch) {
+        (state.producer_epoch, state.last_sequence) = (epoch, -1);
+    }
+    state.coordinator_epoch = standing.ended.map_or(-1, |ended| ended.coordinator_epoch);
+    state.current_txn_start_offset = standing.open.map_or(-1, |open| open.first_offset);
 }

@@ -102,7 +102,7 @@ fn describe(
     });
     DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
-        .with_is_internal(internal_topics::is_internal(&topic.name))
+        .with_is_internal(internal_topics::is_internal(topic))
         .with_topic_id(topic.topic_id)
         .with_partitions(partitions.collect())
         .with_topic_authorized_operations(operations::on_topic(true))

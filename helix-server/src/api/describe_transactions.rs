@@ -1,17 +1,66 @@
-//! DescribeTransactions (key 65): there are no transactions yet, so every transactional id is unknown.
+//! DescribeTransactions (key 65, KIP-664): the state of transactional ids that this node coordinates.
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
+use kafka_protocol::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TopicName,
+};
 
-pub(super) fn handle(request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
-    let states = request.transactional_ids.into_iter().map(|id| {
-        // As in Kafka, an empty id is an error of its own.
-        let error = match id.is_empty() {
-            true => ResponseError::InvalidRequest,
-            false => ResponseError::TransactionalIdNotFound,
+use super::context::{Context, Services};
+use super::response_budget::part_bytes;
+use crate::coordinator::transactions::call::TransactionCall;
+use crate::coordinator::transactions::state::{Member, Transaction};
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: DescribeTransactionsRequest,
+) -> DescribeTransactionsResponse {
+    let Context { services, version, response_budget, .. } = context;
+    let mut states = Vec::with_capacity(request.transactional_ids.len());
+    for id in request.transactional_ids {
+        let bytes = |found: &Result<TransactionState, _>| {
+            found.as_ref().map_or(0, |state| part_bytes::<_, TopicData>(state, state.topics.len(), *version))
         };
-        TransactionState::default().with_transactional_id(id).with_error_code(error.code())
-    });
-    DescribeTransactionsResponse::default().with_transaction_states(states.collect())
+        // On this error, clients ask again for these ids only.
+        let found = response_budget.hold(describe(services, &id), bytes).await;
+        let state = found.unwrap_or(Err(ResponseError::CoordinatorLoadInProgress));
+        let state = state.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
+        states.push(state.with_transactional_id(id));
+        tokio::task::consume_budget().await;
+    }
+    DescribeTransactionsResponse::default().with_transaction_states(states)
+}
+
+async fn describe(services: &Services, id: &str) -> Result<TransactionState, ResponseError> {
+    // As in Kafka, an empty id is an error of its own.
+    if id.is_empty() {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let found = match services.broker.has_transactions() {
+        true => {
+            services
+                .transactions
+                .call_confirmed(id, |reply| TransactionCall::Describe(id.to_owned(), reply))
+                .await?
+        }
+        false => None,
+    };
+    found.map(shape).ok_or(ResponseError::TransactionalIdNotFound)
+}
+
+fn shape(state: Transaction) -> TransactionState {
+    let members = Vec::from_iter(state.members);
+    let topic = |members: &[Member]| {
+        let partitions = members.iter().map(|member| member.partition).collect();
+        TopicData::default()
+            .with_topic(TopicName(members[0].topic.clone().into()))
+            .with_partitions(partitions)
+    };
+    TransactionState::default()
+        .with_transaction_state(state.phase.name().into())
+        .with_transaction_timeout_ms(state.timeout_ms)
+        .with_transaction_start_time_ms(state.started_ms)
+        .with_producer_id(ProducerId(state.producer.id))
+        .with_producer_epoch(state.producer.epoch)
+        .with_topics(members.chunk_by(|one, next| one.topic == next.topic).map(topic).collect())
 }

@@ -6,8 +6,10 @@ use kafka_protocol::protocol::StrBytes;
 use crate::broker::controller::SubmitError;
 use crate::coordinator::CoordinatorError;
 use crate::coordinator::groups::call::GroupError;
+use crate::coordinator::transactions::call::TransactionError;
 use crate::partition::append_request::AppendError;
 use crate::partition::log_start_request::DeleteRecordsError;
+use crate::partition::transactions::TransactionRefusal;
 
 /// Kafka's code for success.
 pub(crate) const NONE: i16 = 0;
@@ -48,14 +50,21 @@ impl From<&AppendError> for ApiError {
             AppendError::Sequence(sequence) => sequence.code(),
             // The only code that every client retries without a metadata storm and takes to mean that nothing
             // was appended.
-            AppendError::Overloaded | AppendError::NotEnoughReplicas { .. } => {
+            AppendError::Overloaded
+            | AppendError::NotEnoughReplicas { .. }
+            | AppendError::Transaction(TransactionRefusal::Unconfirmed) => {
                 ResponseError::NotEnoughReplicas.code()
             }
             AppendError::DiskFull => ResponseError::KafkaStorageError.code(),
             AppendError::Timeout => ResponseError::RequestTimedOut.code(),
-            AppendError::InvalidRequiredAcks => ResponseError::InvalidRequiredAcks.code(),
+            AppendError::InvalidRequiredAcks | AppendError::TransactionNeedsAllAcks => {
+                ResponseError::InvalidRequiredAcks.code()
+            }
             AppendError::NotAuthorized => ResponseError::TopicAuthorizationFailed.code(),
-            AppendError::TransactionsUnsupported => ResponseError::InvalidTxnState.code(),
+            AppendError::TransactionNotAuthorized => ResponseError::TransactionalIdAuthorizationFailed.code(),
+            AppendError::TransactionsUnsupported | AppendError::Transaction(_) => {
+                ResponseError::InvalidTxnState.code()
+            }
         };
         Self { code, message: Some(error.to_string()) }
     }
@@ -95,6 +104,19 @@ impl From<CoordinatorError> for ResponseError {
     }
 }
 
+/// The code for a refused request of a transaction. `None` if the connection must be closed instead.
+pub(super) fn of_transaction(error: TransactionError, knows_fenced: bool) -> Option<ResponseError> {
+    Some(match error {
+        TransactionError::UnknownProducer => ResponseError::InvalidProducerIdMapping,
+        TransactionError::Fenced if knows_fenced => ResponseError::ProducerFenced,
+        TransactionError::Fenced => ResponseError::InvalidProducerEpoch,
+        TransactionError::InvalidState => ResponseError::InvalidTxnState,
+        TransactionError::Concurrent => ResponseError::ConcurrentTransactions,
+        TransactionError::Coordinator(error) => error.into(),
+        TransactionError::OutdatedConnection => return None,
+    })
+}
+
 impl From<&GroupError> for ResponseError {
     fn from(error: &GroupError) -> Self {
         match error {
@@ -118,7 +140,7 @@ impl From<&GroupError> for ResponseError {
             // As in Kafka since 4.0. Older versions return INVALID_COMMIT_OFFSET_SIZE.
             GroupError::TooLarge(_) => Self::UnknownServerError,
             // Nothing was stored. On this code, clients look up the coordinator and retry.
-            GroupError::NotStored(_) => Self::CoordinatorNotAvailable,
+            GroupError::NotStored(_) | GroupError::OutdatedConnection => Self::CoordinatorNotAvailable,
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
 use crate::partition::slices::Slice;
+use crate::partition::transactions::Aborted;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
 use crate::watch;
 
@@ -202,7 +203,7 @@ async fn wait_and_read(
     // either.
     let mut waited = options.max_wait.is_zero() || !planned.iter().any(PlannedPartition::exists);
     loop {
-        let baseline = Baseline::of(planned);
+        let baseline = Baseline::of(planned, options.read_committed);
         let (round, permit) = read_within_budget(broker, planned, options).await;
         // The response cannot hold more than its limit, so there is no point in waiting for more.
         let min_bytes = options.min_bytes.min(round.limit);
@@ -257,20 +258,38 @@ async fn read_within_budget(
 }
 
 /// The state of each partition before it was read.
-struct Baseline(Vec<(u64, ReadState)>);
+struct Baseline(Vec<Before>);
+
+struct Before {
+    committed_bytes: u64,
+    read_state: ReadState,
+    /// The offset at which an open transaction stops this reader.
+    stopped_at: Option<i64>,
+}
 
 impl Baseline {
-    fn of(planned: &[PlannedPartition]) -> Self {
-        Self(views(planned).map(|view| (view.committed_bytes(), view.read_state())).collect())
+    fn of(planned: &[PlannedPartition], read_committed: bool) -> Self {
+        let before = |view: &Arc<PartitionView>| Before {
+            committed_bytes: view.committed_bytes(),
+            read_state: view.read_state(),
+            stopped_at: read_committed.then(|| view.transactions().first_unstable()).flatten(),
+        };
+        Self(views(planned).map(before).collect())
     }
 
     /// Whether the partitions have grown by `bytes` since, or anything else has happened that the client must
     /// learn of.
     fn may_have_grown_by(&self, bytes: usize, planned: &[PlannedPartition]) -> bool {
         let mut grown_bytes = 0;
-        views(planned).zip(&self.0).any(|(view, (committed_bytes, read_state))| {
-            grown_bytes += view.committed_bytes() - committed_bytes;
-            view.read_state() != *read_state || grown_bytes >= bytes as u64
+        views(planned).zip(&self.0).any(|(view, before)| {
+            let has_grown = match before.stopped_at {
+                Some(offset) => view.transactions().first_unstable() != Some(offset),
+                None => {
+                    grown_bytes += view.committed_bytes() - before.committed_bytes;
+                    grown_bytes >= bytes as u64
+                }
+            };
+            has_grown || view.read_state() != before.read_state
         })
     }
 }
@@ -304,15 +323,13 @@ async fn read_all(
     reach: Reach,
 ) -> Round {
     let mut reads = Vec::new();
-    let mut add_read = |view: &Arc<PartitionView>, requested: &RequestedPartition| {
-        let (offset, max_bytes) = (requested.fetch_offset, requested.max_bytes.max(0) as usize);
-        reads.push(PartitionRead { view: Arc::clone(view), offset, max_bytes });
-    };
     let decide = |one: &PlannedPartition| {
         let view = one.view.as_ref().map_err(|error| *error)?;
-        let found = without_reading(broker, view, one.requested.fetch_offset, options)?;
+        let (offset, max_bytes) = (one.requested.fetch_offset, one.requested.max_bytes.max(0) as usize);
+        let until = options.read_committed.then(|| view.last_stable());
+        let found = without_reading(broker, view, offset, until, options)?;
         if found.is_none() {
-            add_read(view, &one.requested);
+            reads.push(PartitionRead { view: Arc::clone(view), offset, max_bytes, until });
         }
         Ok(found)
     };
@@ -328,14 +345,17 @@ async fn read_all(
                 view,
                 one.requested.fetch_offset,
                 results.next().unwrap_or(Err(FetchError::Stopping)),
+                options,
             )
         });
         if let Ok(view) = &one.view {
+            partition.last_stable_offset = view.last_stable();
             partition.high_watermark = view.high_watermark();
             partition.log_start_offset = view.log_start();
         }
         match outcome {
-            Ok(Found::Records(slice)) => {
+            Ok(Found::Records(slice, aborted)) => {
+                partition.aborted = options.read_committed.then_some(aborted);
                 round.bytes += slice.bytes;
                 round.cut |= slice.cut;
                 round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
@@ -351,6 +371,7 @@ async fn read_all(
                 partition.error_code = error.code();
                 partition.current_leader = leader_hint(broker, one, error, options);
                 partition.high_watermark = -1;
+                partition.last_stable_offset = -1;
                 partition.log_start_offset = -1;
             }
         }
@@ -372,9 +393,16 @@ fn leader_hint(
 
 /// What a partition returns to the client.
 enum Found {
-    Records(Slice),
+    /// With `read_committed`, also the aborted transactions among them.
+    Records(Slice, Vec<Aborted>),
     /// The client should read from this follower, which is in its rack.
     Redirect(NodeId),
+}
+
+impl Found {
+    fn nothing() -> Self {
+        Self::Records(Slice::default(), Vec::new())
+    }
 }
 
 /// What a partition returns without a read; `None` if it has records to read.
@@ -382,6 +410,7 @@ fn without_reading(
     broker: &Broker,
     view: &PartitionView,
     offset: i64,
+    until: Option<i64>,
     options: &FetchOptions,
 ) -> Result<Option<Found>, ResponseError> {
     // This node may have lost the leadership while the request waited.
@@ -401,14 +430,15 @@ fn without_reading(
     {
         return Ok(Some(Found::Redirect(follower)));
     }
-    let has_nothing = options.is_throttled || offset >= view.high_watermark();
-    Ok(has_nothing.then(|| Found::Records(Slice::default())))
+    let has_nothing = options.is_throttled || offset >= until.unwrap_or_else(|| view.high_watermark());
+    Ok(has_nothing.then(Found::nothing))
 }
 
 fn after_reading(
     view: &PartitionView,
     offset: i64,
     read: Result<Slice, FetchError>,
+    options: &FetchOptions,
 ) -> Result<Found, ResponseError> {
     let slice = read.map_err(|error| {
         warn!(group = view.group.0, offset, %error, "fetch failed");
@@ -417,9 +447,20 @@ fn after_reading(
     // Retention may have removed the offset during the read.
     if offset < view.log_start() && !planted("removed-while-read") {
         out_of_range(view)
+    } else if options.read_committed {
+        Ok(with_aborted(view, offset, slice))
     } else {
-        Ok(Found::Records(slice))
+        Ok(Found::Records(slice, Vec::new()))
     }
+}
+
+/// Adds the aborted transactions. If compaction has overtaken the read, the next one gets the records from the head.
+fn with_aborted(view: &PartitionView, offset: i64, slice: Slice) -> Found {
+    let batches = slice.headers().filter(|header| header.needs_marker());
+    let offsets = batches.map(|header| header.base_offset.max(offset)..header.next_offset());
+    let offsets = offsets.reduce(|first, last| first.start..last.end);
+    let aborted = offsets.map_or(Some(Vec::new()), |offsets| view.transactions().aborted_in(offsets));
+    aborted.map_or_else(Found::nothing, |aborted| Found::Records(slice, aborted))
 }
 
 /// Reports an offset out of range, unless this node may be a deposed leader that does not know it yet:
@@ -429,7 +470,7 @@ fn out_of_range(view: &PartitionView) -> Result<Found, ResponseError> {
     if view.quorum_contact() || view.is_following() {
         Err(ResponseError::OffsetOutOfRange)
     } else {
-        Ok(Found::Records(Slice::default()))
+        Ok(Found::nothing())
     }
 }
 
@@ -461,12 +502,12 @@ mod tests {
             let payload = Payload::from_chunks(vec![Bytes::from_static(&[0; 10])]);
             view.commit(TailEntry { base_offset: offset, next_offset: offset + 1, payload });
         };
-        let baseline = Baseline::of(&planned);
+        let baseline = Baseline::of(&planned, false);
         commit(0);
         assert!(!baseline.may_have_grown_by(11, &planned));
         commit(1);
         assert!(baseline.may_have_grown_by(11, &planned));
-        let baseline = Baseline::of(&planned);
+        let baseline = Baseline::of(&planned, false);
         assert!(!baseline.may_have_grown_by(1, &planned));
         view.set_leadership(Leadership { epoch: 2, serving: true });
         assert!(baseline.may_have_grown_by(1, &planned), "a change of leadership wakes the client");

@@ -13,6 +13,7 @@ use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::ids::NodeId;
 use crate::partition::slices::Slice;
+use crate::partition::transactions::Aborted;
 
 /// First version with compact lengths and tagged fields.
 const FLEXIBLE_VERSION: i16 = 12;
@@ -40,9 +41,11 @@ pub(super) struct FetchedPartition {
     partition: i32,
     pub(super) error_code: i16,
     pub(super) high_watermark: i64,
+    pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
     pub(super) current_leader: Option<CurrentLeader>,
-    read_committed: bool,
+    /// Only with `read_committed`: the client drops the records of these transactions.
+    pub(super) aborted: Option<Vec<Aborted>>,
     /// The follower that the client should read from instead.
     pub(super) preferred_replica: Option<NodeId>,
     pub(super) records: Slice,
@@ -86,9 +89,10 @@ impl FetchedPartition {
             partition,
             error_code: 0,
             high_watermark: -1,
+            last_stable_offset: -1,
             log_start_offset: -1,
             current_leader: None,
-            read_committed,
+            aborted: read_committed.then(Vec::new),
             preferred_replica: None,
             records: Slice::default(),
         }
@@ -98,6 +102,7 @@ impl FetchedPartition {
     pub(super) fn answered(&self) -> PartitionSummary {
         PartitionSummary {
             high_watermark: self.high_watermark,
+            last_stable: self.last_stable_offset,
             log_start: self.log_start_offset,
             has_records: self.records.bytes > 0,
             failed: self.error_code != 0,
@@ -117,16 +122,11 @@ impl Writer {
         self.buffer.put_i32(partition.partition);
         self.buffer.put_i16(partition.error_code);
         self.buffer.put_i64(partition.high_watermark);
-        self.buffer.put_i64(partition.high_watermark); // last_stable_offset: there are no transactions
+        self.buffer.put_i64(partition.last_stable_offset);
         if version >= 5 {
             self.buffer.put_i64(partition.log_start_offset);
         }
-        // aborted_transactions: an empty list for read_committed, else null
-        match (partition.read_committed, self.flexible) {
-            (true, _) => self.array_len(0),
-            (false, true) => self.varint(0),
-            (false, false) => self.buffer.put_i32(-1),
-        }
+        self.aborted(partition.aborted.as_deref());
         if version >= 11 {
             self.buffer.put_i32(partition.preferred_replica.map_or(-1, |node| node.0)); // preferred_read_replica
         }
@@ -144,6 +144,19 @@ impl Writer {
                 self.buffer.put_i32(leader.epoch);
                 self.varint(0);
             }
+        }
+    }
+
+    fn aborted(&mut self, aborted: Option<&[Aborted]>) {
+        match (aborted, self.flexible) {
+            (Some(aborted), _) => self.array_len(aborted.len()),
+            (None, true) => self.varint(0),
+            (None, false) => self.buffer.put_i32(-1),
+        }
+        for transaction in aborted.unwrap_or_default() {
+            self.buffer.put_i64(transaction.producer_id);
+            self.buffer.put_i64(transaction.first_offset);
+            self.no_tags();
         }
     }
 
@@ -233,6 +246,7 @@ mod tests {
         for version in 4..=17 {
             let mut full = FetchedPartition::new(3, true);
             full.high_watermark = 42;
+            full.last_stable_offset = 40;
             full.log_start_offset = 7;
             full.records = Slice {
                 chunks: vec![Bytes::from_static(b"abc"), Bytes::from_static(b"de")],
@@ -265,7 +279,7 @@ mod tests {
             let topic = &read.responses[0];
             assert_eq!(topic.topic_id == topic_id, version >= 13);
             let (full, moved) = (&topic.partitions[0], &topic.partitions[1]);
-            assert_eq!((full.partition_index, full.high_watermark, full.last_stable_offset), (3, 42, 42));
+            assert_eq!((full.partition_index, full.high_watermark, full.last_stable_offset), (3, 42, 40));
             assert_eq!(full.records.as_deref(), Some(&b"abcde"[..]));
             assert_eq!(full.aborted_transactions, Some(vec![]));
             assert_eq!(moved.error_code, 6);

@@ -1,4 +1,4 @@
-//! FindCoordinator (key 10): finds the node that coordinates a consumer group.
+//! FindCoordinator (key 10): finds the node that coordinates a consumer group or a transactional id.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -8,11 +8,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::controller::commands::BrokerRegistration;
-use crate::coordinator::GroupCoordinators;
+use crate::controller::internal_topics::{TRANSACTIONS_TOPIC, is_internal};
 use crate::ids::NodeId;
 
 /// The key type for group ids.
 const GROUP: i8 = 0;
+/// The key type for transactional ids.
+const TRANSACTION: i8 = 1;
 /// First version with several keys in a request (KIP-699).
 const BATCHED_FROM: i16 = 4;
 
@@ -20,11 +22,11 @@ pub(super) async fn handle(
     context: &mut Context,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let (groups, version) = (context.groups(), context.version);
+    let version = context.version;
     let keys = if version < BATCHED_FROM { vec![request.key] } else { request.coordinator_keys };
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
-        let answer = find(groups, &key, request.key_type).await.and_then(|node| {
+        let answer = find(context, &key, request.key_type).await.and_then(|node| {
             let endpoint = image_endpoint(context, node.node);
             endpoint.ok_or_else(|| {
                 let message = format!("node {} has no listener {}", node.node, context.session.listener);
@@ -65,16 +67,36 @@ fn image_endpoint(context: &Context, node: NodeId) -> Option<Endpoint> {
     Some(Endpoint { node, host: host.to_owned(), port })
 }
 
-async fn find(groups: &GroupCoordinators, key: &str, key_type: i8) -> Result<BrokerRegistration, ApiError> {
-    match key_type {
-        GROUP => groups
-            .find(key)
-            .await
-            .map_err(|error| ApiError::new(ResponseError::from(error), error.to_string())),
-        _ => Err(ApiError::new(
-            ResponseError::InvalidRequest,
-            "this broker coordinates consumer groups; transactions and share groups are not served",
-        )),
+async fn find(context: &Context, key: &str, key_type: i8) -> Result<BrokerRegistration, ApiError> {
+    let found = match key_type {
+        GROUP => context.groups().find(key).await,
+        TRANSACTION if context.broker().knows_transactions() => {
+            check_transactions(context)
+                .map_err(|reason| ApiError::new(ResponseError::CoordinatorNotAvailable, reason))?;
+            context.transactions().find(key).await
+        }
+        _ => {
+            let reason =
+                "this broker coordinates consumer groups; transactions and share groups are not served";
+            return Err(ApiError::new(ResponseError::InvalidRequest, reason));
+        }
+    };
+    found.map_err(|error| ApiError::new(ResponseError::from(error), error.to_string()))
+}
+
+/// Says what an operator must do before there can be transactions.
+fn check_transactions(context: &Context) -> Result<(), &'static str> {
+    let broker = context.broker();
+    if !broker.has_transactions() {
+        return Err(
+            "transactions need feature level 7: upgrade all nodes, and wait until the level is raised",
+        );
+    }
+    match broker.image().topic_named(TRANSACTIONS_TOPIC) {
+        Some(topic) if !is_internal(topic) => {
+            Err("a client has created a topic named __transaction_state, which transactions need: delete it")
+        }
+        _ => Ok(()),
     }
 }
 

@@ -1,37 +1,62 @@
-//! InitProducerId (key 22): assigns an id to an idempotent producer. Transactional ids are not supported.
+//! InitProducerId (key 22): assigns an id to an idempotent producer, or the next epoch to a transactional one.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::context::Context;
+use super::errors;
+use crate::broker::Broker;
+use crate::coordinator::transactions::call::{Init, Request};
+use crate::partition::batch::Producer;
 
-const NO_PRODUCER: i64 = -1;
-const NO_EPOCH: i16 = -1;
+const NO_PRODUCER: Producer = Producer { id: -1, epoch: -1 };
+/// First version with PRODUCER_FENCED (KIP-588).
+const FENCED_FROM: i16 = 4;
 
 pub(super) async fn handle(context: &mut Context, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    let broker = context.broker();
-    let failed = |error: ResponseError| {
-        InitProducerIdResponse::default()
-            .with_error_code(error.code())
-            .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1)
+    let (code, producer) = match init(context, &request).await {
+        Ok(producer) => (errors::NONE, producer),
+        Err(error) => (error.code(), NO_PRODUCER),
     };
-    if request.transactional_id.as_ref().is_some_and(|id| id.is_empty()) {
-        return failed(ResponseError::InvalidRequest);
-    }
+    InitProducerIdResponse::default()
+        .with_error_code(code)
+        .with_producer_id(ProducerId(producer.id))
+        .with_producer_epoch(producer.epoch)
+}
+
+async fn init(context: &Context, request: &InitProducerIdRequest) -> Result<Producer, ResponseError> {
+    let (broker, had) =
+        (context.broker(), Producer { id: request.producer_id.0, epoch: request.producer_epoch });
+    let is_storable = |id: &str| (1..=i16::MAX as usize).contains(&id.len());
     // A client sends either both the id and the epoch that it had, or neither.
-    if (request.producer_id.0 == NO_PRODUCER) != (request.producer_epoch == NO_EPOCH) {
-        return failed(ResponseError::InvalidRequest);
-    }
-    if request.transactional_id.is_some() {
-        return failed(ResponseError::UnsupportedVersion);
+    if (had.id == NO_PRODUCER.id) != (had.epoch == NO_PRODUCER.epoch)
+        || request.transactional_id.as_ref().is_some_and(|id| !is_storable(id))
+    {
+        return Err(ResponseError::InvalidRequest);
     }
     // Without a transactional id, a producer that asks again (KIP-360) gets a new id, as in Kafka.
+    let Some(id) = &request.transactional_id else {
+        return Ok(Producer { id: new_id(broker).await?, epoch: 0 });
+    };
+    if !broker.knows_transactions() {
+        return Err(ResponseError::UnsupportedVersion);
+    }
+    let timeout_ms = request.transaction_timeout_ms;
+    if !(1..=broker.transaction_settings().max_timeout_ms).contains(&timeout_ms) {
+        return Err(ResponseError::InvalidTransactionTimeout);
+    }
+    let init =
+        Init { producer: (had != NO_PRODUCER).then_some(had), timeout_ms, spare_id: new_id(broker).await? };
+    let answer =
+        context.transactions().request(id, Request::Init(init), Some(context.session.connection)).await;
+    let code = |error| errors::of_transaction(error, context.version >= FENCED_FROM);
+    Ok(answer.map_err(|error| code(error).unwrap_or(ResponseError::CoordinatorNotAvailable))?.producer)
+}
+
+/// An unused producer id. Every client retries the error.
+pub(super) async fn new_id(broker: &Broker) -> Result<i64, ResponseError> {
     let ids = broker.producer_ids();
     // A node that is cut off gets no new block, and a waiting request would hold up later ones.
-    match if broker.is_cut_off() { ids.next_at_hand().await } else { ids.next().await } {
-        Some(id) => InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(0),
-        // Every client retries this error.
-        None => failed(ResponseError::CoordinatorLoadInProgress),
-    }
+    let id = if broker.is_cut_off() { ids.next_at_hand().await } else { ids.next().await };
+    id.ok_or(ResponseError::CoordinatorLoadInProgress)
 }

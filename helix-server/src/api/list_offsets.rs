@@ -39,6 +39,7 @@ const UNKNOWN: TimestampedOffset = TimestampedOffset { offset: -1, timestamp_ms:
 
 pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let (broker, version) = (context.broker(), context.version);
+    let read_committed = request.isolation_level == 1;
     let mut named = named_partitions(&request).into_iter();
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
     let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
@@ -53,7 +54,10 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
             let is_current = current.next().unwrap_or(false);
             match named.next().unwrap_or(Occurrence::Repeated) {
                 Occurrence::Unique => {
-                    partitions.push(one_partition(broker, &topic.name, requested, version, is_current).await);
+                    let found = find(broker, &topic.name, requested, version, read_committed).await;
+                    let if_current =
+                        |found| is_current.then_some(found).ok_or(ResponseError::NotLeaderOrFollower);
+                    partitions.push(one_partition(broker, requested, version, found.and_then(if_current)));
                 }
                 Occurrence::First => partitions.push(failed(requested, ResponseError::InvalidRequest)),
                 Occurrence::Repeated => {}
@@ -101,15 +105,13 @@ fn failed(requested: &ListOffsetsPartition, error: ResponseError) -> ListOffsets
         .with_timestamp(UNKNOWN.timestamp_ms)
 }
 
-async fn one_partition(
+fn one_partition(
     broker: &Broker,
-    topic: &str,
     requested: &ListOffsetsPartition,
     version: i16,
-    is_current: bool,
+    found: Result<(TimestampedOffset, i32), ResponseError>,
 ) -> ListOffsetsPartitionResponse {
-    let if_current = |found| is_current.then_some(found).ok_or(ResponseError::NotLeaderOrFollower);
-    match find(broker, topic, requested, version).await.and_then(if_current) {
+    match found {
         Err(error) => {
             broker.metrics().request_error(ApiKey::ListOffsets, error.code());
             failed(requested, error)
@@ -130,10 +132,20 @@ async fn find(
     topic: &str,
     requested: &ListOffsetsPartition,
     version: i16,
+    read_committed: bool,
 ) -> Result<(TimestampedOffset, i32), ResponseError> {
     let spec = OffsetSpec::of(requested.timestamp, version).ok_or(ResponseError::UnsupportedVersion)?;
     let view = broker.leading_view(topic, requested.partition_index, requested.current_leader_epoch)?;
-    let found = look_up(broker, &view, spec).await?;
+    let mut found = look_up(broker, &view, spec).await?;
+    match (spec, read_committed.then(|| view.last_stable())) {
+        (OffsetSpec::Latest, Some(last_stable)) => found.offset = found.offset.min(last_stable),
+        (OffsetSpec::Since(_) | OffsetSpec::MaxTimestamp, Some(last_stable))
+            if found.offset >= last_stable =>
+        {
+            found = UNKNOWN;
+        }
+        _ => {}
+    }
     let epoch = match spec {
         // The next record will have this epoch.
         OffsetSpec::Latest => view.leadership().epoch,
@@ -182,7 +194,6 @@ async fn look_up(
         })
     };
     match spec {
-        // Without transactions, the last stable offset is the high watermark, whatever the isolation level.
         OffsetSpec::Latest => Ok(at(view.high_watermark())),
         OffsetSpec::Earliest => Ok(at(view.log_start())),
         OffsetSpec::LatestTiered => Ok(UNKNOWN),

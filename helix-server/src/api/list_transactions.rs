@@ -1,39 +1,75 @@
-//! ListTransactions (key 66): always empty, because there are no transactions yet.
+//! ListTransactions (key 66, KIP-664): the transactional ids that this node coordinates.
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_transactions_response::TransactionState;
+use kafka_protocol::messages::{
+    ListTransactionsRequest, ListTransactionsResponse, ProducerId, TransactionalId,
+};
+use kafka_protocol::protocol::StrBytes;
 
-/// Kafka's states of a transaction.
-const STATES: [&str; 8] = [
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "PrepareEpochFence",
-    "Dead",
-];
+use super::context::Context;
+use crate::coordinator::transactions::call::{Filter, Listed, TransactionCall};
+use crate::coordinator::transactions::state::Phase;
 
-/// Returns the unknown states in the filter, so that a typing error does not look like an empty list.
-pub(super) fn handle(request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let unknown: BTreeSet<_> =
-        request.state_filters.into_iter().filter(|state| !STATES.contains(&state.as_str())).collect();
-    ListTransactionsResponse::default().with_unknown_state_filters(unknown.into_iter().collect())
+/// Kafka's states that no transaction has here.
+const OTHER_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: ListTransactionsRequest,
+) -> ListTransactionsResponse {
+    let filter = filter(&request, context.broker().env().unix_ms());
+    let response =
+        ListTransactionsResponse::default().with_unknown_state_filters(unknown_states(request.state_filters));
+    let listed =
+        match context.transactions().call_all(|reply| TransactionCall::List(filter.clone(), reply)).await {
+            Ok(listed) => listed.concat(),
+            Err(error) => return response.with_error_code(ResponseError::from(error).code()),
+        };
+    // Each id is held twice: as a value and encoded.
+    let bytes = listed.iter().map(|one| 2 * (size_of::<TransactionState>() + one.id.len())).sum();
+    let states = async { listed.iter().map(shape).collect() };
+    match context.response_budget.hold(states, |_| bytes).await {
+        Some(states) => response.with_transaction_states(states),
+        None => response.with_error_code(ResponseError::CoordinatorNotAvailable.code()),
+    }
+}
+
+fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Filter {
+    let is_named = |name: &str| request.state_filters.iter().any(|state| state.as_str() == name);
+    let phases = Phase::ALL.into_iter().filter(|(_, name)| is_named(name)).map(|(phase, _)| phase);
+    let producer_ids: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
+    Filter {
+        phases: (!request.state_filters.is_empty()).then(|| phases.collect()),
+        producer_ids: (!producer_ids.is_empty()).then(|| producer_ids.into_iter().collect()),
+        started_before_ms: (request.duration_filter >= 0)
+            .then(|| now_ms.saturating_sub(request.duration_filter)),
+    }
+}
+
+/// The response names them, so that a typing error does not look like an empty list.
+fn unknown_states(states: Vec<StrBytes>) -> Vec<StrBytes> {
+    let is_known =
+        |state: &str| Phase::ALL.iter().any(|(_, name)| *name == state) || OTHER_STATES.contains(&state);
+    Vec::from_iter(states.into_iter().filter(|state| !is_known(state)).collect::<BTreeSet<_>>())
+}
+
+fn shape(listed: &Listed) -> TransactionState {
+    TransactionState::default()
+        .with_transactional_id(TransactionalId(listed.id.to_string().into()))
+        .with_producer_id(ProducerId(listed.producer_id))
+        .with_transaction_state(listed.phase.name().into())
 }
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::protocol::StrBytes;
-
     use super::*;
 
     #[test]
     fn unknown_states_are_returned_once() {
-        let states = ["Ongoing", "ongoing", "ongoing"].map(StrBytes::from_static_str).to_vec();
-        let answer = handle(ListTransactionsRequest::default().with_state_filters(states));
-        assert_eq!((answer.error_code, answer.transaction_states.len()), (0, 0));
-        assert_eq!(answer.unknown_state_filters, ["ongoing"].map(StrBytes::from_static_str));
+        let states = ["Ongoing", "ongoing", "ongoing", "Dead"].map(StrBytes::from_static_str).to_vec();
+        assert_eq!(unknown_states(states), ["ongoing"].map(StrBytes::from_static_str));
     }
 }

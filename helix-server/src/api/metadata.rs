@@ -225,7 +225,7 @@ fn describe(context: &Context, image: &ClusterImage, topic: &TopicImage) -> Meta
     let out = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
         .with_partitions(partitions)
-        .with_is_internal(version >= 1 && internal_topics::is_internal(&topic.name));
+        .with_is_internal(version >= 1 && internal_topics::is_internal(topic));
     if version >= 10 { out.with_topic_id(topic.topic_id) } else { out }
 }
 

@@ -51,6 +51,7 @@ pub(super) async fn handle(context: &mut Context, request: OffsetCommitRequest) 
         instance: group_instance_id.as_ref().map(ToString::to_string),
         retention_ms,
         offsets: offsets.into_values().collect(),
+        transaction: None,
     };
     let codes =
         if call.offsets.is_empty() { Ok(BTreeMap::new()) } else { commit(groups, call, version).await };

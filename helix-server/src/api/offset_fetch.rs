@@ -18,7 +18,7 @@ use super::errors;
 use super::response_budget::ResponseBudget;
 use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::groups::committed::{CommittedOffset, FetchOffsets, FetchedOffsets};
+use crate::coordinator::groups::committed::{FetchOffsets, FetchedOffset, FetchedOffsets};
 
 /// First version with several groups in a request (KIP-709).
 const BATCHED_FROM: i16 = 8;
@@ -36,11 +36,12 @@ type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
 pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let Context { services, version, response_budget, .. } = context;
     let (groups, version) = (&*services.groups, *version);
+    let requires_stable = request.require_stable;
     if version < BATCHED_FROM {
         let topics = request
             .topics
             .map(|topics| by_topic(topics.into_iter().map(|topic| (topic.name, topic.partition_indexes))));
-        let found = fetch(groups, &request.group_id, topics.clone()).await;
+        let found = fetch(groups, &request.group_id, topics.clone(), requires_stable).await;
         return single(charged(response_budget, found).await, topics.unwrap_or_default(), version);
     }
     let mut answered = Vec::with_capacity(request.groups.len());
@@ -48,7 +49,10 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
     loop {
         // Concurrently, because groups of the same coordinator share the round that confirms its leadership.
         let full = response_budget.is_full();
-        let some = requested.by_ref().take(MAX_FETCHES).map(|group| fetch_one_of_many(groups, group, full));
+        let some = requested
+            .by_ref()
+            .take(MAX_FETCHES)
+            .map(|group| fetch_one_of_many(groups, group, requires_stable, full));
         let found = join_all(some).await;
         if found.is_empty() {
             return OffsetFetchResponse::default().with_groups(answered);
@@ -66,6 +70,7 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
 async fn fetch_one_of_many(
     groups: &GroupCoordinators,
     group: OffsetFetchRequestGroup,
+    requires_stable: bool,
     full: bool,
 ) -> (GroupId, Result<FetchedOffsets, ResponseError>) {
     if full {
@@ -74,7 +79,7 @@ async fn fetch_one_of_many(
     let topics = group
         .topics
         .map(|topics| by_topic(topics.into_iter().map(|topic| (topic.name, topic.partition_indexes))));
-    let found = fetch(groups, &group.group_id, topics).await;
+    let found = fetch(groups, &group.group_id, topics, requires_stable).await;
     (group.group_id, found)
 }
 
@@ -90,7 +95,7 @@ async fn charged(
 fn bytes(found: &FetchedOffsets) -> usize {
     let of_partition = |(_, committed): &Fetched| {
         // The metadata is held twice: as a value and encoded.
-        let metadata = committed.as_ref().map_or(0, |committed| committed.metadata.len());
+        let metadata = committed.committed().map_or(0, |committed| committed.metadata.len());
         size_of::<Fetched>() + size_of::<OffsetFetchResponsePartitions>() + 2 * metadata
     };
     found.iter().map(|(topic, all)| 2 * topic.len() + all.iter().map(of_partition).sum::<usize>()).sum()
@@ -108,8 +113,9 @@ async fn fetch(
     groups: &GroupCoordinators,
     group: &str,
     partitions: Option<Partitions>,
+    requires_stable: bool,
 ) -> Result<FetchedOffsets, ResponseError> {
-    let call = FetchOffsets { group: group.to_owned(), partitions };
+    let call = FetchOffsets { group: group.to_owned(), partitions, requires_stable };
     let answer = groups.call_confirmed(group, |reply| GroupCall::FetchOffsets(call, reply)).await?;
     answer.map_err(|error| ResponseError::from(&error))
 }
@@ -150,12 +156,21 @@ fn name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
 }
 
-type Fetched = (i32, Option<CommittedOffset>);
+type Fetched = (i32, FetchedOffset);
+
+fn error_code(fetched: &FetchedOffset) -> i16 {
+    if *fetched == FetchedOffset::Unstable {
+        ResponseError::UnstableOffsetCommit.code()
+    } else {
+        errors::NONE
+    }
+}
 
 fn partition((index, committed): Fetched, version: i16) -> OffsetFetchResponsePartition {
-    let out =
-        OffsetFetchResponsePartition::default().with_partition_index(index).with_error_code(errors::NONE);
-    let Some(committed) = committed else {
+    let out = OffsetFetchResponsePartition::default()
+        .with_partition_index(index)
+        .with_error_code(error_code(&committed));
+    let FetchedOffset::Committed(committed) = committed else {
         return out.with_committed_offset(-1).with_metadata(Some(StrBytes::default()));
     };
     let out = out
@@ -169,10 +184,12 @@ fn of_group((topic, offsets): (Arc<str>, Vec<Fetched>)) -> OffsetFetchResponseTo
     let partitions = offsets.into_iter().map(|(index, committed)| {
         let out = OffsetFetchResponsePartitions::default()
             .with_partition_index(index)
-            .with_error_code(errors::NONE);
+            .with_error_code(error_code(&committed));
         match committed {
-            None => out.with_committed_offset(-1).with_metadata(Some(StrBytes::default())),
-            Some(committed) => out
+            FetchedOffset::None | FetchedOffset::Unstable => {
+                out.with_committed_offset(-1).with_metadata(Some(StrBytes::default()))
+            }
+            FetchedOffset::Committed(committed) => out
                 .with_committed_offset(committed.offset)
                 .with_committed_leader_epoch(committed.leader_epoch)
                 .with_metadata(Some(StrBytes::from_string(committed.metadata))),

@@ -10,10 +10,11 @@ mod groups;
 mod offsets;
 mod producers;
 mod topics;
+mod transactions;
 
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, ListTransactionsRequest, ListTransactionsResponse,
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse,
+    SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -93,5 +94,4 @@ free! {
     ApiVersionsRequest => ApiVersionsResponse,
     SaslHandshakeRequest => SaslHandshakeResponse,
     SaslAuthenticateRequest => SaslAuthenticateResponse,
-    ListTransactionsRequest => ListTransactionsResponse,
 }

@@ -21,24 +21,32 @@ use super::context::{Services, Session};
 use super::errors::{self, ApiError};
 use super::leader_endpoints::leader_endpoints;
 use super::produce_outline::ProduceOutline;
+use super::produce_permission::{self, Joining};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
+use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
-use crate::partition::append_request::{Acks, AppendError, AppendRequest, AppendResult, append_replies};
+use crate::coordinator::transactions::state::Member;
+use crate::partition::append_request::{
+    Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
+};
 use crate::partition::batch::{
     BatchError, InvalidRecord, ProduceRules, ValidBatch, validate_if_quick, validate_produce,
 };
 use crate::partition::producers::SentBatch;
+use crate::partition::transactions::TransactionRefusal;
 use crate::partition::view::PartitionView;
-use crate::security::acl::Operation;
+use crate::security::acl::{Operation, ResourceKind};
 
 /// The most invalid records that a response lists. Compressed batches can hold many records in few bytes.
 const MAX_RECORD_ERRORS: usize = 10_000;
 /// A partition takes at most this fraction of the produce budget (one quarter).
 const PARTITION_SHARE: usize = 4;
+/// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
+const ABORTABLE_FROM: i16 = 11;
 
 /// What the connection has granted to a request.
 struct Admission {
@@ -64,6 +72,8 @@ enum Place {
 
 /// A validated batch for the shard that owns its partition.
 struct Ready {
+    topic: Arc<TopicImage>,
+    partition: i32,
     view: Arc<PartitionView>,
     batch: ValidBatch,
 }
@@ -74,7 +84,7 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
         let (decoded, reply, version) = (decode(&request)?, Reply::to(&request), request.version);
         let throttled_ms = i32::try_from(request.throttled.as_millis()).unwrap_or(i32::MAX);
         let admission = Admission { permits: request.permits, hold_until: request.hold_until };
-        let answer = append(Arc::clone(&services.broker), request.session, decoded, version, admission).await;
+        let answer = append(services, request.session, decoded, version, admission).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {
                 Answer::Response(response) => reply.whole(&response.with_throttle_time_ms(throttled_ms)),
@@ -88,12 +98,13 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
 
 /// Starts the appends, in order, before it returns; the future that it returns only waits for them.
 async fn append(
-    broker: Arc<Broker>,
+    services: Arc<Services>,
     session: Arc<Session>,
     request: ProduceRequest,
     version: i16,
     admission: Admission,
 ) -> impl Future<Output = Answer> + Send + 'static {
+    let broker = Arc::clone(&services.broker);
     let timeout =
         Duration::from_millis(request.timeout_ms.max(0) as u64).min(broker.config().commit_timeout());
     let acks = match request.acks {
@@ -102,32 +113,30 @@ async fn append(
         -1 => Ok(Acks::All),
         _ => Err(AppendError::InvalidRequiredAcks),
     };
-    let request_error = match (&acks, &request.transactional_id) {
-        (Err(error), _) => Some(error.clone()),
-        (_, Some(_)) => Some(AppendError::TransactionsUnsupported),
-        _ => None,
-    };
+    let transactional_id = request.transactional_id.clone();
+    let request_error =
+        request_error(&broker, &session, &acks, transactional_id.as_ref().map(|id| id.as_str()));
     let mut admission = admission;
     let (mut shape, ready) =
         validate(&broker, &session, request, version, request_error.as_ref(), &mut admission).await;
     let acks = acks.unwrap_or(Acks::All);
-    let full = !wait_for_shares(&broker, &ready, admission.hold_until).await;
-    let (replies, outcome) = append_replies(if full { 0 } else { ready.len() }, admission.permits);
-    if full {
-        ready.iter().for_each(|ready| note_refusal(&ready.view, SentBatch::of(ready.batch.header())));
-        shape.refuse_all(&AppendError::Overloaded);
-    } else {
-        for (ready, reply) in ready.into_iter().zip(replies) {
-            let bytes = ready.batch.total_bytes();
-            let pending = ready.view.add_pending(bytes);
-            broker.append(AppendRequest {
-                group: ready.view.group,
-                batch: ready.batch,
-                acks,
-                leader_epoch: None,
-                reply,
-                pending,
-            });
+    let role = match wait_for_shares(&broker, &ready, admission.hold_until).await {
+        true => {
+            role(&services, transactional_id.as_ref().map(|id| id.as_str()), &ready, version, timeout).await
+        }
+        false => Err(AppendError::Overloaded),
+    };
+    let (replies, outcome) = append_replies(if role.is_ok() { ready.len() } else { 0 }, admission.permits);
+    match role {
+        Ok(role) => {
+            for (Ready { view, batch, .. }, reply) in ready.into_iter().zip(replies) {
+                let (group, pending) = (view.group, view.add_pending(batch.total_bytes()));
+                broker.append(AppendRequest { group, batch, role, acks, leader_epoch: None, reply, pending });
+            }
+        }
+        Err(error) => {
+            ready.iter().for_each(|ready| note_refusal(&ready.view, SentBatch::of(ready.batch.header())));
+            shape.refuse_all(&error);
         }
     }
     async move {
@@ -140,6 +149,52 @@ async fn append(
         }
         Answer::Response(shape.respond(&broker, &session.listener, results, version))
     }
+}
+
+/// The error for all partitions of a request, if there is one.
+fn request_error(
+    broker: &Arc<Broker>,
+    session: &Arc<Session>,
+    acks: &Result<Acks, AppendError>,
+    transactional_id: Option<&str>,
+) -> Option<AppendError> {
+    let is_denied = |id| {
+        Rights::of(broker, session)
+            .is_some_and(|it| !it.may(Operation::Write, ResourceKind::TransactionalId, id))
+    };
+    match (acks, transactional_id) {
+        (Err(error), _) => Some(error.clone()),
+        (Ok(_), None) => None,
+        (Ok(_), Some(_)) if !broker.knows_transactions() => Some(AppendError::TransactionsUnsupported),
+        (Ok(_), Some(id)) if is_denied(id) => Some(AppendError::TransactionNotAuthorized),
+        (Ok(acks), Some(_)) => (*acks != Acks::All).then_some(AppendError::TransactionNeedsAllAcks),
+    }
+}
+
+/// What the batches of a request are to transactions. Waits for the coordinator if one is the first in its partition.
+async fn role(
+    services: &Services,
+    transactional_id: Option<&str>,
+    ready: &[Ready],
+    version: i16,
+    timeout: Duration,
+) -> Result<Role, AppendError> {
+    let transactional = ready.iter().filter(|one| one.batch.header().is_transactional());
+    let Some(producer) = transactional.clone().map(|one| one.batch.header().producer()).next() else {
+        return Ok(Role::Plain);
+    };
+    let transactional_id = transactional_id.ok_or(AppendError::TransactionNotAuthorized)?;
+    if transactional.clone().any(|one| one.batch.header().producer() != producer) {
+        return Err(TransactionRefusal::NotJoined.into());
+    }
+    if transactional.clone().all(|one| one.view.transactions().is_open(producer)) {
+        return Ok(Role::Plain);
+    }
+    // The permission goes with every batch, so it must be for every partition.
+    let members = transactional.filter_map(|one| Member::of(&one.topic, one.partition)).collect();
+    let bytes = ready.iter().map(|one| one.batch.total_bytes()).sum();
+    let joining = Joining { transactional_id, producer, members, bytes, version, timeout };
+    produce_permission::ask(services, joining).await.map(Role::Permitted)
 }
 
 /// What the client gets. Closing the connection is the only way to report an error for `acks=0`.
@@ -212,13 +267,13 @@ fn detach(data: &mut PartitionProduceData, request_bytes: usize) {
 
 async fn check_one(
     broker: &Broker,
-    topic: &crate::controller::image::TopicImage,
+    topic: &Arc<TopicImage>,
     data: &PartitionProduceData,
     now_ms: i64,
     version: i16,
     admission: &mut Admission,
 ) -> Result<Ready, AppendError> {
-    if internal_topics::is_internal(&topic.name) {
+    if internal_topics::is_internal(topic) {
         return Err(AppendError::InternalTopic);
     }
     let view = broker.leading_view_of(topic, data.index, -1).map_err(|error| match error {
@@ -241,10 +296,10 @@ async fn check_one(
         None => validate_in_background(broker, records.clone(), rules, admission).await,
     };
     let batch = checked.inspect_err(|_| note_refusal(&view, SentBatch::in_bytes(records)))?;
-    if batch.header().is_transactional() {
+    if batch.header().is_transactional() && !broker.knows_transactions() {
         return Err(AppendError::TransactionsUnsupported);
     }
-    Ok(Ready { view, batch })
+    Ok(Ready { topic: Arc::clone(topic), partition: data.index, view, batch })
 }
 
 /// Remembers a refused batch. Later batches of the same producer must not be appended before it is sent
@@ -411,8 +466,10 @@ fn partition_response(
             if version >= 8 {
                 out.record_errors = record_errors(&error);
             }
+            let is_abortable = version >= ABORTABLE_FROM && error == TransactionRefusal::NotJoined.into();
             let error = ApiError::from(&error);
-            out.error_code = error.code;
+            out.error_code =
+                if is_abortable { ResponseError::TransactionAbortable.code() } else { error.code };
             if version >= 8 {
                 out.error_message = error.text();
             }

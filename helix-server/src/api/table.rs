@@ -13,7 +13,7 @@ use super::permissions::{self, Amendment, Checked};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use crate::wire::guard::{
     Body, GuardError, GuardLimits, GuardReport, Schema, cluster, configs, describe, groups, log, security,
-    topics,
+    topics, transactions,
 };
 
 /// Where a response tells its client for how long it is held back.
@@ -110,6 +110,23 @@ macro_rules! audited {
                 let requested = Clone::clone(&decoded);
                 let response = super::$api::handle(&mut context, decoded).await;
                 audit::log(&requested, &response, &context.session, &context.broker().image());
+                response
+            })
+        }
+    };
+}
+
+/// The same for requests of transactions. Without a response, the connection is closed.
+macro_rules! transactional {
+    ($api:ident) => {
+        |services, request| {
+            started!(services, request, |context, decoded| {
+                if !context.broker().knows_transactions() {
+                    return Outcome::Close;
+                }
+                let Some(response) = super::$api::handle(&mut context, decoded).await else {
+                    return Outcome::Close;
+                };
                 response
             })
         }
@@ -255,10 +272,10 @@ pub static SERVED: &[ServedApi] = &[
         0,
         First(0),
         &describe::DESCRIBE_TRANSACTIONS,
-        pure!(describe_transactions),
+        answer!(describe_transactions),
     ),
     // Version 2 adds a regular expression, which is not supported.
-    api(ApiKey::ListTransactions, 0, 1, First(0), &describe::LIST_TRANSACTIONS, pure!(list_transactions)),
+    api(ApiKey::ListTransactions, 0, 1, First(0), &describe::LIST_TRANSACTIONS, answer!(list_transactions)),
     api(
         ApiKey::ListConfigResources,
         0,
@@ -277,9 +294,47 @@ pub static SERVED: &[ServedApi] = &[
     ),
 ];
 
+/// The APIs of [`Level::SEVENTH`](crate::levels::Level::SEVENTH). Only nodes that support it list and answer them.
+pub static TRANSACTIONAL: &[ServedApi] = &[
+    // Later versions are for brokers.
+    api(
+        ApiKey::AddPartitionsToTxn,
+        0,
+        3,
+        First(0),
+        &transactions::ADD_PARTITIONS_TO_TXN,
+        transactional!(add_partitions_to_txn),
+    ),
+    api(
+        ApiKey::AddOffsetsToTxn,
+        0,
+        4,
+        First(0),
+        &transactions::ADD_OFFSETS_TO_TXN,
+        transactional!(add_offsets_to_txn),
+    ),
+    api(ApiKey::EndTxn, 0, 5, First(0), &transactions::END_TXN, transactional!(end_txn)),
+    api(
+        ApiKey::WriteTxnMarkers,
+        1,
+        1,
+        Absent,
+        &transactions::WRITE_TXN_MARKERS,
+        transactional!(write_txn_markers),
+    ),
+    api(
+        ApiKey::TxnOffsetCommit,
+        0,
+        5,
+        First(0),
+        &transactions::TXN_OFFSET_COMMIT,
+        transactional!(txn_offset_commit),
+    ),
+];
+
 /// The row of an API, if it is served.
 pub fn served(api_key: i16) -> Option<&'static ServedApi> {
-    SERVED.iter().find(|api| api.key as i16 == api_key)
+    SERVED.iter().chain(TRANSACTIONAL).find(|api| api.key as i16 == api_key)
 }
 
 impl ServedApi {
@@ -330,7 +385,7 @@ mod tests {
 
     #[test]
     fn the_decoder_supports_all_served_versions() {
-        for api in SERVED {
+        for api in SERVED.iter().chain(TRANSACTIONAL) {
             let known = api.key.valid_versions();
             assert!(known.min <= api.min && api.max <= known.max, "{:?}", api.key);
             assert!(api.advertised_min <= api.min);

@@ -46,7 +46,7 @@ mod tests {
     use kafka_protocol::protocol::Encodable;
 
     use super::super::request::Reply;
-    use super::super::table::SERVED;
+    use super::super::table::{SERVED, TRANSACTIONAL};
     use super::*;
 
     const MILLIS: i32 = 1234;
@@ -122,6 +122,10 @@ mod tests {
             DescribeProducers DescribeProducersResponse,
             DescribeTransactions DescribeTransactionsResponse,
             ListTransactions ListTransactionsResponse,
+            AddPartitionsToTxn AddPartitionsToTxnResponse,
+            AddOffsetsToTxn AddOffsetsToTxnResponse,
+            EndTxn EndTxnResponse,
+            TxnOffsetCommit TxnOffsetCommitResponse,
             ListConfigResources ListConfigResourcesResponse,
             DescribeTopicPartitions DescribeTopicPartitionsResponse
         };
@@ -129,8 +133,9 @@ mod tests {
             check::<SaslHandshakeResponse>(ApiKey::SaslHandshake, None),
             check::<SaslAuthenticateResponse>(ApiKey::SaslAuthenticate, None),
             check::<DescribeQuorumResponse>(ApiKey::DescribeQuorum, None),
+            check::<WriteTxnMarkersResponse>(ApiKey::WriteTxnMarkers, None),
         ];
-        for api in SERVED {
+        for api in SERVED.iter().chain(TRANSACTIONAL) {
             assert!(with.contains(&api.key) || without.contains(&api.key), "add {:?} to this test", api.key);
         }
     }

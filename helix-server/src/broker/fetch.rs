@@ -42,7 +42,7 @@ pub async fn read(
     at_least_one: bool,
 ) -> Result<Slice, FetchError> {
     let reach = if at_least_one { Reach::AnyBatch } else { Reach::Log };
-    let only = PartitionRead { view: Arc::clone(view), offset, max_bytes };
+    let only = PartitionRead { view: Arc::clone(view), offset, max_bytes, until: None };
     read_together(broker, vec![only], max_bytes, reach).await.pop().unwrap_or(Err(FetchError::Stopping))
 }
 
@@ -51,6 +51,8 @@ pub(crate) struct PartitionRead {
     pub(crate) view: Arc<PartitionView>,
     pub(crate) offset: i64,
     pub(crate) max_bytes: usize,
+    /// No batch from this offset on is wanted.
+    pub(crate) until: Option<i64>,
 }
 
 impl PartitionRead {
@@ -115,6 +117,11 @@ impl Reading {
     }
 
     fn push(&mut self, result: Result<Slice, FetchError>) {
+        let until = self.reads[self.results.len()].until;
+        let result = result.map(|slice| match until {
+            Some(until) => slice.before(until),
+            None => slice,
+        });
         self.bytes += result.as_ref().map_or(0, |slice| slice.bytes);
         self.results.push(result.map(Slice::gathered));
     }

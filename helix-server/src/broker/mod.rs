@@ -5,10 +5,11 @@ pub mod controller;
 pub mod delete_records;
 pub mod fetch;
 pub mod fetch_sessions;
-mod groups_topic;
+mod internal_topics;
 pub mod leader_request;
 mod levels;
 pub mod lookup;
+mod node_calls;
 pub(crate) mod placing;
 pub mod producer_ids;
 mod quotas;
@@ -17,8 +18,11 @@ pub mod topics;
 pub(crate) mod user_calls;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, Index, ReplicaId};
 use helix_wal::Wal;
 use kafka_protocol::ResponseError;
@@ -37,13 +41,17 @@ use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::config::BrokerConfig;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::live::{Altered, LiveConfig};
+use crate::config::transactions::TransactionSettings;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::durable::founded::FoundedCluster;
 use crate::env::Env;
 use crate::ids::{ClusterId, NodeId};
 use crate::ops::metrics::Metrics;
-use crate::partition::append_request::AppendRequest;
+use crate::partition::append_request::{
+    Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
+};
+use crate::partition::batch::ValidBatch;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::table::PartitionTable;
 use crate::partition::view::PartitionView;
@@ -81,6 +89,10 @@ pub struct Budgets {
     pub inspections: Budget,
     /// Bytes of responses that can be much larger than their requests, until they have been sent.
     pub answers: Budget,
+    /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of `produce_bytes`.
+    pub(crate) joining_bytes: Budget,
+    /// The number of requests of other nodes about transactions, until their response.
+    pub(crate) node_requests: Budget,
 }
 
 /// Everything that requests need, shared by all connections.
@@ -117,6 +129,8 @@ pub(crate) struct BrokerParts {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) denials: Arc<DenialLog>,
     pub(crate) quota_meters: QuotaMeters,
+    /// The number of connections of clients so far.
+    pub(crate) connections: AtomicU64,
 }
 
 impl Broker {
@@ -168,6 +182,15 @@ impl Broker {
     /// The configuration changes made at runtime.
     pub(crate) fn altered<'a>(&self, image: &'a ClusterImage) -> Altered<'a> {
         Altered { everywhere: image.broker_configs(None), here: image.broker_configs(Some(self.parts.node)) }
+    }
+
+    pub(crate) fn transaction_settings(&self) -> TransactionSettings {
+        self.parts.config.started().transactions
+    }
+
+    /// A number above those of all connections so far.
+    pub(crate) fn next_connection(&self) -> u64 {
+        self.parts.connections.fetch_add(1, Ordering::Relaxed)
     }
 
     /// The id of this node.
@@ -344,6 +367,23 @@ impl Broker {
     /// Hands a batch to the shard of its partition.
     pub(crate) fn append(&self, request: AppendRequest) {
         self.parts.shards.append(request);
+    }
+
+    /// Appends a batch of the broker itself. That has no timeout: it ends with its outcome, or with the leadership.
+    pub(crate) fn append_own(
+        &self,
+        view: &Arc<PartitionView>,
+        batch: ValidBatch,
+        role: Role,
+        leader_epoch: Option<i32>,
+    ) -> BoxFuture<'static, AppendResult> {
+        const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
+        let (mut replies, outcome) = append_replies(1, Vec::new());
+        if let Some(reply) = replies.pop() {
+            let (group, pending) = (view.group, view.add_pending(batch.total_bytes()));
+            self.append(AppendRequest { group, batch, role, acks: Acks::All, leader_epoch, reply, pending });
+        }
+        Box::pin(async move { outcome.wait(NO_TIMEOUT).await.pop().unwrap_or(Err(AppendError::NotLeader)) })
     }
 
     pub(crate) fn partitions_or_default(&self, requested: i32) -> i32 {

@@ -13,7 +13,7 @@ use super::placing::in_parts;
 use crate::broker::controller::SubmitError;
 use crate::controller::commands::{CommandError, CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::{PartitionImage, TopicImage};
-use crate::controller::internal_topics::GROUPS_TOPIC;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
 
 /// How long an automatic creation may take before the client has to retry.
@@ -122,6 +122,7 @@ impl Broker {
     pub(crate) async fn auto_create(&self, names: &[&str]) -> Vec<Result<CommandOutcome, SubmitError>> {
         let topic = |name: &&str| match *name {
             GROUPS_TOPIC => self.groups_topic(),
+            TRANSACTIONS_TOPIC if self.has_transactions() => self.transactions_topic(),
             name => NewTopic {
                 name: name.to_owned(),
                 topic_id: self.env().random_uuid(),

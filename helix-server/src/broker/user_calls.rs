@@ -93,7 +93,17 @@ impl UserCalls {
         body: Bytes,
     ) -> Result<Bytes, UserCallError> {
         let until = Instant::now() + Duration::from_millis(request.limit_ms.into());
-        let part = UserCallPart::Request(request);
+        self.send(node, UserCallPart::Request(request), body, until).await
+    }
+
+    /// Sends a request of any kind to another node, and returns the response.
+    pub(super) async fn send(
+        &self,
+        node: NodeId,
+        part: UserCallPart,
+        body: Bytes,
+        until: Instant,
+    ) -> Result<Bytes, UserCallError> {
         let mut pending = Pending { cluster: &self.cluster, node, id: None };
         let mut sent = Ok(());
         let send = |id| {

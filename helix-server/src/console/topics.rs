@@ -39,7 +39,7 @@ pub(super) struct TopicRow {
 pub(super) fn list(viewer: &Viewer, wanted: &Wanted) -> Page<TopicRow> {
     let mut named: Vec<&Arc<TopicImage>> =
         viewer.topics().filter(|topic| wanted.names(&topic.name)).collect();
-    named.sort_by_key(|&topic| (internal_topics::is_internal(&topic.name), topic.name.as_str()));
+    named.sort_by_key(|&topic| (internal_topics::is_internal(topic), topic.name.as_str()));
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
     Page::of(named, wanted.page).map(|topic| row(viewer, &nodes, topic, sees_cluster))
 }
@@ -47,7 +47,7 @@ pub(super) fn list(viewer: &Viewer, wanted: &Wanted) -> Page<TopicRow> {
 fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: bool) -> TopicRow {
     let mut row = TopicRow {
         name: topic.name.clone(),
-        is_internal: internal_topics::is_internal(&topic.name),
+        is_internal: internal_topics::is_internal(topic),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |first| first.replicas.len()),
         bytes: sees_cluster.then_some(0),

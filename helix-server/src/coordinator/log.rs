@@ -9,7 +9,7 @@ use kafka_protocol::records::{
 
 use super::machine::{LogRecord, ReplayError, WriteError};
 use crate::config::{StoredCompression, TimestampRule};
-use crate::partition::append_request::AppendError;
+use crate::partition::append_request::{AppendError, Role};
 use crate::partition::batch::{ProduceRules, ValidBatch, validate_produce};
 
 /// Largest batch. An entry gathers batches up to `helix.batch.max.bytes`; a larger batch gets an entry of its
@@ -17,6 +17,49 @@ use crate::partition::batch::{ProduceRules, ValidBatch, validate_produce};
 pub(super) const MAX_BATCH_BYTES: usize = 16 << 20;
 /// A Produce version with today's rules for batches.
 const PRODUCE_VERSION: i16 = 13;
+/// The key of a marker that commits: version 0, type 1.
+const COMMIT_KEY: &[u8] = &[0, 0, 0, 1];
+
+/// What a log holds at one offset.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Logged {
+    Record(LogRecord),
+    /// A record in the transaction of this producer.
+    Pending(i64, LogRecord),
+    Marker {
+        producer_id: i64,
+        is_commit: bool,
+    },
+}
+
+impl Logged {
+    /// What a write has added to the log.
+    pub(super) fn of_write(records: Vec<LogRecord>, role: Role) -> Vec<Self> {
+        match role {
+            Role::Plain | Role::Ending => records.into_iter().map(Self::Record).collect(),
+            Role::Permitted(it) => {
+                records.into_iter().map(|record| Self::Pending(it.producer.id, record)).collect()
+            }
+            Role::Marker(it) => vec![Self::Marker { producer_id: it.producer.id, is_commit: it.is_commit }],
+        }
+    }
+}
+
+/// Encodes a write as one batch.
+///
+/// # Errors
+/// If the batch would be too large.
+pub(super) fn batch_of_write(
+    records: &[LogRecord],
+    role: Role,
+    now_ms: i64,
+) -> Result<ValidBatch, WriteError> {
+    match role {
+        Role::Plain | Role::Ending => to_batch(records, now_ms),
+        Role::Permitted(permission) => Ok(to_batch(records, now_ms)?.in_transaction(permission.producer)),
+        Role::Marker(marker) => Ok(marker.batch(now_ms)),
+    }
+}
 
 /// Encodes records as one batch.
 ///
@@ -66,14 +109,20 @@ fn to_record(offset: i64, record: &LogRecord, now_ms: i64) -> Record {
 /// Decodes whole batches into records with their offsets.
 ///
 /// # Errors
-/// If the bytes are not batches that [`to_batch`] could have written.
-pub(super) fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, LogRecord)>, ReplayError> {
+/// If the bytes are not batches that [`batch_of_write`] could have written.
+pub(super) fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, Logged)>, ReplayError> {
     let unreadable = |reason: String| ReplayError { offset: at, reason };
     let sets = RecordBatchDecoder::decode_all(&mut bytes).map_err(|error| unreadable(error.to_string()))?;
     let records = sets.into_iter().flat_map(|set| set.records);
     let decoded = records.map(|record| {
         let key = record.key.ok_or_else(|| unreadable("the record has no key".to_owned()))?;
-        Ok((record.offset, LogRecord { key, value: record.value }))
+        let (producer_id, value) = (record.producer_id, record.value);
+        let logged = match (record.control, record.transactional) {
+            (true, _) => Logged::Marker { producer_id, is_commit: key == COMMIT_KEY },
+            (false, true) => Logged::Pending(producer_id, LogRecord { key, value }),
+            (false, false) => Logged::Record(LogRecord { key, value }),
+        };
+        Ok((record.offset, logged))
     });
     decoded.collect()
 }
@@ -81,6 +130,8 @@ pub(super) fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, LogRec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partition::batch::{Marker, Producer};
+    use crate::partition::transactions::Permission;
 
     fn record(key: &'static str, value: Option<&'static str>) -> LogRecord {
         let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
@@ -90,11 +141,16 @@ mod tests {
     #[test]
     fn records_are_decoded_at_their_offsets() {
         let records = vec![record("a", Some("1")), record("b", None)];
-        let batch = to_batch(&records, 1_700_000_000_000).expect("small");
-        let mut bytes = BytesMut::new();
-        batch.chunks(40, 3).iter().for_each(|chunk| bytes.extend_from_slice(chunk));
-        let read = from_batches(bytes.freeze(), 40).expect("just written");
-        assert_eq!(read, [(40, records[0].clone()), (41, records[1].clone())]);
+        let producer = Producer { id: 9, epoch: 1 };
+        let permitted = Role::Permitted(Permission { producer, number: 1, starts_at_zero: false });
+        let marker = |is_commit| {
+            Role::Marker(Marker { producer, coordinator_epoch: 0, is_commit, number: 1, first_offset: None })
+        };
+        for role in [Role::Plain, permitted, marker(true), marker(false)] {
+            let batch = batch_of_write(&records, role, 1_700_000_000_000).expect("small");
+            let read = from_batches(batch.chunks(40, 3).concat().into(), 40).expect("just written");
+            assert_eq!(read, (40..).zip(Logged::of_write(records.clone(), role)).collect::<Vec<_>>());
+        }
     }
 
     #[test]

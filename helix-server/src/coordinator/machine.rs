@@ -1,11 +1,14 @@
 //! The state machine of a coordinator: its calls and its records, without IO or a clock.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::partition::append_request::AppendError;
+use crate::partition::append_request::{AppendError, Role};
 
 /// One record of a coordinator's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +51,7 @@ pub(crate) struct Now {
 }
 
 /// Why this node cannot answer a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub(crate) enum CoordinatorError {
     /// Another node is the coordinator (16): the client finds it with FindCoordinator.
     #[error("this node is not the coordinator: find the coordinator again")]
@@ -80,26 +83,32 @@ pub(crate) enum WriteError {
 /// Records to append as one batch, and what to do once the outcome is known.
 #[derive(Debug)]
 pub(crate) struct Write<T> {
+    /// None for a marker.
     pub(crate) records: Vec<LogRecord>,
+    pub(crate) role: Role,
     pub(crate) continuation: T,
 }
 
-/// The writes that a state machine requests, in this order.
+/// What a state machine requests: writes, in this order, and messages to other partitions.
 #[derive(Debug)]
-pub(crate) struct Effects<T> {
+pub(crate) struct Effects<T, M = Infallible> {
     pub(crate) writes: Vec<Write<T>>,
+    pub(crate) sends: Vec<M>,
 }
 
-impl<T> Effects<T> {
+impl<T, M> Effects<T, M> {
     pub(crate) const fn new() -> Self {
-        Self { writes: Vec::new() }
+        Self { writes: Vec::new(), sends: Vec::new() }
     }
 
     /// Requests a write. The state machine gets `continuation` back when the outcome is known.
-    pub(crate) fn write(&mut self, records: Vec<LogRecord>, continuation: T) {
-        self.writes.push(Write { records, continuation });
+    pub(crate) fn write(&mut self, records: Vec<LogRecord>, role: Role, continuation: T) {
+        self.writes.push(Write { records, role, continuation });
     }
 }
+
+/// The effects of a state machine.
+pub(crate) type EffectsOf<M> = Effects<<M as StateMachine>::Continuation, <M as StateMachine>::Message>;
 
 /// A record that a state machine does not understand.
 #[derive(Debug, Error)]
@@ -115,6 +124,8 @@ pub(crate) trait StateMachine: Send + 'static {
     type Call: Send + 'static;
     /// What to do once the outcome of a write is known.
     type Continuation: Send + 'static;
+    /// What it sends to other partitions. A call tells it when that has arrived.
+    type Message: Send + 'static;
 
     /// A record without effect.
     fn barrier() -> LogRecord;
@@ -125,14 +136,25 @@ pub(crate) trait StateMachine: Send + 'static {
     /// If this release cannot read the record.
     fn replay(&mut self, record: &LogRecord) -> Result<(), String>;
 
+    /// Applies a record that takes effect if its producer's transaction commits.
+    ///
+    /// # Errors
+    /// If this release cannot read the record.
+    fn replay_pending(&mut self, _producer_id: i64, _record: &LogRecord) -> Result<(), String> {
+        Err("it belongs to a transaction".to_owned())
+    }
+
+    /// Applies the marker that ends a producer's transaction.
+    fn replay_marker(&mut self, _producer_id: i64, _is_commit: bool) {}
+
     /// The whole log has been replayed. Calls follow.
-    fn loaded(&mut self, now: Now, effects: &mut Effects<Self::Continuation>);
+    fn loaded(&mut self, now: Now, effects: &mut EffectsOf<Self>);
 
     /// Handles a call.
-    fn handle(&mut self, call: Self::Call, now: Now, effects: &mut Effects<Self::Continuation>);
+    fn handle(&mut self, call: Self::Call, now: Now, effects: &mut EffectsOf<Self>);
 
     /// The records of a write have been committed and replayed.
-    fn committed(&mut self, continuation: Self::Continuation, now: Now);
+    fn committed(&mut self, continuation: Self::Continuation, now: Now, effects: &mut EffectsOf<Self>);
 
     /// The records of a write were refused.
     fn refused(
@@ -140,18 +162,21 @@ pub(crate) trait StateMachine: Send + 'static {
         continuation: Self::Continuation,
         error: &WriteError,
         now: Now,
-        effects: &mut Effects<Self::Continuation>,
+        effects: &mut EffectsOf<Self>,
     );
 
     /// When to call [`Self::expire`] next.
     fn next_deadline(&self) -> Option<Instant>;
 
     /// Handles all deadlines that have passed.
-    fn expire(&mut self, now: Now, effects: &mut Effects<Self::Continuation>);
+    fn expire(&mut self, now: Now, effects: &mut EffectsOf<Self>);
 
     /// All durable state, as records from which an empty state machine can restore it.
     fn snapshot(&self) -> Vec<LogRecord>;
 
-    /// The call that announces that these topics were deleted. New topics may already have their names.
-    fn topics_deleted(names: Vec<String>) -> Self::Call;
+    /// The call that announces that these topics were deleted, if it needs one. New topics may already have their
+    /// names.
+    fn topics_deleted(_names: &[String]) -> Option<Self::Call> {
+        None
+    }
 }

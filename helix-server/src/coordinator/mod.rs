@@ -3,8 +3,8 @@
 //! A partition of the topic is an ordinary partition. Its leader runs the coordinator of everything that
 //! hashes to it: `registry` starts and stops coordinators with the leadership, `runtime` replays the log,
 //! takes one call at a time and appends, and `log` encodes records as batches in Kafka's format. The
-//! coordinated state is a [`machine::StateMachine`] without IO or a clock; consumer groups (`groups`) are the
-//! only one.
+//! coordinated state is a [`machine::StateMachine`] without IO or a clock; consumer groups (`groups`)
+//! and `transactions` are the two kinds.
 //!
 //! Why it is safe:
 //!
@@ -21,16 +21,22 @@
 //!   live state, and no append is in flight, the coordinator appends all live state again and moves the start
 //!   of the log there.
 
+mod connections;
+mod fields;
+mod find;
 pub(crate) mod groups;
 mod groups_topic;
 mod hash;
 mod log;
 pub(crate) mod machine;
+pub(crate) mod markers;
+pub(crate) mod node_call;
 mod partition_log;
 mod registry;
 mod runtime;
+pub(crate) mod transactions;
+mod transactions_topic;
 
+pub(crate) use groups_topic::GroupCoordinators;
 pub(crate) use machine::CoordinatorError;
-
-/// The coordinators of consumer groups.
-pub(crate) type GroupCoordinators = registry::Coordinators<groups::Groups>;
+pub(crate) use transactions_topic::TransactionCoordinators;

@@ -2,19 +2,15 @@
 //! through this interface.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use crate::broker::Broker;
 use crate::broker::fetch::{self, FetchError};
-use crate::partition::append_request::{Acks, AppendError, AppendRequest, AppendResult, append_replies};
+use crate::partition::append_request::{AppendResult, Role};
 use crate::partition::batch::ValidBatch;
 use crate::partition::slices::Slice;
 use crate::partition::view::{Leadership, PartitionView};
-
-/// An append has no timeout: it ends with its outcome, or with the leadership.
-const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
 #[derive(Clone)]
 pub(super) struct PartitionLog {
@@ -52,9 +48,10 @@ impl PartitionLog {
         self.broker.config().coordinator_log_bytes
     }
 
-    /// Whether the replicas compact the log, so that the coordinator need not rewrite it.
+    /// Whether the replicas compact the log, or soon will because it has transactions. A rewrite would lose their
+    /// pending records.
     pub(super) fn is_compacted(&self) -> bool {
-        self.view.compactable().is_some()
+        self.view.compactable().is_some() || self.view.transactions().first_unstable().is_some()
     }
 
     /// Reads committed batches, at least one.
@@ -63,19 +60,8 @@ impl PartitionLog {
     }
 
     /// Appends a batch; the future gives its outcome.
-    pub(super) fn append(&self, batch: ValidBatch) -> BoxFuture<'static, AppendResult> {
-        let (mut replies, outcome) = append_replies(1, Vec::new());
-        if let Some(reply) = replies.pop() {
-            self.broker.append(AppendRequest {
-                group: self.view.group,
-                pending: self.view.add_pending(batch.total_bytes()),
-                batch,
-                acks: Acks::All,
-                leader_epoch: Some(self.epoch),
-                reply,
-            });
-        }
-        Box::pin(async move { outcome.wait(NO_TIMEOUT).await.pop().unwrap_or(Err(AppendError::NotLeader)) })
+    pub(super) fn append(&self, batch: ValidBatch, role: Role) -> BoxFuture<'static, AppendResult> {
+        self.broker.append_own(&self.view, batch, role, Some(self.epoch))
     }
 
     /// Deletes the log below this offset.

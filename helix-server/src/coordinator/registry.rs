@@ -15,9 +15,10 @@ use tracing::{debug, error};
 use super::hash;
 use super::machine::{CoordinatorError, Reply, StateMachine};
 use super::partition_log::PartitionLog;
-use super::runtime::{Ended, Runtime};
+use super::runtime::{Deliver, Ended, Runtime};
 use crate::broker::Broker;
-use crate::controller::image::ClusterImage;
+use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::internal_topics::is_internal;
 use crate::partition::view::{Leadership, PartitionView};
 use crate::watch;
 
@@ -27,11 +28,15 @@ const MAX_WAITING_CALLS: usize = 1024;
 /// How long to wait before restarting a coordinator whose append was refused although the leadership goes on.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
+/// Makes the state machine for a leadership with this epoch.
+pub(super) type NewMachine<M> = Arc<dyn Fn(i32) -> M + Send + Sync>;
+
 /// The coordinators of this node that keep their logs in one topic.
 pub(crate) struct Coordinators<M: StateMachine> {
     broker: Arc<Broker>,
-    topic: &'static str,
-    new_machine: Arc<dyn Fn() -> M + Send + Sync>,
+    pub(super) topic: &'static str,
+    new_machine: NewMachine<M>,
+    deliver: Deliver<M>,
     /// By partition of the topic.
     handles: RwLock<BTreeMap<usize, Handle<M::Call>>>,
 }
@@ -63,27 +68,28 @@ enum Stage {
 }
 
 impl<M: StateMachine> Coordinators<M> {
-    pub(crate) fn new(
+    pub(super) fn new(
         broker: Arc<Broker>,
         topic: &'static str,
-        new_machine: Arc<dyn Fn() -> M + Send + Sync>,
+        new_machine: NewMachine<M>,
+        deliver: Deliver<M>,
     ) -> Self {
-        Self { broker, topic, new_machine, handles: RwLock::default() }
+        Self { broker, topic, new_machine, deliver, handles: RwLock::default() }
     }
 
     pub(crate) fn broker(&self) -> &Arc<Broker> {
         &self.broker
     }
 
-    /// Number of partitions of the topic; `None` if it does not exist yet.
-    pub(super) fn partitions(&self) -> Option<usize> {
-        self.broker.image().topic_named(self.topic).map(|topic| topic.partitions.len())
+    /// `None` if it does not exist yet.
+    pub(super) fn topic_image(&self) -> Option<Arc<TopicImage>> {
+        self.broker.image().topic_named(self.topic).filter(|topic| is_internal(topic)).cloned()
     }
 
     /// The partition to which a key hashes.
-    pub(super) fn partition_of(&self, key: &str) -> Result<usize, CoordinatorError> {
-        let partitions = self.partitions().ok_or(CoordinatorError::NotCoordinator)?;
-        Ok(hash::partition_of(key, partitions))
+    fn partition_of(&self, key: &str) -> Result<usize, CoordinatorError> {
+        let topic = self.topic_image().ok_or(CoordinatorError::NotCoordinator)?;
+        Ok(hash::partition_of(key, topic.partitions.len()))
     }
 
     /// Calls the coordinator of a key.
@@ -117,6 +123,34 @@ impl<M: StateMachine> Coordinators<M> {
             return Err(CoordinatorError::NotCoordinator);
         }
         handle.call(call).await
+    }
+
+    /// As [`Self::call`], but confirms the leadership afterwards if the response `may_be_outdated`.
+    pub(super) async fn call_checked<T>(
+        &self,
+        key: &str,
+        call: impl FnOnce(Reply<T>) -> M::Call,
+        may_be_outdated: impl FnOnce(&T) -> bool,
+    ) -> Result<T, CoordinatorError> {
+        let handle = self.handle(self.partition_of(key)?)?;
+        let response = handle.call(call).await?;
+        if may_be_outdated(&response)
+            && !self.broker.confirm_leadership(handle.view.group, handle.epoch).await
+        {
+            return Err(CoordinatorError::NotCoordinator);
+        }
+        Ok(response)
+    }
+
+    /// Calls the coordinator of a partition, which has this Raft group.
+    pub(super) async fn call_partition<T>(
+        &self,
+        partition: usize,
+        group: GroupId,
+        call: impl FnOnce(Reply<T>) -> M::Call,
+    ) -> Result<T, CoordinatorError> {
+        let handle = Some(self.handle(partition)?).filter(|handle| handle.view.group == group);
+        handle.ok_or(CoordinatorError::NotCoordinator)?.call(call).await
     }
 
     fn handle(&self, partition: usize) -> Result<Handle<M::Call>, CoordinatorError> {
@@ -188,8 +222,7 @@ impl<M: StateMachine> Coordinators<M> {
 
     /// The partitions of the topic that this node leads: number, view and epoch.
     fn led(&self) -> BTreeMap<usize, (Arc<PartitionView>, i32)> {
-        let image = self.broker.image();
-        let Some(topic) = image.topic_named(self.topic) else { return BTreeMap::new() };
+        let Some(topic) = self.topic_image() else { return BTreeMap::new() };
         let led = topic.partitions.iter().enumerate().filter_map(|(number, partition)| {
             let view = self.broker.partition(partition.group)?;
             let leadership = view.leadership();
@@ -226,9 +259,11 @@ impl<M: StateMachine> Coordinators<M> {
         self.handles.write().insert(partition, handle);
         let log = PartitionLog::new(Arc::clone(&self.broker), view, epoch);
         let topic = self.topic;
-        let new_machine = Arc::clone(&self.new_machine);
+        let (new_machine, deliver) = (Arc::clone(&self.new_machine), Arc::clone(&self.deliver));
         let task = self.broker.env().spawn(async move {
-            let ended = run_until_deposed(&log, &*new_machine, queue, stopped, &stage).await;
+            let new_runtime =
+                |is_first| Runtime::new(log.clone(), new_machine(epoch), Arc::clone(&deliver), is_first);
+            let ended = run_until_deposed(&log, new_runtime, queue, stopped, &stage).await;
             debug!(topic, partition, epoch, ?ended, "coordinator ended");
         });
         Running { leadership, stop, task }
@@ -251,7 +286,8 @@ impl<M: StateMachine> Coordinators<M> {
         // the start and stop of others.
         self.broker.env().spawn(async move {
             for handle in handles {
-                if handle.calls.send(M::topics_deleted(deleted.clone())).await.is_err() {
+                let Some(call) = M::topics_deleted(&deleted) else { return };
+                if handle.calls.send(call).await.is_err() {
                     debug!("a coordinator stopped before it was notified of deleted topics");
                 }
             }
@@ -317,14 +353,14 @@ impl Running {
 /// handover then fails, this node keeps leading and the coordinator starts again.
 async fn run_until_deposed<M: StateMachine>(
     log: &PartitionLog,
-    new_machine: &(dyn Fn() -> M + Send + Sync),
+    new_runtime: impl Fn(bool) -> Runtime<M>,
     mut queue: mpsc::Receiver<M::Call>,
     mut stop: watch::Receiver<bool>,
     stage: &RwLock<Stage>,
 ) -> Ended {
     let mut first = true;
     loop {
-        let runtime = Runtime::new(log.clone(), new_machine(), first);
+        let runtime = new_runtime(first);
         let ended = runtime.run(&mut queue, &mut stop, || *stage.write() = Stage::Serving).await;
         *stage.write() = if ended == Ended::Unreadable { Stage::Unreadable } else { Stage::Loading };
         if ended != Ended::NotLeader || !log.is_led() {

@@ -1,22 +1,23 @@
 //! Runs the coordinator of one partition while this node leads it: replays the log, then takes one call at a
 //! time and appends.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::FuturesOrdered;
+use futures_util::stream::{FuturesOrdered, FuturesUnordered};
 use helix_raft::planted;
 use thiserror::Error;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::log;
-use super::machine::{Effects, LogRecord, Now, ReplayError, StateMachine, Write, WriteError};
+use super::log::{self, Logged};
+use super::machine::{Effects, EffectsOf, LogRecord, Now, ReplayError, StateMachine, Write, WriteError};
 use super::partition_log::PartitionLog;
 use crate::broker::fetch::FetchError;
-use crate::partition::append_request::{AppendError, AppendResult};
+use crate::partition::append_request::{AppendError, AppendResult, Role};
 use crate::partition::batch::ValidBatch;
 use crate::partition::view::PartitionView;
 use crate::watch;
@@ -69,12 +70,20 @@ struct Outcome<T> {
     result: AppendResult,
 }
 
+/// Delivers a message of a state machine, however long that takes. The result is the call that tells it so.
+pub(super) type Deliver<M> =
+    Arc<dyn Fn(<M as StateMachine>::Message) -> BoxFuture<'static, <M as StateMachine>::Call> + Send + Sync>;
+
 pub(super) struct Runtime<M: StateMachine> {
     partition: PartitionLog,
     /// No other coordinator has written in this leadership.
     is_first: bool,
     machine: M,
     in_flight: FuturesOrdered<BoxFuture<'static, Outcome<M::Continuation>>>,
+    deliver: Deliver<M>,
+    sending: FuturesUnordered<BoxFuture<'static, M::Call>>,
+    /// The load has replayed a record of a transaction.
+    has_loaded_pending: bool,
     garbage: Garbage,
     clock: Clock,
 }
@@ -145,13 +154,16 @@ impl Garbage {
 }
 
 impl<M: StateMachine> Runtime<M> {
-    pub(super) fn new(partition: PartitionLog, machine: M, is_first: bool) -> Self {
+    pub(super) fn new(partition: PartitionLog, machine: M, deliver: Deliver<M>, is_first: bool) -> Self {
         let garbage = Garbage { limit_bytes: partition.min_bytes(), ..Garbage::default() };
         Self {
             partition,
             is_first,
             machine,
             in_flight: FuturesOrdered::new(),
+            deliver,
+            sending: FuturesUnordered::new(),
+            has_loaded_pending: false,
             garbage,
             clock: Clock::default(),
         }
@@ -187,6 +199,9 @@ impl<M: StateMachine> Runtime<M> {
                         return ended;
                     }
                 }
+                Some(call) = self.sending.next(), if !busy && !self.sending.is_empty() => {
+                    self.step(|machine, now, effects| machine.handle(call, now, effects));
+                }
                 () = sleep_until_deadline(deadline), if !busy => {
                     self.step(|machine, now, effects| machine.expire(now, effects));
                 }
@@ -207,7 +222,7 @@ impl<M: StateMachine> Runtime<M> {
         Now { instant: self.clock.read(Instant::now()), unix_ms: self.partition.unix_ms() }
     }
 
-    fn step(&mut self, action: impl FnOnce(&mut M, Now, &mut Effects<M::Continuation>)) {
+    fn step(&mut self, action: impl FnOnce(&mut M, Now, &mut EffectsOf<M>)) {
         let mut effects = Effects::new();
         let now = self.now();
         action(&mut self.machine, now, &mut effects);
@@ -222,7 +237,10 @@ impl<M: StateMachine> Runtime<M> {
         let mut offset = self.view().log_start();
         let stamp = self.view().head().progress.stamp;
         while offset < through {
+            let may_miss_marker = self.has_loaded_pending;
             match self.load_next(offset).await {
+                // Compaction has overtaken the load, and removed markers. The load starts again.
+                Ok(_) if may_miss_marker && offset < self.view().head().end => return Err(Ended::NotLeader),
                 Ok(next) => offset = next,
                 Err(LoadError::Replay(error)) => {
                     let group = self.view().group;
@@ -273,34 +291,51 @@ impl<M: StateMachine> Runtime<M> {
         };
         let next = last + 1;
         self.garbage.log_bytes += slice_bytes;
-        for (at, record) in records.into_iter().filter(|(at, _)| *at >= offset) {
-            self.machine.replay(&record).map_err(|reason| ReplayError { offset: at, reason })?;
+        for (at, logged) in records.into_iter().filter(|(at, _)| *at >= offset) {
+            self.has_loaded_pending |= matches!(logged, Logged::Pending(..));
+            self.replay(at, &logged)?;
         }
         Ok(next)
     }
 
-    /// Appends the writes that the state machine requested.
-    fn write(&mut self, effects: Effects<M::Continuation>) {
-        let mut waiting = effects.writes;
-        while !waiting.is_empty() {
-            let mut more = Effects::new();
-            for write in waiting {
-                match log::to_batch(&write.records, self.partition.unix_ms()) {
+    fn replay(&mut self, offset: i64, logged: &Logged) -> Result<(), ReplayError> {
+        let replayed = match logged {
+            Logged::Record(record) => self.machine.replay(record),
+            Logged::Pending(producer_id, record) => self.machine.replay_pending(*producer_id, record),
+            Logged::Marker { producer_id, is_commit } => {
+                self.machine.replay_marker(*producer_id, *is_commit);
+                Ok(())
+            }
+        };
+        replayed.map_err(|reason| ReplayError { offset, reason })
+    }
+
+    /// Carries out what the state machine has requested.
+    fn write(&mut self, mut effects: EffectsOf<M>) {
+        while !effects.writes.is_empty() {
+            for write in std::mem::take(&mut effects.writes) {
+                match log::batch_of_write(&write.records, write.role, self.partition.unix_ms()) {
                     Ok(batch) => self.append(batch, Purpose::Write(write)),
                     Err(error) => {
                         debug!(group = %self.view().group, %error, "refused a coordinator's write");
                         let now = self.now();
-                        self.machine.refused(write.continuation, &error, now, &mut more);
+                        self.machine.refused(write.continuation, &error, now, &mut effects);
                     }
                 }
             }
-            waiting = more.writes;
         }
+        self.sending.extend(effects.sends.into_iter().map(&*self.deliver));
     }
 
     fn append(&mut self, batch: ValidBatch, purpose: Purpose<M::Continuation>) {
         let batch_bytes = batch.total_bytes();
-        let appended = self.partition.append(batch);
+        let role = match &purpose {
+            Purpose::Write(write) => write.role,
+            // Without it, there is no coordinator to end transactions.
+            Purpose::Barrier => Role::Ending,
+            Purpose::Snapshot { .. } => Role::Plain,
+        };
+        let appended = self.partition.append(batch, role);
         self.in_flight.push_back(Box::pin(async move {
             Outcome { purpose, batch_bytes: batch_bytes as u64, result: appended.await }
         }));
@@ -342,17 +377,17 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     fn committed(&mut self, write: Write<M::Continuation>, base_offset: i64) -> Result<(), Ended> {
-        let Write { records, continuation } = write;
-        for (offset, record) in (base_offset..).zip(&records) {
-            if let Err(reason) = self.machine.replay(record) {
-                let error = ReplayError { offset, reason };
+        let Write { records, role, continuation } = write;
+        // A marker that came late is not in the log. It would end the producer's next transaction here.
+        let logged = if base_offset < 0 { Vec::new() } else { Logged::of_write(records, role) };
+        for (offset, logged) in (base_offset..).zip(&logged) {
+            if let Err(error) = self.replay(offset, logged) {
                 let group = self.view().group;
                 tracing::error!(%group, %error, "a coordinator cannot decode its own record");
                 return Err(Ended::Unreadable);
             }
         }
-        let now = self.now();
-        self.machine.committed(continuation, now);
+        self.step(|machine, now, effects| machine.committed(continuation, now, effects));
         Ok(())
     }
 

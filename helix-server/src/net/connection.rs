@@ -173,6 +173,7 @@ async fn exchange(
     session: Session,
 ) -> Result<(), ConnectionError> {
     let ConnectionParts { services, security, authentication, log, stop } = parts;
+    let session = Session { connection: services.broker.next_connection(), ..session };
     let pace = Arc::new(ReadingPace::default());
     let patience = Patience::of(&services.broker, Arc::clone(&pace));
     let (responses, queue) = mpsc::channel(MAX_PIPELINED);

@@ -46,10 +46,11 @@ impl DirectClient {
     /// Creates a client for a user at this address, written as in [`Session::host`].
     pub(crate) fn of_user(services: Arc<Services>, user: Principal, host: String, client_id: String) -> Self {
         let listener = services.broker.live_config().started().usual_listener().name.as_str().into();
-        Self::with_session(services, Session { client_id, host, listener, principal: user })
+        Self::with_session(services, Session { client_id, host, listener, principal: user, connection: 0 })
     }
 
     fn with_session(services: Arc<Services>, session: Session) -> Self {
+        let session = Session { connection: services.broker.next_connection(), ..session };
         let (session, throttle) = (Arc::new(session), Arc::new(Throttle::new()));
         Self { services, session, throttle, reading: watch::Sender::new(()) }
     }

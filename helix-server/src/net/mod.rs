@@ -9,6 +9,7 @@ mod handshake;
 pub(crate) mod listener;
 mod login;
 mod measured;
+pub(crate) mod node_request;
 mod throttle;
 mod turn_away;
 pub(crate) mod user_request;

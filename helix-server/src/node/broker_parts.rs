@@ -15,7 +15,7 @@ use crate::broker::user_calls::UserCalls;
 use crate::broker::{Broker, BrokerParts, Budgets};
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
-use crate::coordinator::GroupCoordinators;
+use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
 use crate::node::parts::Parts;
 use crate::node::survey::Surveyor;
@@ -23,23 +23,38 @@ use crate::ops::metrics::{BudgetSample, NodeSample};
 use crate::security::listener::Security;
 use crate::security::quota_meters::QuotaMeters;
 use crate::security::stand_in::SaltSecret;
+use crate::watch;
 
 /// The budget for requests that are still arriving is that for pending requests, divided by this.
 const ARRIVALS_SHARE: usize = 4;
 /// Slow consumers get this fraction of the memory for fetches, so that they never hold up the others.
 const SLOW_FETCH_SHARE: usize = 3;
+/// Transactional producers without a coordinator hold at most this fraction of the memory for produce requests.
+const JOINING_SHARE: usize = 4;
+/// The most requests of other nodes that are answered at a time. Further ones are refused, and repeated.
+const MAX_NODE_REQUESTS: usize = 20_000;
 
 /// The budget for large requests before a login. Ordinary logins are too small to need it.
 const LOGIN_BYTES: usize = 1 << 20;
 
 /// What the node does for clients.
-pub(super) fn services(
-    broker: Arc<Broker>,
-    groups: &Arc<GroupCoordinators>,
-    security: &Security,
-) -> Arc<Services> {
+pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services> {
     let (users, salt_secret) = (Arc::clone(security.users()), salt_secret(&broker.parts.founded));
-    Arc::new(Services { broker, groups: Arc::clone(groups), users, salt_secret })
+    let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker)));
+    let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
+    Arc::new(Services { broker, groups, transactions, users, salt_secret })
+}
+
+/// Runs the coordinators of both kinds until `stop` is true.
+pub(super) fn coordinate(
+    services: &Services,
+    stop: watch::Receiver<bool>,
+) -> impl Future<Output = ()> + use<> {
+    let groups = Arc::clone(&services.groups).follow_leadership(stop.clone());
+    let transactions = Arc::clone(&services.transactions).follow_leadership(stop);
+    async {
+        futures_util::future::join(groups, transactions).await;
+    }
 }
 
 /// The secret for the salts of unknown names. The ids of the founding disks are random, never change, and are
@@ -93,11 +108,14 @@ pub(super) fn gather(
             searches: Budget::new(MAX_SEARCHES),
             inspections: Budget::new(MAX_INSPECTIONS),
             answers: Budget::new(memory.response_bytes),
+            joining_bytes: Budget::new(memory.produce_bytes / JOINING_SHARE),
+            node_requests: Budget::new(MAX_NODE_REQUESTS),
         },
         fetch_sessions: Arc::new(FetchSessions::new(broker.max_incremental_fetch_session_cache_slots)),
         metrics: Arc::clone(&parts.metrics),
         denials: Arc::clone(&parts.denials),
         quota_meters: QuotaMeters::default(),
+        connections: 0.into(),
     }
 }
 

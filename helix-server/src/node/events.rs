@@ -14,7 +14,7 @@ use crate::cluster::leaders::{self, LeaderInfo, LeaderTable};
 use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::founding::{self, FoundingEvent};
 use crate::ids::NodeId;
-use crate::net::user_request;
+use crate::net::{node_request, user_request};
 use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::{UserCallMessage, UserCallPart};
 use crate::peers::control::ControlMessage;
@@ -139,6 +139,10 @@ impl PeerEvents for NodeEvents {
             UserCallPart::Request(request) => {
                 let (env, caller) = (services.broker.env().clone(), calls.begin(from, id));
                 env.spawn(user_request::answer(services, caller, request, body, permit));
+            }
+            UserCallPart::NodeRequest(to) => {
+                let (env, caller) = (services.broker.env().clone(), calls.begin(from, id));
+                env.spawn(node_request::answer(services, caller, to, body));
             }
             UserCallPart::Abandoned => calls.abandon(from, id),
             UserCallPart::Response => calls.handle_response(from, id, Ok(body)),

@@ -41,7 +41,6 @@ use crate::config::{ServerConfig, WriteDurability};
 use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
-use crate::coordinator::GroupCoordinators;
 use crate::durable::vote_writer::VoteWriter;
 use crate::env::{Env, PeerListener};
 use crate::ops::fatal::Fatal;
@@ -314,13 +313,12 @@ async fn serve(
     let broker = Arc::new(Broker {
         parts: broker_parts::gather(parts, &engine, producer_ids, &wal, Arc::clone(&founded)),
     });
-    let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker)));
-    let services = broker_parts::services(broker, &groups, &security);
+    let services = broker_parts::services(broker, &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
     broker_parts::watch_metrics(parts, &services, &engine.cluster);
     joined_cluster(parts, &console, &engine, &services);
     let (stop_coordinators, coordinators_stop) = watch::channel(false);
-    let coordinators = parts.env.spawn(groups.follow_leadership(coordinators_stop));
+    let coordinators = parts.env.spawn(broker_parts::coordinate(&services, coordinators_stop));
     let registration = Registration::new(parts, &engine);
     let outcome = async {
         tokio::select! {

@@ -97,7 +97,7 @@ impl LevelRaiser {
         let broker = self.live.get();
         let topics: Vec<&str> = image
             .topics()
-            .filter(|topic| !internal_topics::is_internal(&topic.name))
+            .filter(|topic| !internal_topics::is_internal(topic))
             .filter(|topic| TopicConfig::resolve(&topic.configs, &broker).is_compacted())
             .map(|topic| topic.name.as_str())
             .collect();

@@ -8,11 +8,12 @@ use helix_raft::{Index, Term, planted};
 use helix_wal::{Offset, Payload};
 use tokio::time::Instant;
 
-use super::producers::{Decision, ProducerBatch, SentBatch, SequenceClaim, SequenceError};
+use super::producers::{Decision, ProducerBatch, SentBatch, SequenceClaim, SequenceError, reject_gap};
+use super::transactions::{MarkerDecision, Permission};
 use super::{Partition, PendingEntry, slices};
 use crate::entry::{Command, EntryTag};
-use crate::partition::append_request::{Acks, AppendError, AppendReply, AppendRequest, Appended};
-use crate::partition::batch::{BatchHeader, ValidBatch};
+use crate::partition::append_request::{Acks, AppendError, AppendReply, AppendRequest, Appended, Role};
+use crate::partition::batch::{BatchHeader, Marker, ValidBatch};
 use crate::partition::view::PendingBytes;
 
 /// The reply for a batch whose entry has been proposed.
@@ -73,7 +74,7 @@ impl Partition {
             batches: 0,
         };
         for request in requests {
-            match self.refusal(request.acks) {
+            match self.refusal(&request) {
                 Some(error) => self.refuse(request, error, now),
                 None => self.decide(request, &mut entry, now),
             }
@@ -93,6 +94,14 @@ impl Partition {
         }
     }
 
+    /// The same for all but those that end transactions.
+    pub(crate) fn refuse_uncritical(&mut self, error: &AppendError, now: Instant) {
+        let size_of = |request: &AppendRequest| request.batch.total_bytes();
+        for request in self.batcher.take_if(|request| !request.role.is_critical(), size_of) {
+            self.refuse(request, error.clone(), now);
+        }
+    }
+
     /// Refuses a batch that its producer will send again.
     fn refuse(&self, request: AppendRequest, error: AppendError, now: Instant) {
         if let Some(batch) = SentBatch::of(request.batch.header()) {
@@ -102,11 +111,11 @@ impl Partition {
     }
 
     /// As in Kafka, only `acks=all` requires a minimum of in-sync replicas.
-    fn refusal(&self, acks: Acks) -> Option<AppendError> {
+    fn refusal(&self, request: &AppendRequest) -> Option<AppendError> {
         if self.serving.is_none() {
             return Some(AppendError::NotLeader);
         }
-        if acks != Acks::All {
+        if request.acks != Acks::All || request.role.is_critical() {
             return None;
         }
         let (in_sync, required) = (self.view.in_sync(), self.view.config().min_insync_replicas);
@@ -125,10 +134,52 @@ impl Partition {
             self.refuse(request, AppendError::Overloaded, now);
             return;
         }
-        let Some(batch) = SentBatch::of(&header) else {
-            self.append(request, &header, entry);
-            return;
+        match request.role {
+            Role::Marker(marker) => self.decide_marker(request, marker, entry),
+            _ if header.has_producer_id() => self.decide_of_producer(request, &header, entry, now),
+            _ => self.append(request, &header, entry),
+        }
+    }
+
+    fn decide_of_producer(
+        &mut self,
+        request: AppendRequest,
+        header: &BatchHeader,
+        entry: &mut EntryBuilder,
+        now: Instant,
+    ) {
+        let permission = match request.role {
+            Role::Permitted(permission) if permission.producer == header.producer() => Some(permission),
+            _ => None,
         };
+        match self.check_sequence(header, permission, now) {
+            Decision::Append => {
+                let checked = self.view.transactions().check(header, permission);
+                match checked {
+                    Ok(()) => self.append_of_producer(request, header, entry),
+                    Err(refusal) => self.refuse(request, refusal.into(), now),
+                }
+            }
+            Decision::DuplicateCommitted { base_offset, timestamp_ms } => {
+                request.reply.send(Ok(self.appended(header, base_offset, timestamp_ms)));
+            }
+            Decision::DuplicatePending { index, base_offset, timestamp_ms } => {
+                let appended = self.appended(header, base_offset, timestamp_ms);
+                self.respond_with_entry(index, pending_reply(request, appended), entry);
+            }
+            Decision::Reject(error @ SequenceError::AfterRejection) => {
+                self.refuse(request, AppendError::Sequence(error), now);
+            }
+            Decision::Reject(error) => request.reply.send(Err(AppendError::Sequence(error))),
+        }
+    }
+
+    fn check_sequence(&self, header: &BatchHeader, permission: Option<Permission>, now: Instant) -> Decision {
+        let transactions = self.view.transactions();
+        if transactions.is_fenced(header.producer()) {
+            return Decision::Reject(SequenceError::InvalidProducerEpoch);
+        }
+        let Some(batch) = SentBatch::of(header) else { return Decision::Append };
         let claim = SequenceClaim {
             producer_id: header.producer_id,
             epoch: header.producer_epoch,
@@ -136,32 +187,51 @@ impl Partition {
             record_count: header.record_count,
             after_rejection: self.view.refusals().blocks(&batch, now),
         };
-        match self.producers.decide(&claim) {
-            Decision::Append => {
-                self.view.refusals().clear(batch.producer_id);
-                if let Some(batch) = ProducerBatch::from_header(&header, entry.next_offset) {
-                    self.producers.append_pending(entry.index.0, batch);
-                }
-                self.append(request, &header, entry);
-            }
-            Decision::DuplicateCommitted { base_offset, timestamp_ms } => {
-                request.reply.send(Ok(self.appended(&header, base_offset, timestamp_ms)));
-            }
-            Decision::DuplicatePending { index, base_offset, timestamp_ms } => {
-                let appended = self.appended(&header, base_offset, timestamp_ms);
-                let reply = pending_reply(request, appended);
-                if index == entry.index.0 {
-                    entry.waiting.push(reply);
-                } else if let Some(pending) = self.pending.iter_mut().find(|p| p.index.0 == index) {
-                    pending.waiting.push(reply);
-                }
-                // Otherwise the entry belongs to another leadership. Dropping the reply says so.
-            }
-            Decision::Reject(error @ SequenceError::AfterRejection) => {
-                self.refuse(request, AppendError::Sequence(error), now);
-            }
-            Decision::Reject(error) => request.reply.send(Err(AppendError::Sequence(error))),
+        // Other unknown producers may begin anywhere. These would commit without their first batch.
+        let starts_at_zero =
+            permission.is_some_and(|it| it.starts_at_zero || transactions.has_marker(it.producer.id));
+        if starts_at_zero && claim.first_sequence != 0 && !self.producers.has_batches(claim.producer_id) {
+            return reject_gap(&claim);
         }
+        self.producers.decide(&claim)
+    }
+
+    fn append_of_producer(&mut self, request: AppendRequest, header: &BatchHeader, entry: &mut EntryBuilder) {
+        if let Some(batch) = ProducerBatch::from_header(header, entry.next_offset) {
+            self.view.refusals().clear(batch.producer_id);
+            self.producers.append_pending(entry.index.0, batch);
+        }
+        if header.is_transactional() {
+            let (offset, entry_offset) = (entry.next_offset, entry.base_offset);
+            self.view.transactions().append_records(entry.index.0, header.producer(), offset, entry_offset);
+        }
+        self.append(request, header, entry);
+    }
+
+    fn decide_marker(&mut self, request: AppendRequest, marker: Marker, entry: &mut EntryBuilder) {
+        let header = *request.batch.header();
+        let decision = self.view.transactions().append_marker(entry.index.0, marker, entry.next_offset);
+        let skipped = self.appended(&header, -1, -1);
+        match decision {
+            MarkerDecision::Append(marker) => {
+                let batch = marker.batch(header.max_timestamp_ms);
+                self.append(AppendRequest { batch, ..request }, &header, entry);
+            }
+            MarkerDecision::Skip(Some(index)) => {
+                self.respond_with_entry(index, pending_reply(request, skipped), entry);
+            }
+            MarkerDecision::Skip(None) => request.reply.send(Ok(skipped)),
+        }
+    }
+
+    /// Responds once the entry at `index` is committed.
+    fn respond_with_entry(&mut self, index: u64, reply: PendingReply, entry: &mut EntryBuilder) {
+        if index == entry.index.0 {
+            entry.waiting.push(reply);
+        } else if let Some(pending) = self.pending.iter_mut().find(|p| p.index.0 == index) {
+            pending.waiting.push(reply);
+        }
+        // Otherwise the entry belongs to another leadership. Dropping the reply says so.
     }
 
     fn append(&self, request: AppendRequest, header: &BatchHeader, entry: &mut EntryBuilder) {

@@ -9,8 +9,9 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 
 use crate::budget::Permit;
-use crate::partition::batch::{BatchError, ValidBatch};
+use crate::partition::batch::{BatchError, Marker, ValidBatch};
 use crate::partition::producers::SequenceError;
+use crate::partition::transactions::{Permission, TransactionRefusal};
 use crate::partition::view::PendingBytes;
 
 /// When an append gets its response.
@@ -24,6 +25,27 @@ pub enum Acks {
     All,
 }
 
+/// What a batch is to transactions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Role {
+    /// It belongs to none, or continues one that is open in the partition.
+    #[default]
+    Plain,
+    /// It may be the first of its transaction in the partition.
+    Permitted(Permission),
+    /// A coordinator's record that leads to the end of a transaction.
+    Ending,
+    /// It is this marker.
+    Marker(Marker),
+}
+
+impl Role {
+    /// Consumers wait for such batches. So they may use the disk's reserve, and ignore `min.insync.replicas`.
+    pub(crate) const fn is_critical(&self) -> bool {
+        matches!(self, Self::Ending | Self::Marker(_))
+    }
+}
+
 /// A record batch for the shard of its partition.
 #[derive(Debug)]
 pub struct AppendRequest {
@@ -31,6 +53,8 @@ pub struct AppendRequest {
     pub group: GroupId,
     /// The validated batch.
     pub batch: ValidBatch,
+    /// What it is to transactions.
+    pub role: Role,
     /// When to respond.
     pub acks: Acks,
     /// If set, the batch is refused unless this leader epoch is current.
@@ -47,7 +71,7 @@ pub type AppendResult = Result<Appended, AppendError>;
 /// A successful append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
-    /// The offset of the first record.
+    /// The offset of the first record; -1 for a marker that was not needed.
     pub base_offset: i64,
     /// The broker time set on the records, or -1 if they keep the producer's.
     pub log_append_time_ms: i64,
@@ -99,6 +123,15 @@ pub enum AppendError {
     /// Transactions are not supported.
     #[error("transactional batches are not supported by this version")]
     TransactionsUnsupported,
+    /// The batch does not fit the transactions of its producer.
+    #[error(transparent)]
+    Transaction(#[from] TransactionRefusal),
+    /// A transaction must not commit with a batch that can still be lost.
+    #[error("a transactional producer needs acks=all")]
+    TransactionNeedsAllAcks,
+    /// The request has no transactional id, or the client has no right to it.
+    #[error("a transactional batch needs a transactional id with the right to write")]
+    TransactionNotAuthorized,
     /// The client has no right to write to the topic.
     #[error("Authorization failed.")]
     NotAuthorized,

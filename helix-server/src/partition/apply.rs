@@ -8,7 +8,7 @@ use super::producers::ProducerBatch;
 use super::view::TailEntry;
 use super::{Partition, retention, slices};
 use crate::entry::{Command, EntryTag};
-use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
+use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader, Marker};
 
 /// What the shard must do after an entry has been applied.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,9 @@ impl Partition {
             EntryTag::Data => applied.tail_bytes = self.apply_data(index, term, command, now_ms),
             EntryTag::LogStart => applied.new_log_start = self.apply_log_start(command),
             EntryTag::ProducerExpiry => {
-                self.producers.remove(index.0, &retention::decode_expiry(&command.payload.to_bytes()));
+                let expired = retention::decode_expiry(&command.payload.to_bytes());
+                self.producers.remove(index.0, &expired);
+                self.view.transactions().remove(&expired);
             }
             EntryTag::Compactable => {
                 let compactable = Compactable::decode(&command.payload.to_bytes());
@@ -64,11 +66,15 @@ impl Partition {
     }
 
     fn apply_data(&mut self, index: Index, term: Term, command: &Command, now_ms: i64) -> usize {
-        let batches: Vec<ProducerBatch> = slices::headers::<BATCH_HEADER_BYTES>(&command.payload)
-            .filter_map(|bytes| BatchHeader::parse(&bytes).ok())
+        let mut has_transactions = false;
+        let batches: Vec<ProducerBatch> = headers(command)
+            .inspect(|header| has_transactions |= header.is_transactional())
             .filter_map(|header| ProducerBatch::from_header(&header, header.base_offset))
             .collect();
         self.producers.commit(index.0, &batches, now_ms);
+        if has_transactions {
+            self.apply_transactions(index, command, now_ms);
+        }
         let base_offset = command.base_offset.0 as i64;
         self.record_epoch(term, base_offset);
         let tail = TailEntry {
@@ -79,6 +85,21 @@ impl Partition {
         let bytes = tail.memory_bytes();
         self.view.commit(tail);
         bytes
+    }
+
+    fn apply_transactions(&self, index: Index, command: &Command, now_ms: i64) {
+        let (mut transactions, mut markers) =
+            (self.view.transactions(), slices::control_batches(&command.payload));
+        for header in headers(command).filter(BatchHeader::is_transactional) {
+            if !header.is_control() {
+                transactions.commit_records(&header, command.base_offset.0 as i64, now_ms);
+            } else if let Some(marker) = markers.next().as_ref().and_then(Marker::decode) {
+                transactions.commit_marker(&marker, header.base_offset, now_ms);
+            } else {
+                error!(group = %self.view.group, %index, "cannot decode a marker: its transaction stays open");
+            }
+            transactions.forget_pending(header.producer_id, index.0);
+        }
     }
 
     fn record_epoch(&mut self, term: Term, offset: i64) {
@@ -96,6 +117,12 @@ impl Partition {
         self.epochs.truncate_from_start(log_start);
         self.view.set_epochs(self.epochs.clone());
         self.view.set_log_start(log_start);
+        self.view.transactions().forget_below(log_start);
         Some(log_start)
     }
+}
+
+fn headers(command: &Command) -> impl Iterator<Item = BatchHeader> {
+    slices::headers::<BATCH_HEADER_BYTES>(&command.payload)
+        .filter_map(|bytes| BatchHeader::parse(&bytes).ok())
 }

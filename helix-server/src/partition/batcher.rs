@@ -83,6 +83,14 @@ impl<T> Batcher<T> {
         std::mem::take(&mut self.waiting)
     }
 
+    /// Takes the gathered requests that `is_taken` selects.
+    pub(crate) fn take_if(&mut self, is_taken: impl Fn(&T) -> bool, size_of: impl Fn(&T) -> usize) -> Vec<T> {
+        let taken = self.waiting.extract_if(.., |item| is_taken(item)).collect();
+        self.bytes = self.waiting.iter().map(size_of).sum();
+        self.oldest = self.oldest.filter(|_| !self.waiting.is_empty());
+        taken
+    }
+
     /// The number of gathered requests.
     pub fn len(&self) -> usize {
         self.waiting.len()

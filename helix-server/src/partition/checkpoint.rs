@@ -8,6 +8,7 @@ use super::Partition;
 use super::compactable::Compactable;
 use super::epochs::{EpochCache, EpochCodecError};
 use super::producers::{ProducerCodecError, ProducerTable};
+use super::transactions::{TransactionTable, Transactions};
 use crate::versioned::{self, VersionedError};
 
 /// The decoded state as of `applied`.
@@ -25,10 +26,15 @@ pub struct PartitionCheckpoint {
     pub epochs: EpochCache,
     /// The leader's last permission to compact.
     pub compactable: Option<Compactable>,
+    /// The open, ended and aborted transactions.
+    pub transactions: TransactionTable,
 }
 
 /// The version of the stored form that a [`Compactable`] follows. Other partitions keep version 1.
 const COMPACTED: u8 = 2;
+/// The version that an optional [`Compactable`] and the transactions follow. The state decides, not the feature
+/// level: a follower may apply a transaction before it learns of the level.
+const WITH_TRANSACTIONS: u8 = 3;
 
 /// The stored form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,6 +73,7 @@ impl PartitionCheckpoint {
             producers: self.producers.as_of(index.0, next_offset),
             epochs: self.epochs.as_of(leader_epoch, next_offset),
             compactable: self.compactable.map(|compactable| compactable.up_to(next_offset)),
+            transactions: self.transactions.for_log_from(next_offset),
         }
     }
 
@@ -86,6 +93,9 @@ impl PartitionCheckpoint {
         };
         let encoded = versioned::encode(&stored);
         match self.compactable {
+            _ if !self.transactions.is_empty() => {
+                versioned::extend(&encoded, WITH_TRANSACTIONS, &(self.compactable, &self.transactions))
+            }
             Some(compactable) => versioned::extend(&encoded, COMPACTED, &compactable),
             None => encoded,
         }
@@ -96,8 +106,14 @@ impl PartitionCheckpoint {
     /// # Errors
     /// If [`Self::encode`] cannot have written these bytes.
     pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Self, CheckpointError> {
-        let (stored, compactable): (Stored, _) = versioned::decode_extended(bytes, COMPACTED)?;
+        let (stored, compactable, transactions): (Stored, _, TransactionTable) =
+            match versioned::split(bytes)? {
+                (WITH_TRANSACTIONS, rest) => versioned::decode_rest(rest)?,
+                _ => versioned::decode_extended(bytes, COMPACTED)
+                    .map(|(it, more)| (it, more, Default::default()))?,
+            };
         Ok(Self {
+            transactions: transactions.restored(now_ms),
             compactable,
             applied: stored.applied,
             next_offset: stored.next_offset,
@@ -118,13 +134,21 @@ impl Partition {
             producers: self.producers.table().clone(),
             epochs: self.epochs.clone(),
             compactable: self.view.compactable(),
+            transactions: self.view.transactions().table().clone(),
         }
     }
 
     /// Replaces the whole state: the log now begins after the checkpoint's last entry, which is of `term`.
     pub fn install(&mut self, checkpoint: PartitionCheckpoint, term: Term) {
-        let PartitionCheckpoint { applied, next_offset, log_start, producers, epochs, compactable } =
-            checkpoint;
+        let PartitionCheckpoint {
+            applied,
+            next_offset,
+            log_start,
+            producers,
+            epochs,
+            compactable,
+            transactions,
+        } = checkpoint;
         self.stop_serving(term);
         self.producers = super::Producers::new(producers);
         self.epochs = epochs;
@@ -132,6 +156,7 @@ impl Partition {
         self.view.set_epochs(self.epochs.clone());
         self.view.set_compactable(compactable);
         self.view.reset(log_start, next_offset);
+        *self.view.transactions() = Transactions::new(transactions, next_offset);
         self.view.set_log_end(next_offset);
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod reader;
 pub mod retention;
 pub mod slices;
 pub mod table;
+pub mod transactions;
 pub mod view;
 
 use std::collections::VecDeque;
@@ -34,6 +35,7 @@ use self::checkpoint::PartitionCheckpoint;
 use self::epochs::{EpochCache, EpochNumbering};
 use self::producers::{ProducerBatch, Producers};
 use self::retention::PendingLogStart;
+use self::transactions::Transactions;
 use self::view::{Leadership, PartitionView};
 use crate::config::topic::TopicConfig;
 use crate::partition::append_request::{AppendError, AppendRequest};
@@ -80,6 +82,7 @@ impl Partition {
             checkpoint.epochs.clone(),
         ));
         view.set_compactable(checkpoint.compactable);
+        *view.transactions() = Transactions::new(checkpoint.transactions, 0);
         Self {
             view,
             producers: Producers::new(checkpoint.producers),
@@ -143,6 +146,7 @@ impl Partition {
         self.view.set_leadership(Leadership { epoch: self.numbering.epoch_of(term), serving: false });
         self.serving = None;
         self.producers.drop_overlay();
+        self.view.transactions().drop_overlay();
         // Dropping a reply without a result tells the client that another replica leads.
         self.pending.clear();
         self.pending_log_starts.clear();

@@ -40,7 +40,7 @@ pub struct ProducerBatch {
 impl ProducerBatch {
     /// The batch of this header, stored at `base_offset`; `None` if no idempotent producer wrote it.
     pub fn from_header(header: &BatchHeader, base_offset: i64) -> Option<Self> {
-        header.has_producer_id().then(|| Self {
+        header.has_sequence().then(|| Self {
             producer_id: header.producer_id,
             epoch: header.producer_epoch,
             first_sequence: header.base_sequence,
@@ -206,6 +206,12 @@ impl Producers {
         })
     }
 
+    /// Whether a batch of the producer is known, committed or not.
+    pub(super) fn has_batches(&self, producer_id: i64) -> bool {
+        self.overlay.contains_key(&producer_id)
+            || self.table.get(producer_id).is_some_and(|state| state.last_batch().is_some())
+    }
+
     /// Adds a batch that the leader has just appended in the entry at `index`. Indexes never decrease.
     pub fn append_pending(&mut self, index: u64, batch: ProducerBatch) {
         self.overlay.entry(batch.producer_id).or_default().push_back(PendingBatch { index, batch });
@@ -263,7 +269,7 @@ fn accept_any_sequence(claim: &SequenceClaim) -> Decision {
     if claim.after_rejection { reject_gap(claim) } else { Decision::Append }
 }
 
-fn reject_gap(claim: &SequenceClaim) -> Decision {
+pub(super) fn reject_gap(claim: &SequenceClaim) -> Decision {
     Decision::Reject(if claim.after_rejection {
         SequenceError::AfterRejection
     } else {

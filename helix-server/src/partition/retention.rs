@@ -62,7 +62,11 @@ impl Partition {
 
     /// An entry that removes producers that have been idle for too long, if there are any.
     pub fn expiry_command(&self, now_ms: i64, limit_ms: i64, next_offset: Offset) -> Option<Command> {
-        let expired = self.producers.expired(now_ms, limit_ms);
+        let transactions = self.view.transactions();
+        let mut expired = self.producers.expired(now_ms, limit_ms);
+        // Those that have only committed offsets, or only got markers.
+        expired.extend(transactions.producers().keys().filter(|id| !self.producers.has_batches(**id)));
+        expired.retain(|id| transactions.may_expire(*id, now_ms));
         if expired.is_empty() {
             return None;
         }

@@ -6,6 +6,8 @@
 use bytes::Bytes;
 use helix_wal::Payload;
 
+use super::batch::{BATCH_HEADER_BYTES, BatchHeader};
+
 /// Bytes of a record batch that its length field does not count: base offset and the length itself.
 const LENGTH_PREFIX_BYTES: usize = 12;
 /// The end of the last offset delta within a batch.
@@ -30,6 +32,24 @@ impl Slice {
     #[must_use]
     pub fn gathered(self) -> Self {
         Self { chunks: gather(&self.chunks), ..self }
+    }
+
+    /// The headers of the batches.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        let mut cursor = ChunkCursor::new(&self.chunks);
+        std::iter::from_fn(move || cursor.skip_batch())
+    }
+
+    /// Without the batches from `end` on.
+    pub(crate) fn before(self, end: i64) -> Self {
+        let kept = self.headers().take_while(|header| header.base_offset < end);
+        let bytes = kept.map(|header| header.total_bytes()).sum();
+        if bytes == self.bytes {
+            return self;
+        }
+        let mut chunks = Vec::new();
+        ChunkCursor::new(&self.chunks).take(bytes, &mut chunks);
+        Self { chunks, bytes, cut: false }
     }
 
     /// The bytes as one chunk; copies only if there is more than one.
@@ -101,6 +121,21 @@ pub fn batches(payload: &Payload) -> impl Iterator<Item = Bytes> {
     })
 }
 
+/// The control batches of a payload. Copies no others.
+pub(crate) fn control_batches(payload: &Payload) -> impl Iterator<Item = Bytes> {
+    let mut cursor = ChunkCursor::new(payload.chunks());
+    std::iter::from_fn(move || {
+        loop {
+            let mut start = cursor.clone();
+            if let Some(header) = Some(cursor.skip_batch()?).filter(BatchHeader::is_control) {
+                let mut chunks = Vec::with_capacity(2);
+                start.take(header.total_bytes(), &mut chunks);
+                return Some(Bytes::from(chunks.concat()));
+            }
+        }
+    })
+}
+
 /// The first `N` bytes of every batch of a payload.
 pub fn headers<const N: usize>(payload: &Payload) -> impl Iterator<Item = [u8; N]> {
     let mut cursor = ChunkCursor::new(payload.chunks());
@@ -120,6 +155,7 @@ struct BatchPeek {
 }
 
 /// A position in a chain of chunks.
+#[derive(Clone)]
 struct ChunkCursor<'a> {
     chunks: &'a [Bytes],
     at: usize,
@@ -162,6 +198,12 @@ impl<'a> ChunkCursor<'a> {
             last_offset: base_offset + i64::from(last_offset_delta),
             bytes,
         })
+    }
+
+    fn skip_batch(&mut self) -> Option<BatchHeader> {
+        let header = BatchHeader::parse(&self.peek::<BATCH_HEADER_BYTES>()?).ok()?;
+        self.skip(self.peek_batch()?.bytes);
+        Some(header)
     }
 
     fn skip(&mut self, mut bytes: usize) {

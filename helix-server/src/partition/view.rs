@@ -18,6 +18,7 @@ use super::epochs::EpochCache;
 use super::head::Head;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
+use super::transactions::Transactions;
 use crate::config::topic::TopicConfig;
 use crate::entry::PAYLOAD_OVERHEAD_BYTES;
 use crate::ops::metrics::Traffic;
@@ -75,6 +76,7 @@ pub struct PartitionView {
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
+    transactions: Mutex<Transactions>,
     traffic: TrafficCounters,
     waiters: Waiters,
     pending_waiters: Waiters,
@@ -126,6 +128,7 @@ impl PartitionView {
             compaction_status: Mutex::default(),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
+            transactions: Mutex::default(),
             traffic: TrafficCounters::default(),
             waiters: Waiters::default(),
             pending_waiters: Waiters::default(),
@@ -140,6 +143,27 @@ impl PartitionView {
     /// The offset after the last committed record.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
+    }
+
+    /// The offset below which every transaction has ended.
+    pub fn last_stable(&self) -> i64 {
+        // In this order: the shard changes the transactions before it moves the high watermark.
+        let high_watermark = self.high_watermark();
+        let first_unstable = self.transactions().first_unstable();
+        first_unstable.map_or(high_watermark, |offset| offset.max(self.log_start()).min(high_watermark))
+    }
+
+    /// The last beginning of an entry at or below the last stable offset. A head must end there at the latest.
+    pub(crate) fn stable_end(&self) -> i64 {
+        let high_watermark = self.high_watermark();
+        let first_unstable = self.transactions().first_unstable_entry();
+        let end = first_unstable.filter(|_| !planted("compacts-beyond-stable"));
+        end.map_or(high_watermark, |end| end.min(high_watermark))
+    }
+
+    /// The transactions. Only the shard changes them. Hold the lock only briefly.
+    pub(crate) fn transactions(&self) -> MutexGuard<'_, Transactions> {
+        self.transactions.lock()
     }
 
     /// The index of the last applied entry.

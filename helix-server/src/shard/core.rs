@@ -407,9 +407,12 @@ impl Shard {
         // nothing.
         let config = self.context.config.get();
         let max_bytes = config.batch_max_bytes + config.message_max_bytes;
-        if self.context.wal.check_space(max_bytes as u64, SpaceClass::Normal).is_err() {
-            partition.refuse_gathered(&AppendError::DiskFull, now);
-            return;
+        let lacks_space = |class| self.context.wal.check_space(max_bytes as u64, class).is_err();
+        if lacks_space(SpaceClass::Normal) {
+            partition.refuse_uncritical(&AppendError::DiskFull, now);
+            if partition.gathered() == 0 || lacks_space(SpaceClass::Critical) {
+                return partition.refuse_gathered(&AppendError::DiskFull, now);
+            }
         }
         let Some(term) = partition.serving_term() else {
             partition.refuse_gathered(&AppendError::NotLeader, now);

@@ -125,6 +125,10 @@ impl Shard {
     ) {
         self.context.env.show(group, &Event::LogStartMoved { index });
         self.raft.log_start_moved(group, index, term);
+        let replica = self.replicas.get(group).filter(|replica| replica.starts_after == index);
+        if let Some((replica, view)) = replica.zip(self.context.partitions.get(group)) {
+            view.transactions().forget_below(replica.start_offset.0 as i64);
+        }
         self.delete_obsolete(group, obsolete);
     }
 }

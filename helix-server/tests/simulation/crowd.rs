@@ -10,9 +10,10 @@ use crate::clients::keyed::Keyed;
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::member::Member;
 use crate::clients::offsets::Offsets;
+use crate::clients::outputs::{Outputs, TOPICS};
 use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
-use crate::clients::{access, admin, newcomers};
+use crate::clients::{access, admin, newcomers, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 
 /// The first lane number of topics that are created and deleted meanwhile.
@@ -78,6 +79,19 @@ impl Clients {
         reading.spawn(keyed.clone().read());
         reading.spawn(keyed.clone().read());
         tasks.spawn(keyed.write(stop.subscribe()));
+        let outputs = Outputs::new(nodes.clone(), Arc::clone(ledger));
+        for (number, raises_epoch) in (0..).zip(&plan.transactors) {
+            tasks.spawn(transactor::run(
+                nodes.clone(),
+                Arc::clone(&outputs),
+                number,
+                *raises_epoch,
+                stop.subscribe(),
+            ));
+        }
+        for topic in TOPICS.into_iter().filter(|_| !plan.transactors.is_empty()) {
+            reading.spawn(Arc::clone(&outputs).read(topic, plan.nodes));
+        }
         let mut clients = Self { tasks, stop, readers, _reading: reading };
         clients.start_others(nodes, plan, ledger);
         clients

@@ -109,6 +109,8 @@ pub(crate) struct Plan {
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
+    /// For each transactor, whether it follows KIP-890. Without any, the nodes have the released feature level.
+    pub(crate) transactors: Vec<bool>,
     /// The length of the schedule.
     pub(crate) steps: u64,
     pub(crate) random: SmallRng,
@@ -138,6 +140,7 @@ impl Plan {
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         Self {
+            transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
             nodes,
             synced,
             harsh,
@@ -180,6 +183,11 @@ impl Plan {
 
 fn consumer_groups(random: &mut SmallRng) -> Vec<usize> {
     (0..random.random_range(1..=2)).map(|_| random.random_range(1..=4)).collect()
+}
+
+fn transactors(seed: u64) -> Vec<bool> {
+    let mut random = SmallRng::seed_from_u64(!seed);
+    (0..random.random_range(0..=2)).map(|_| random.random()).collect()
 }
 
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {

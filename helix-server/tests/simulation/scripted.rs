@@ -30,6 +30,7 @@ pub(crate) async fn calm_cluster(seed: u64) -> World {
         nodes: 3,
         conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
         releases: None,
+        transactors: Vec::new(),
         few_replicas: None,
         retention_bytes: None,
         leader_return_delay_ms: None,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::clients::call::Nodes;
 use crate::clients::ledger::Ledger;
-use crate::clients::{access, admin, keyed};
+use crate::clients::{access, admin, keyed, outputs};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
@@ -128,7 +128,7 @@ impl World {
     /// Whether every node knows that the cluster has been raised to the newest feature level.
     fn is_raised(&self) -> Result<(), String> {
         let nodes = self.nodes.services();
-        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() == Level::NEWEST);
+        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::NEWEST);
         match raised.count() {
             count if count == self.machines.len() => Ok(()),
             count => Err(format!("the feature level is raised on {count} nodes")),
@@ -216,6 +216,10 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = newest.get(place).copied().map_or_else(Default::default, SupportedLevels::up_to);
+            if !plan.transactors.is_empty() {
+                (config.levels, config.transactions.partitions) =
+                    (SupportedLevels::up_to(Level::SEVENTH), GROUPS_PARTITIONS);
+            }
             plan.compaction.configure(&mut config);
             *config
         }
@@ -273,6 +277,9 @@ async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String
             admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
         }
         keyed::create(&world.nodes, ledger, plan.compaction).await;
+        if !plan.transactors.is_empty() {
+            outputs::create(&world.nodes, ledger).await;
+        }
         if plan.extras.acls {
             admin::create(&world.nodes, ledger, access::CLOSED, 1, 3).await;
             access::create_acls(&world.nodes, TOPIC, plan.nodes).await;

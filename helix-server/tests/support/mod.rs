@@ -13,3 +13,5 @@ pub(crate) mod records;
 pub(crate) mod requests;
 pub(crate) mod group_requests;
 pub(crate) mod security_requests;
+pub(crate) mod transaction_requests;
+pub(crate) mod transactional;

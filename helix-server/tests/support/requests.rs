@@ -2,7 +2,7 @@
 //! elements in every array, a value in every field, and unknown tagged fields.
 
 use bytes::{Bytes, BytesMut};
-use helix_server::api::table::{SERVED, check, with_valid_texts};
+use helix_server::api::table::{SERVED, TRANSACTIONAL, check, with_valid_texts};
 use helix_server::wire::frame::head_version;
 use helix_server::wire::guard::GuardLimits;
 use kafka_protocol::messages::create_partitions_request::{
@@ -23,18 +23,20 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterConfigsRequest, AlterUserScramCredentialsRequest, ApiKey,
-    ApiVersionsRequest, BrokerId, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
-    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
-    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, FetchRequest,
-    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
-    JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
-    ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, ProducerId,
-    RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest, TopicName,
-    TransactionalId, UpdateFeaturesRequest, alter_configs_request, describe_producers_request,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest, AlterConfigsRequest,
+    AlterUserScramCredentialsRequest, ApiKey, ApiVersionsRequest, BrokerId, CreateAclsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
+    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest,
+    FetchRequest, FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
+    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
+    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, ProducerId, RequestHeader, SaslAuthenticateRequest,
+    SaslHandshakeRequest, SyncGroupRequest, TopicName, TransactionalId, TxnOffsetCommitRequest,
+    UpdateFeaturesRequest, WriteTxnMarkersRequest, alter_configs_request, describe_producers_request,
     describe_quorum_request, describe_topic_partitions_request, elect_leaders_request,
     incremental_alter_configs_request, update_features_request,
 };
@@ -42,11 +44,14 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
 
 use super::allocations::counted;
-use super::{group_requests, security_requests};
+use super::{group_requests, security_requests, transaction_requests};
 
 /// All APIs and versions that are served.
 pub(crate) fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {
-    SERVED.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version)))
+    SERVED
+        .iter()
+        .chain(TRANSACTIONAL)
+        .flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version)))
 }
 
 pub(super) fn name(text: &'static str) -> TopicName {
@@ -101,6 +106,7 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Bytes {
         ApiKey::DescribeTopicPartitions => encoded(&describe_topic_partitions(), version),
         _ => group_requests::sample(key, version)
             .or_else(|| security_requests::sample(key, version))
+            .or_else(|| transaction_requests::sample(key, version))
             .expect("not served"),
     }
 }
@@ -546,6 +552,11 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
         ApiKey::ListPartitionReassignments => run::<ListPartitionReassignmentsRequest>(bytes, version),
         ApiKey::DescribeTransactions => run::<DescribeTransactionsRequest>(bytes, version),
         ApiKey::ListTransactions => run::<ListTransactionsRequest>(bytes, version),
+        ApiKey::AddPartitionsToTxn => run::<AddPartitionsToTxnRequest>(bytes, version),
+        ApiKey::AddOffsetsToTxn => run::<AddOffsetsToTxnRequest>(bytes, version),
+        ApiKey::EndTxn => run::<EndTxnRequest>(bytes, version),
+        ApiKey::WriteTxnMarkers => run::<WriteTxnMarkersRequest>(bytes, version),
+        ApiKey::TxnOffsetCommit => run::<TxnOffsetCommitRequest>(bytes, version),
         _ => unreachable!("not served"),
     };
     decoded.then_some(body.len())

@@ -1,14 +1,10 @@
 //! Rights of producers, except those of Produce itself.
 
 use kafka_protocol::ResponseError::{ClusterAuthorizationFailed, TransactionalIdAuthorizationFailed};
-use kafka_protocol::messages::describe_transactions_response::TransactionState;
-use kafka_protocol::messages::{
-    DescribeTransactionsRequest, DescribeTransactionsResponse, InitProducerIdRequest, InitProducerIdResponse,
-    ProducerId,
-};
+use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::super::rights::Rights;
-use super::{Checked, Restricted, take};
+use super::{Checked, Restricted};
 use crate::security::acl::{Operation, ResourceKind};
 
 impl Restricted for InitProducerIdRequest {
@@ -27,22 +23,6 @@ impl Restricted for InitProducerIdRequest {
                 .with_error_code(error.code())
                 .with_producer_id(ProducerId(-1))
                 .with_producer_epoch(-1)
-        })
-    }
-}
-
-impl Restricted for DescribeTransactionsRequest {
-    type Response = DescribeTransactionsResponse;
-
-    fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
-        let denied = take(&mut self.transactional_ids, |id| {
-            rights.may(Operation::Describe, ResourceKind::TransactionalId, id)
-        });
-        Checked::with(denied, |response: &mut Self::Response, denied| {
-            response.transaction_states.extend(denied.into_iter().map(|id| {
-                let denied = TransactionState::default().with_transactional_id(id);
-                denied.with_error_code(TransactionalIdAuthorizationFailed.code())
-            }));
         })
     }
 }

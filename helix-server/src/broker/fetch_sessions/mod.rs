@@ -98,6 +98,8 @@ pub struct RequestedPartition {
 pub struct PartitionSummary {
     /// The high watermark in the response.
     pub high_watermark: i64,
+    /// The last stable offset in the response.
+    pub last_stable: i64,
     /// The log start offset in the response.
     pub log_start: i64,
     /// Whether there are records.

@@ -39,6 +39,7 @@ struct State {
 struct Cached {
     asked: RequestedPartition,
     high_watermark: i64,
+    last_stable: i64,
     log_start: i64,
 }
 
@@ -63,6 +64,7 @@ impl Session {
             state.push(Cached {
                 asked,
                 high_watermark: answered.high_watermark,
+                last_stable: answered.last_stable,
                 log_start: answered.log_start,
             });
         }
@@ -143,7 +145,12 @@ impl State {
             }
             None => {
                 let asked = names.own(asked);
-                self.push(Cached { asked, high_watermark: UNKNOWN, log_start: UNKNOWN });
+                self.push(Cached {
+                    asked,
+                    high_watermark: UNKNOWN,
+                    last_stable: UNKNOWN,
+                    log_start: UNKNOWN,
+                });
             }
         }
     }
@@ -160,9 +167,9 @@ impl State {
     /// Records the response for a partition. Returns whether it differs from the last one.
     fn record(&mut self, key: &PartitionKey, answered: PartitionSummary) -> bool {
         let Some(cached) = self.get_mut(key) else { return false };
-        let moved =
-            (cached.high_watermark, cached.log_start) != (answered.high_watermark, answered.log_start);
-        (cached.high_watermark, cached.log_start) = (answered.high_watermark, answered.log_start);
+        let offsets = (answered.high_watermark, answered.last_stable, answered.log_start);
+        let moved = (cached.high_watermark, cached.last_stable, cached.log_start) != offsets;
+        (cached.high_watermark, cached.last_stable, cached.log_start) = offsets;
         if answered.failed {
             // So that the end of the error counts as a change.
             cached.high_watermark = UNKNOWN;

@@ -6,6 +6,7 @@ use super::*;
 
 const NOTHING: PartitionSummary = PartitionSummary {
     high_watermark: 10,
+    last_stable: 5,
     log_start: 0,
     has_records: false,
     failed: false,
@@ -168,6 +169,8 @@ fn only_changed_partitions_are_in_the_response() {
     let redirected = PartitionSummary { redirected: true, ..NOTHING };
     assert_eq!(bench.fetch(id, 4, &[shorter, higher, redirected]), Ok(vec![2]));
     assert_eq!(bench.fetch(id, 5, &[shorter, higher, redirected]), Ok(vec![2]), "every time");
+    let stable = PartitionSummary { last_stable: 10, ..NOTHING };
+    assert_eq!(bench.fetch(id, 6, &[shorter, higher, stable]), Ok(vec![2]));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffset
 pub(crate) use crate::coordinator::machine::Reply;
 use crate::coordinator::machine::WriteError;
 use crate::partition::append_request::AppendError;
+use crate::partition::batch::Marker;
 
 /// The result for each offset: an error if it was refused.
 pub(crate) type OffsetResults = Vec<(OffsetKey, Option<GroupError>)>;
@@ -27,6 +28,8 @@ pub(crate) enum GroupCall {
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
     Delete(String, Reply<Result<(), GroupError>>),
+    /// Writes a marker. The response says whether the groups have it.
+    EndTransaction(Marker, Reply<bool>),
     /// These topics were deleted. New topics may already have their names.
     TopicsDeleted(Vec<String>),
 }
@@ -43,7 +46,11 @@ impl GroupCall {
             Self::FetchOffsets(request, _) => Some(&request.group),
             Self::DeleteOffsets(request, _) => Some(&request.group),
             Self::Delete(group, _) => Some(group),
-            Self::Describe(..) | Self::List(_) | Self::Survey(_) | Self::TopicsDeleted(_) => None,
+            Self::Describe(..)
+            | Self::List(_)
+            | Self::Survey(_)
+            | Self::EndTransaction(..)
+            | Self::TopicsDeleted(_) => None,
         }
     }
 }
@@ -89,6 +96,8 @@ pub(crate) enum GroupError {
         /// Most protocols per member.
         limit: usize,
     },
+    #[error("the client has opened a newer connection")]
+    OutdatedConnection,
     #[error("too large to store: {0}")]
     TooLarge(String),
     /// Nothing was stored. A retry may succeed.

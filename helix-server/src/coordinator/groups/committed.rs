@@ -7,6 +7,7 @@ use bytes::Bytes;
 use helix_raft::GroupId;
 
 use super::call::{GroupError, OffsetResults, Reply};
+use crate::partition::transactions::Permission;
 
 /// The partition that an offset belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +59,16 @@ pub(crate) struct CommitOffsets {
     /// How long to keep the offsets, if the client has set this.
     pub(crate) retention_ms: Option<i64>,
     pub(crate) offsets: Vec<NewOffset>,
+    /// Set for TxnOffsetCommit.
+    pub(crate) transaction: Option<InTransaction>,
+}
+
+/// The transaction to which a commit belongs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct InTransaction {
+    pub(crate) permission: Permission,
+    /// The client's connection, unless epochs tell a late request from a new one.
+    pub(crate) connection: Option<u64>,
 }
 
 /// OffsetFetch.
@@ -67,10 +78,27 @@ pub(crate) struct FetchOffsets {
     /// Partitions by topic, without duplicates: a committed offset may be a thousand times as large as a
     /// partition in the request. `None` requests all offsets of the group.
     pub(crate) partitions: Option<BTreeMap<Arc<str>, BTreeSet<i32>>>,
+    /// The client waits for offsets that a transaction is about to change.
+    pub(crate) requires_stable: bool,
 }
 
-/// The response to [`FetchOffsets`]: partitions by topic, sorted. `None` if no offset is committed.
-pub(crate) type FetchedOffsets = BTreeMap<Arc<str>, Vec<(i32, Option<CommittedOffset>)>>;
+/// The response to [`FetchOffsets`]: partitions by topic, sorted.
+pub(crate) type FetchedOffsets = BTreeMap<Arc<str>, Vec<(i32, FetchedOffset)>>;
+
+/// The offset of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum FetchedOffset {
+    None,
+    Committed(CommittedOffset),
+    /// A transaction has another one.
+    Unstable,
+}
+
+impl FetchedOffset {
+    pub(crate) const fn committed(&self) -> Option<&CommittedOffset> {
+        if let Self::Committed(committed) = self { Some(committed) } else { None }
+    }
+}
 
 /// OffsetDelete.
 #[derive(Debug, Clone)]

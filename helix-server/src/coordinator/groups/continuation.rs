@@ -27,6 +27,8 @@ pub(super) enum Action {
     GroupDeleted(Reply<Result<(), GroupError>>),
     /// Answer an OffsetDelete.
     OffsetsDeleted(DeleteReply),
+    /// Tell the coordinator of a transaction. The write belongs to no group.
+    MarkerWritten(Reply<bool>),
     /// Nothing: expired offsets or groups were deleted.
     Expired,
 }

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::classic::membership::Membership;
 use super::committed::{CommittedOffset, OffsetKey};
+use super::pending::PendingOffsets;
 use super::records::StoredGroup;
 use super::undecided::Undecided;
 
@@ -16,6 +17,7 @@ pub(super) struct Group {
     /// The group in its last committed record.
     pub(super) stored: Option<StoredGroup>,
     pub(super) offsets: BTreeMap<OffsetKey, CommittedOffset>,
+    pub(super) pending: PendingOffsets,
     /// Whether clients see the group even if it has no members and no offsets: from the first JoinGroup, or
     /// from its first record, until a record deletes it.
     pub(super) exists: bool,
@@ -32,6 +34,7 @@ impl Group {
             classic: Membership::new(now_ms),
             stored: None,
             offsets: BTreeMap::new(),
+            pending: PendingOffsets::default(),
             exists: false,
             undecided: Undecided::default(),
             wake_at: None,
@@ -41,7 +44,7 @@ impl Group {
     /// Whether the group has no members and no offsets. Pending member ids do not count: they become invalid
     /// with the group, as in Kafka, and the client asks for a new one.
     pub(super) fn is_unused(&self) -> bool {
-        self.classic.members.is_empty() && self.offsets.is_empty()
+        self.classic.members.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
     /// Whether clients see the group.

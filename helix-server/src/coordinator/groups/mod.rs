@@ -13,10 +13,13 @@ mod describe;
 mod group;
 mod later;
 mod offsets;
+mod pending;
 mod records;
+mod transactions;
 mod undecided;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::time::Duration;
 
 use helix_raft::{GroupId, planted};
@@ -31,6 +34,7 @@ use self::group::Group;
 use self::later::LaterRecords;
 use self::records::Key;
 use crate::config::BrokerConfig;
+use crate::coordinator::connections::Connections;
 use crate::coordinator::machine::{Effects, LogRecord, Now, StateMachine, WriteError};
 
 /// The node's configuration of consumer groups.
@@ -71,6 +75,9 @@ pub(crate) struct Groups {
     new_uuid: Box<dyn Fn() -> Uuid + Send + Sync>,
     is_deleted: IsDeleted,
     groups: BTreeMap<String, Group>,
+    /// By producer id, the groups with offsets of its open transaction.
+    in_transaction: BTreeMap<i64, BTreeSet<String>>,
+    connections: Connections,
     later: LaterRecords,
     /// When to call [`Groups::handle_deadlines`] for each group. A group has at most one entry.
     wake: BTreeSet<(Instant, String)>,
@@ -89,9 +96,20 @@ impl Groups {
         config: GroupsConfig,
         new_uuid: Box<dyn Fn() -> Uuid + Send + Sync>,
         is_deleted: IsDeleted,
+        connections: Connections,
     ) -> Self {
         let (groups, wake, later) = (BTreeMap::new(), BTreeSet::new(), LaterRecords::default());
-        Self { config, new_uuid, is_deleted, groups, later, wake, retention_check: None }
+        Self {
+            config,
+            new_uuid,
+            is_deleted,
+            groups,
+            in_transaction: BTreeMap::new(),
+            connections,
+            later,
+            wake,
+            retention_check: None,
+        }
     }
 
     /// Runs `action` on a group if it exists, then schedules its next deadline.
@@ -153,12 +171,16 @@ impl Groups {
     fn replay_offset(&mut self, group: String, key: OffsetKey, value: Option<&[u8]>) -> Result<(), String> {
         let Some(value) = value else {
             // The group remains without offsets until it expires.
-            self.with(&group, |_, group| group.offsets.remove(&key));
+            self.with(&group, |_, group| {
+                group.pending.supersede(&key);
+                group.offsets.remove(&key);
+            });
             return Ok(());
         };
         let offset = records::decode_offset(value)?;
         let group = self.groups.entry(group).or_insert_with_key(|id| Group::new(id, offset.committed_ms));
         group.exists = true;
+        group.pending.supersede(&key);
         group.offsets.insert(key, offset);
         Ok(())
     }
@@ -181,7 +203,9 @@ impl Groups {
     /// Removes a write from those in flight.
     fn finish_write(&mut self, continuation: Continuation) -> (String, Action) {
         let Continuation { group, includes_group, offsets, action } = continuation;
-        self.with(&group, |_, group| group.undecided.end(includes_group, &offsets));
+        if includes_group || !offsets.is_empty() {
+            self.with(&group, |_, group| group.undecided.end(includes_group, &offsets));
+        }
         (group, action)
     }
 }
@@ -189,6 +213,7 @@ impl Groups {
 impl StateMachine for Groups {
     type Call = GroupCall;
     type Continuation = Continuation;
+    type Message = Infallible;
 
     fn barrier() -> LogRecord {
         // No client can have committed this offset: partition numbers start at 0.
@@ -211,6 +236,14 @@ impl StateMachine for Groups {
             Key::Group(id) => self.replay_group(id, readable),
             Key::Unknown => Ok(()),
         }
+    }
+
+    fn replay_pending(&mut self, producer_id: i64, record: &LogRecord) -> Result<(), String> {
+        self.add_pending(producer_id, record)
+    }
+
+    fn replay_marker(&mut self, producer_id: i64, is_commit: bool) {
+        self.end_pending(producer_id, is_commit);
     }
 
     fn loaded(&mut self, now: Now, effects: &mut Effects<Continuation>) {
@@ -251,11 +284,12 @@ impl StateMachine for Groups {
             GroupCall::List(reply) => reply.send(self.list()),
             GroupCall::Survey(reply) => reply.send(self.survey()),
             GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
+            GroupCall::EndTransaction(marker, reply) => Self::write_marker(marker, reply, effects),
             GroupCall::TopicsDeleted(topics) => self.delete_orphaned_offsets(&topics, effects),
         }
     }
 
-    fn committed(&mut self, continuation: Continuation, now: Now) {
+    fn committed(&mut self, continuation: Continuation, now: Now, _: &mut Effects<Continuation>) {
         let (group, action) = self.finish_write(continuation);
         match action {
             Action::AssignmentStored { generation } => {
@@ -267,6 +301,7 @@ impl StateMachine for Groups {
             Action::OffsetsCommitted(reply) => reply.committed(),
             Action::GroupDeleted(reply) => reply.send(Ok(())),
             Action::OffsetsDeleted(reply) => reply.deleted(),
+            Action::MarkerWritten(reply) => reply.send(true),
             Action::GroupStored | Action::Expired => {}
         }
     }
@@ -292,6 +327,7 @@ impl StateMachine for Groups {
             Action::OffsetsCommitted(reply) => reply.refused(&error),
             Action::GroupDeleted(reply) => reply.send(Err(error)),
             Action::OffsetsDeleted(reply) => reply.refused(&error),
+            Action::MarkerWritten(reply) => reply.send(false),
             // Expiry runs again later. If a group that became empty was not stored, the next coordinator
             // restores its former members and finds their sessions expired.
             Action::GroupStored | Action::Expired => {
@@ -331,8 +367,8 @@ impl StateMachine for Groups {
         records.chain(later).collect()
     }
 
-    fn topics_deleted(names: Vec<String>) -> GroupCall {
-        GroupCall::TopicsDeleted(names)
+    fn topics_deleted(names: &[String]) -> Option<GroupCall> {
+        Some(GroupCall::TopicsDeleted(names.to_vec()))
     }
 }
 

@@ -5,17 +5,19 @@ use std::sync::Arc;
 
 use helix_raft::{GroupId, planted};
 
+use super::Groups;
 use super::call::{GroupError, OffsetResults, Reply};
 use super::classic::membership::State;
 use super::committed::{
-    CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets, FetchedOffsets,
-    NewOffset, OffsetKey,
+    CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets, FetchedOffset,
+    FetchedOffsets, InTransaction, NewOffset, OffsetKey,
 };
 use super::continuation::{Action, Continuation};
 use super::group::Group;
 use super::undecided::Change;
-use super::{Groups, records};
+use crate::coordinator::fields;
 use crate::coordinator::machine::{Effects, Now};
+use crate::partition::append_request::Role;
 
 impl Groups {
     pub(super) fn commit_offsets(
@@ -25,6 +27,11 @@ impl Groups {
         now: Now,
         effects: &mut Effects<Continuation>,
     ) {
+        if let Some(InTransaction { permission, connection: Some(connection) }) = request.transaction
+            && !self.connections.admit(permission.producer.id, connection)
+        {
+            return refuse(request, reply, &GroupError::OutdatedConnection);
+        }
         // A client that is not a member can commit offsets to a group that does not exist yet.
         if request.generation >= 0 && !self.groups.contains_key(&request.group) {
             return refuse(request, reply, &GroupError::GroupIdNotFound);
@@ -46,6 +53,7 @@ impl Groups {
     ) {
         let expires_ms = request.retention_ms.map(|ms| now.unix_ms.saturating_add(ms));
         let (mut change, mut results) = (Change::default(), Vec::new());
+        change.role = request.transaction.map_or(Role::Plain, |it| Role::Permitted(it.permission));
         for new in request.offsets {
             let refused = self.check_offset(&group.id, &new).err();
             if refused.is_none() {
@@ -77,24 +85,28 @@ impl Groups {
         if is_too_long(&new.metadata, self.config.offset_metadata_max_bytes) {
             return Err(GroupError::OffsetMetadataTooLarge);
         }
-        let fits = [group, &*new.key.topic, &new.metadata].into_iter().all(records::fits);
+        let fits = [group, &*new.key.topic, &new.metadata].into_iter().all(fields::fits);
         if fits { Ok(()) } else { Err(GroupError::InvalidRequest) }
     }
 
     pub(super) fn fetch_offsets(&self, request: FetchOffsets) -> Result<FetchedOffsets, GroupError> {
         let group = self.groups.get(&request.group);
+        let fetched = |key: &OffsetKey| match group {
+            Some(group) if request.requires_stable && group.pending.contains(key) => FetchedOffset::Unstable,
+            Some(group) => {
+                group.offsets.get(key).cloned().map_or(FetchedOffset::None, FetchedOffset::Committed)
+            }
+            None => FetchedOffset::None,
+        };
         let Some(requested) = request.partitions else {
             let mut all = FetchedOffsets::new();
-            for (key, offset) in group.into_iter().flat_map(|group| &group.offsets) {
-                let of_topic = all.entry(Arc::clone(&key.topic)).or_default();
-                of_topic.push((key.partition, Some(offset.clone())));
+            for key in group.into_iter().flat_map(|group| group.offsets.keys()) {
+                all.entry(Arc::clone(&key.topic)).or_default().push((key.partition, fetched(key)));
             }
             return Ok(all);
         };
-        let committed = |topic: &Arc<str>, partition| {
-            let key = OffsetKey { topic: Arc::clone(topic), partition };
-            group.and_then(|group| group.offsets.get(&key)).cloned()
-        };
+        let committed =
+            |topic: &Arc<str>, partition| fetched(&OffsetKey { topic: Arc::clone(topic), partition });
         let of_topic = |(topic, partitions): (Arc<str>, BTreeSet<i32>)| {
             let found =
                 partitions.into_iter().map(|partition| (partition, committed(&topic, partition))).collect();
@@ -121,7 +133,7 @@ impl Groups {
         let (mut change, mut results) = (Change::default(), Vec::new());
         for key in request.keys {
             let refused = subscribed.contains(&*key.topic).then_some(GroupError::GroupSubscribedToTopic);
-            if refused.is_none() && (group.offsets.contains_key(&key) || group.undecided.has_offset(&key)) {
+            if refused.is_none() && (group.offsets.contains_key(&key) || group.is_changing(&key)) {
                 change.delete_offset(&group.id, key.clone());
             }
             results.push((key, refused));
@@ -165,6 +177,7 @@ impl Groups {
             let nothing_left = group.classic.state == State::Empty
                 && expired.len() == group.offsets.len()
                 && group.classic.pending.is_empty()
+                && group.pending.is_empty()
                 && group.undecided.is_none();
             let mut change = Change::default();
             expired.into_iter().for_each(|key| change.delete_offset(&group.id, key.clone()));
@@ -209,9 +222,8 @@ fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
             (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
             (State::PreparingRebalance | State::CompletingRebalance, _) => false,
         };
-    let expired = |(key, offset): &(&OffsetKey, &CommittedOffset)| {
-        is_expired(key, offset) && !group.undecided.has_offset(key)
-    };
+    let expired =
+        |(key, offset): &(&OffsetKey, &CommittedOffset)| is_expired(key, offset) && !group.is_changing(key);
     group.offsets.iter().filter(expired).map(|(key, _)| key).collect()
 }
 

@@ -7,6 +7,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use helix_raft::GroupId;
 
 use super::committed::{CommittedOffset, OffsetKey};
+use crate::coordinator::fields::{
+    blob, compact_text, ended, optional, put_blob, put_compact_text, put_optional, put_text, put_varint,
+    short, take, text, varint,
+};
 use crate::coordinator::machine::LogRecord;
 
 const OFFSET_KEY: i16 = 1;
@@ -139,38 +143,6 @@ fn encode_group(group: &StoredGroup) -> Bytes {
     out.freeze()
 }
 
-/// Whether a record can hold a text: lengths have 16 bits.
-pub(super) fn fits(text: &str) -> bool {
-    i16::try_from(text.len()).is_ok()
-}
-
-fn put_text(out: &mut BytesMut, text: &str) {
-    out.put_i16(i16::try_from(text.len()).expect("texts that are stored were checked with `fits`"));
-    out.put_slice(text.as_bytes());
-}
-
-fn put_optional(out: &mut BytesMut, text: Option<&str>) {
-    match text {
-        Some(text) => put_text(out, text),
-        None => out.put_i16(-1),
-    }
-}
-
-/// A compact string of a flexible version: a varint with the length plus one, then the text.
-fn put_compact_text(out: &mut BytesMut, text: &str) {
-    put_varint(out, u32::try_from(text.len() + 1).expect("texts that are stored were checked with `fits`"));
-    out.put_slice(text.as_bytes());
-}
-
-/// Seven bits per byte, lowest first; all bytes but the last have the highest bit set.
-fn put_varint(out: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
-}
-
 /// The tagged fields of an offset, in the order of their tags.
 fn put_tagged(out: &mut BytesMut, incarnation: Option<GroupId>, others: &BTreeMap<u32, Bytes>) {
     put_varint(out, others.len() as u32 + u32::from(incarnation.is_some()));
@@ -188,11 +160,6 @@ fn put_tagged(out: &mut BytesMut, incarnation: Option<GroupId>, others: &BTreeMa
     for (tag, value) in others.range(INCARNATION_TAG..) {
         put(*tag, value);
     }
-}
-
-fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
-    out.put_i32(i32::try_from(bytes.len()).expect("a request is smaller"));
-    out.put_slice(bytes);
 }
 
 /// Decodes a key.
@@ -291,34 +258,6 @@ pub(super) fn decode_group(mut bytes: &[u8]) -> Result<StoredGroup, String> {
     Ok(group)
 }
 
-fn short(_: bytes::TryGetError) -> String {
-    "it is truncated".to_owned()
-}
-
-fn ended(bytes: &[u8]) -> Result<(), String> {
-    if bytes.is_empty() { Ok(()) } else { Err(format!("{} bytes are left over", bytes.len())) }
-}
-
-fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
-    let len = bytes.try_get_i16().map_err(short)?;
-    if len == -1 {
-        return Ok(None);
-    }
-    let len = usize::try_from(len).map_err(|error| error.to_string())?;
-    let taken = take(bytes, len)?;
-    String::from_utf8(taken.to_vec()).map(Some).map_err(|error| error.to_string())
-}
-
-fn text(bytes: &mut &[u8]) -> Result<String, String> {
-    optional(bytes)?.ok_or_else(|| "a string is missing".to_owned())
-}
-
-fn compact_text(bytes: &mut &[u8]) -> Result<String, String> {
-    let len = varint(bytes)?.checked_sub(1).ok_or_else(|| "a string is missing".to_owned())?;
-    let taken = take(bytes, len as usize)?;
-    String::from_utf8(taken.to_vec()).map_err(|error| error.to_string())
-}
-
 /// Reads the tagged fields of an offset: the incarnation, if it is among them, and the others.
 fn tagged(bytes: &mut &[u8]) -> Result<(Option<GroupId>, BTreeMap<u32, Bytes>), String> {
     let (mut incarnation, mut others) = (None, BTreeMap::new());
@@ -334,29 +273,6 @@ fn tagged(bytes: &mut &[u8]) -> Result<(Option<GroupId>, BTreeMap<u32, Bytes>), 
         }
     }
     Ok((incarnation, others))
-}
-
-fn varint(bytes: &mut &[u8]) -> Result<u32, String> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = bytes.try_get_u8().map_err(short)?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err("a varint is too long".to_owned())
-}
-
-fn blob(bytes: &mut &[u8]) -> Result<Bytes, String> {
-    let len = usize::try_from(bytes.try_get_i32().map_err(short)?).map_err(|error| error.to_string())?;
-    Ok(Bytes::copy_from_slice(take(bytes, len)?))
-}
-
-fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], String> {
-    let (taken, rest) = bytes.split_at_checked(len).ok_or_else(|| "it is truncated".to_owned())?;
-    *bytes = rest;
-    Ok(taken)
 }
 
 #[cfg(test)]

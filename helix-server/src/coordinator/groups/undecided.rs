@@ -14,11 +14,13 @@ use super::continuation::{Action, Continuation};
 use super::group::Group;
 use super::records::{self, StoredGroup};
 use crate::coordinator::machine::{Effects, LogRecord};
+use crate::partition::append_request::Role;
 
 /// Records of one group that are written together.
 #[derive(Debug, Default)]
 pub(super) struct Change {
     records: Vec<LogRecord>,
+    pub(super) role: Role,
     /// The record of the group itself, if there is one; the inner `None` deletes the group.
     group: Option<Option<StoredGroup>>,
     /// The offsets, each with the Raft group of its partition; `None` for a deletion.
@@ -115,11 +117,20 @@ impl Undecided {
 impl Group {
     /// Writes records of this group. The group is kept until the outcome is known.
     pub(super) fn write(&mut self, change: Change, action: Action, effects: &mut Effects<Continuation>) {
-        let Change { records, group, offsets } = change;
+        let Change { records, role, group, offsets } = change;
         let includes_group = group.is_some();
         self.undecided.begin(group, &offsets);
         let offsets = offsets.into_iter().map(|(key, _)| key).collect();
-        effects.write(records, Continuation { group: self.id.clone(), includes_group, offsets, action });
+        effects.write(
+            records,
+            role,
+            Continuation { group: self.id.clone(), includes_group, offsets, action },
+        );
+    }
+
+    /// Whether a write in flight or an open transaction has this offset.
+    pub(super) fn is_changing(&self, key: &OffsetKey) -> bool {
+        self.undecided.has_offset(key) || self.pending.contains(key)
     }
 
     /// The latest record of the group, committed or in flight.
@@ -134,10 +145,11 @@ impl Group {
         self.write(change, Action::GroupStored, effects);
     }
 
-    /// Every offset that is committed, or may be once the writes in flight are decided, with the Raft group
+    /// Every offset that is committed, or may be once transactions and writes in flight are decided, with the Raft group
     /// of its partition.
     pub(super) fn expected_offsets(&self) -> BTreeMap<&OffsetKey, Option<GroupId>> {
-        let committed = self.offsets.iter().map(|(key, committed)| (key, committed.incarnation));
+        let committed =
+            self.offsets.iter().chain(self.pending.newest()).map(|(key, it)| (key, it.incarnation));
         committed.chain(self.undecided.offsets()).collect()
     }
 }

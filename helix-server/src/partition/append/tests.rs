@@ -65,6 +65,7 @@ fn gather_batch(
     let request = AppendRequest {
         group: partition.view().group,
         batch: validate_produce(&records, &rules).unwrap(),
+        role: Role::Plain,
         acks,
         leader_epoch,
         reply: replies.remove(0),

@@ -1,6 +1,7 @@
 //! Encodes and decodes whole batches, for clients and for people who look at messages. The broker itself
 //! leaves records as they are.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{Buf, Bytes};
@@ -123,8 +124,20 @@ pub(crate) struct ReadRecords {
 
 /// Decodes whole batches, of which the last one may be cut off. Each may have `limit_bytes` without
 /// compression. A batch may begin before `from`.
-pub(crate) fn read_records(mut batches: Bytes, from: i64, limit_bytes: u64) -> ReadRecords {
-    let mut read = ReadRecords::default();
+pub(crate) fn read_records(batches: Bytes, from: i64, limit_bytes: u64) -> ReadRecords {
+    read_committed(batches, from, limit_bytes, Vec::new())
+}
+
+/// The same without the records of aborted transactions, each given by its first offset and its producer id.
+pub(crate) fn read_committed(
+    mut batches: Bytes,
+    from: i64,
+    limit_bytes: u64,
+    mut aborted: Vec<(i64, i64)>,
+) -> ReadRecords {
+    aborted.sort_unstable();
+    let (mut read, mut coming, mut aborting) =
+        (ReadRecords::default(), aborted.into_iter().peekable(), BTreeSet::new());
     while batches.len() >= BATCH_HEADER_BYTES {
         let header = match BatchHeader::parse(&batches) {
             Ok(header) if header.total_bytes() > batches.len() => break,
@@ -137,6 +150,16 @@ pub(crate) fn read_records(mut batches: Bytes, from: i64, limit_bytes: u64) -> R
         };
         let body = batches.split_to(header.total_bytes()).slice(BATCH_HEADER_BYTES..);
         read.next_offset = Some(header.next_offset());
+        while let Some((_, producer_id)) =
+            coming.next_if(|(first_offset, _)| *first_offset < header.next_offset())
+        {
+            aborting.insert(producer_id);
+        }
+        if header.is_control() {
+            aborting.remove(&header.producer_id);
+        } else if header.is_transactional() && aborting.contains(&header.producer_id) {
+            continue;
+        }
         match decode_records(&header, &body, limit_bytes) {
             Ok(records) => read.records.extend(records.into_iter().filter(|record| record.offset >= from)),
             Err(error) => read.errors.push(error),
@@ -163,6 +186,11 @@ fn decode_records(header: &BatchHeader, body: &[u8], limit_bytes: u64) -> Result
         records.push(record.ok_or_else(|| malformed(ordinal, "it can't be decoded"))?);
     }
     Ok(records)
+}
+
+/// The first record of an uncompressed batch.
+pub(super) fn first_record(header: &BatchHeader, mut body: Bytes) -> Option<Record> {
+    decode_record(header, take_field(&mut body)??)
 }
 
 fn decode_record(header: &BatchHeader, mut record: Bytes) -> Option<Record> {
@@ -284,5 +312,27 @@ mod tests {
             let offsets: Vec<i64> = read(batch, 0).records.iter().map(|record| record.offset).collect();
             assert_eq!(offsets, [5, 6, 7], "{compression:?}");
         }
+    }
+
+    #[test]
+    fn aborted_transactions_are_left_out_up_to_their_markers() {
+        use super::super::{Marker, Producer};
+        let data =
+            |offset, id| BatchBuilder::new().base_offset(offset).producer(id, 0, 0).transactional().build();
+        let abort = Marker {
+            producer: Producer { id: 7, epoch: 0 },
+            coordinator_epoch: 0,
+            is_commit: false,
+            number: 1,
+            first_offset: Some(1),
+        };
+        let marker = Bytes::from(abort.batch(0).chunks(4, 0).concat());
+        let log = Bytes::from([data(0, 7), data(1, 7), data(2, 8), data(3, 7), marker, data(5, 7)].concat());
+        let offsets = |aborted| {
+            let read = read_committed(log.clone(), 0, MAX_DECOMPRESSED_BYTES, aborted);
+            (read.records.iter().map(|record| record.offset).collect::<Vec<_>>(), read.next_offset)
+        };
+        assert_eq!(offsets(vec![(1, 7)]), (vec![0, 2, 5], Some(6)));
+        assert_eq!(offsets(Vec::new()), (vec![0, 1, 2, 3, 5], Some(6)));
     }
 }

@@ -10,6 +10,7 @@ mod compression;
 mod error;
 mod inspect;
 mod lookup;
+mod marker;
 mod recompress;
 mod records;
 mod rules;
@@ -25,6 +26,7 @@ use bytes::Buf;
 pub use self::compression::MAX_DECOMPRESSED_BYTES;
 pub use self::error::{BatchError, InvalidRecord, InvalidRecords, RecordFault};
 pub use self::lookup::{TimestampedOffset, first_at_or_after, record_of_max_timestamp};
+pub use self::marker::{Marker, Producer};
 pub use self::rules::ProduceRules;
 pub use self::validate::{ValidBatch, validate_if_quick, validate_produce};
 use crate::config::StoredCompression;
@@ -213,6 +215,21 @@ impl BatchHeader {
     /// Whether the batch comes from an idempotent producer.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id >= 0
+    }
+
+    /// The producer. Meaningless without a producer id.
+    pub fn producer(&self) -> Producer {
+        Producer { id: self.producer_id, epoch: self.producer_epoch }
+    }
+
+    /// Whether the producer has numbered the records. Markers and offsets of transactions come from brokers.
+    pub fn has_sequence(&self) -> bool {
+        self.has_producer_id() && (self.base_sequence >= 0 || !self.is_transactional())
+    }
+
+    /// Whether the batch has records whose fate a marker decides.
+    pub fn needs_marker(&self) -> bool {
+        self.is_transactional() && !self.is_control()
     }
 
     /// The sequence of the last record; sequences wrap from `i32::MAX` to 0. Meaningless without a producer

@@ -11,7 +11,7 @@ use super::compression::{self, Encoder};
 use super::recompress::read_record;
 use super::{
     BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES, MAX_DECOMPRESSED_BYTES,
-    records,
+    TRANSACTIONAL_BIT, records,
 };
 use crate::config::StoredCompression;
 
@@ -97,6 +97,19 @@ pub fn thin(batch: &[u8], kept: &[i64]) -> Result<Bytes, BatchError> {
     header.checksum = header.compute_checksum(&thinned[BATCH_HEADER_BYTES..]);
     thinned[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode());
     Ok(thinned.into())
+}
+
+/// The header of a committed batch that is to outlive its marker. Readers would wait for the marker otherwise.
+pub(crate) fn outside_transaction(header: &BatchHeader, records: &[u8]) -> BatchHeader {
+    let header = BatchHeader { attributes: header.attributes & !TRANSACTIONAL_BIT, ..*header };
+    BatchHeader { checksum: header.compute_checksum(records), ..header }
+}
+
+/// A batch without records that covers the same offsets.
+pub(crate) fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
+    let length = (BATCH_HEADER_BYTES - LENGTH_OVERHEAD_BYTES) as i32;
+    let header = BatchHeader { length, record_count: 0, ..*header };
+    BatchHeader { checksum: header.compute_checksum(&[]), ..header }.encode()
 }
 
 /// A batch does not tell its level; these are Kafka's defaults.

@@ -7,7 +7,8 @@ use super::recompress::recompress;
 use super::records::check_records;
 use super::{
     BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CHECKSUM_FROM, Compression,
-    LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, MAX_DECOMPRESSED_BYTES, patch_prefix,
+    LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, MAX_DECOMPRESSED_BYTES, Producer, TRANSACTIONAL_BIT,
+    patch_prefix,
 };
 use crate::config::TimestampRule;
 use crate::partition::batch::ProduceRules;
@@ -32,6 +33,24 @@ impl ValidBatch {
     fn new(header: BatchHeader, tail: Bytes, rewritten: bool) -> Self {
         let tail_crc32 = (tail.len() >= OWN_CRC_BYTES).then(|| crc32fast::hash(&tail));
         Self { header, tail, rewritten, tail_crc32 }
+    }
+
+    /// A batch that the broker has made or changed. Computes its checksum.
+    pub(super) fn of_broker(header: BatchHeader, records: Bytes) -> Self {
+        Self::new(BatchHeader { checksum: header.compute_checksum(&records), ..header }, records, true)
+    }
+
+    /// The same records as part of a producer's transaction.
+    pub(crate) fn in_transaction(self, producer: Producer) -> Self {
+        let header = BatchHeader {
+            attributes: self.header.attributes | TRANSACTIONAL_BIT,
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            base_sequence: -1,
+            ..self.header
+        };
+        let rest_of_header = if self.rewritten { 0 } else { BATCH_HEADER_BYTES - BATCH_PREFIX_BYTES };
+        Self::of_broker(header, self.tail.slice(rest_of_header..))
     }
 
     /// The header as it will be stored, except for base offset and leader epoch.

@@ -44,7 +44,7 @@ pub struct SentBatch {
 impl SentBatch {
     /// The position of the batch with this header; `None` if it is not from an idempotent producer.
     pub fn of(header: &BatchHeader) -> Option<Self> {
-        header.has_producer_id().then_some(Self {
+        header.has_sequence().then_some(Self {
             producer_id: header.producer_id,
             epoch: header.producer_epoch,
             first_sequence: header.base_sequence,

@@ -91,6 +91,8 @@ fn state(
         ("waiting", "waiting for the passes of other partitions")
     } else if end <= dirt.start {
         ("clean", "everything is compacted")
+    } else if allowed < end && allowed >= view.stable_end() {
+        ("open_transaction", "an open transaction holds up the records after its first one")
     } else if rules.min_lag_ms > 0 && allowed < end && (allowed <= dirt.start || !is_too_little(end)) {
         ("too_young", "dirty records are younger than min.compaction.lag.ms")
     } else if dirt.bytes(end) < rules.min_dirty_bytes {

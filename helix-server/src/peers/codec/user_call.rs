@@ -5,6 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use super::DecodeError;
+use crate::ids::NodeId;
 use crate::peers::frame::{self, FRAME_HEADER_BYTES, FrameError, FrameKind};
 
 /// A part of a user call.
@@ -14,7 +15,8 @@ pub struct UserCallMessage {
     pub id: u64,
     /// What `body` is.
     pub part: UserCallPart,
-    /// An encoded Kafka request without its header, or a response with its header.
+    /// An encoded Kafka request without its header, or a response with its header. Nodes encode
+    /// their own requests with postcard.
     pub body: Bytes,
 }
 
@@ -29,6 +31,8 @@ pub enum UserCallPart {
     Refused(String),
     /// Nobody waits for the response any more.
     Abandoned,
+    /// A request in the name of the sender itself, for this node. Another node passes it on.
+    NodeRequest(NodeId),
 }
 
 /// Who sends a request, and which one it is.

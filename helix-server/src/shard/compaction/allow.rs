@@ -25,16 +25,16 @@ impl Shard {
         else {
             return;
         };
-        let (end, min_lag_ms) = (view.high_watermark(), view.config().compaction.min_lag_ms);
+        let (end, min_lag_ms) = (view.stable_end(), view.config().compaction.min_lag_ms);
         let allowed = view.compactable().map_or(0, |allowed| allowed.end);
-        if min_lag_ms == 0 || allowed == end {
-            return self.allow_up_to(group, end);
+        if min_lag_ms == 0 || allowed >= end {
+            return self.allow_up_to(group, end.max(allowed));
         }
         let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
         let oldest_ms = self.context.env.unix_ms().saturating_sub(min_lag_ms);
         self.context.env.spawn_blocking(move || match limits::first_young(&wal, group, allowed, oldest_ms) {
             Ok(young) => {
-                let end = young.unwrap_or(end).clamp(allowed, end.max(allowed));
+                let end = young.unwrap_or(end).clamp(allowed, end);
                 shards.send(group, ShardMessage::Head(group, HeadMessage::Allow { end }));
             }
             Err(error) => {

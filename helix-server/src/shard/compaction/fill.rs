@@ -211,7 +211,7 @@ impl Fills {
         let own_goal = |end| Goal { start: view.log_start(), end, epochs: view.epochs() };
         let (goal, cause, is_checked) = match need {
             Need::Head => (own_goal(head.end), HeadCause::Repair, true),
-            Need::Log => (own_goal(view.high_watermark()), HeadCause::Repair, false),
+            Need::Log => (own_goal(view.stable_end()), HeadCause::Repair, false),
             Need::Install(message, goal) => (goal, HeadCause::Install(message), false),
         };
         let (wal, checked) = (parts.wal.clone(), (Arc::clone(&view), Arc::clone(&head), goal.clone()));
@@ -350,7 +350,7 @@ impl Copied {
         let (is_rest_empty, before) = (part.batches.is_empty(), self.next);
         for batch in slices::batches(&Payload::from_chunks(vec![part.batches])) {
             let header = BatchHeader::parse(&batch)?;
-            if header.base_offset < end && header.next_offset() > self.next {
+            if header.record_count > 0 && header.base_offset < end && header.next_offset() > self.next {
                 self.writer.add(
                     &batch,
                     if header.max_timestamp_ms >= 0 { header.max_timestamp_ms } else { now_ms },

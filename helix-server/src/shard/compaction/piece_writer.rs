@@ -9,7 +9,8 @@ use super::parts::CompactionParts;
 use crate::config::compaction::HeadSizes;
 use crate::entry::EntryTag;
 use crate::env::Env;
-use crate::partition::batch::BatchHeader;
+use crate::partition::batch::thin::outside_transaction;
+use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use crate::partition::head::{Piece, PieceId};
 use crate::shard::entries::delete_pieces;
 
@@ -46,7 +47,7 @@ impl PieceWriter {
         self.bytes
     }
 
-    /// Adds a batch after the others. Retention and searches take `newest_ms` for its time.
+    /// Adds a batch that is not aborted after the others. Retention and searches take `newest_ms` for its time.
     pub(super) fn add(&mut self, batch: &[u8], newest_ms: i64) -> Result<(), CompactionError> {
         let header = BatchHeader::parse(batch)?;
         let is_too_far = u32::try_from(header.next_offset() - self.page_offsets.start).is_err();
@@ -56,7 +57,10 @@ impl PieceWriter {
         if self.page.is_empty() {
             (self.page_offsets.start, self.page_newest_ms) = (header.base_offset, 0);
         }
-        self.page.extend_from_slice(batch);
+        let records = &batch[BATCH_HEADER_BYTES..];
+        let kept = if header.needs_marker() { outside_transaction(&header, records) } else { header };
+        self.page.extend_from_slice(&kept.encode());
+        self.page.extend_from_slice(records);
         self.page_offsets.end = header.next_offset();
         self.page_newest_ms = self.page_newest_ms.max(newest_ms);
         self.bytes += batch.len() as u64;

@@ -11,6 +11,7 @@ use super::due::PassPlan;
 use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
 use super::sorter::{Sorted, Sorter};
+use crate::partition::batch::BatchHeader;
 use crate::partition::batch::thin::{StoredRecord, for_each_record};
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
@@ -92,10 +93,28 @@ impl Selection {
         for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
             self.read_bytes += batch.len() as u64;
             self.log_bytes += if is_log { batch.len() as u64 } else { 0 };
-            for_each_record(&batch, |record| self.note(piece, record))?;
+            self.note_batch(piece, &batch)?;
         }
         self.position = next;
         Ok(())
+    }
+
+    fn note_batch(&mut self, piece: usize, batch: &[u8]) -> Result<(), CompactionError> {
+        let header = BatchHeader::parse(batch)?;
+        if header.next_offset() <= self.plan.start {
+            return Ok(());
+        }
+        if header.is_control() {
+            self.counts[piece].records += 1;
+            return if self.is_last(header.base_offset) {
+                self.judge(header.base_offset, false)
+            } else {
+                Ok(())
+            };
+        }
+        let is_aborted =
+            self.plan.view.transactions().is_aborted(&header).ok_or(CompactionError::Overtaken)?;
+        if is_aborted { Ok(()) } else { for_each_record(batch, |record| self.note(piece, record)) }
     }
 
     fn note(&mut self, piece: usize, record: StoredRecord<'_>) -> Result<(), CompactionError> {

@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
-use helix_wal::ReadError;
+use bytes::Bytes;
+use helix_wal::{Payload, ReadError};
 
 use super::parts::CompactionParts;
+use crate::partition::batch::BatchHeader;
+use crate::partition::batch::thin::emptied;
 use crate::partition::reader::records::{self, Stored, Wanted};
+use crate::partition::slices::{self, Slice};
+use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::{HeadPart, WantedRecords};
 
 /// The first of the wanted records, from the head or from the log. `None` unless this replica has all of them.
@@ -17,7 +22,7 @@ pub(super) fn read_part(
     let Some(view) = parts.partitions.get(group) else { return Ok(None) };
     let has_all = || {
         (view.log_start()..end).contains(&from)
-            && end <= view.high_watermark()
+            && end <= view.last_stable()
             && view.epochs().epoch_at(end - 1) == Some(last_epoch)
     };
     if !has_all() {
@@ -32,10 +37,28 @@ pub(super) fn read_part(
         && parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
     // Only a head may lack all of them. A log that does is being replaced.
     let is_complete = slice.bytes > 0 || end <= head.end;
+    let Some(batches) = without_aborted(&view, slice, end) else { return Ok(None) };
     Ok((is_unchanged && is_complete && view.may_show(&head)).then(|| HeadPart {
         gone: head.progress.gone,
         through: head.progress.through.min(view.high_watermark()),
         stamp,
-        batches: slice.into_bytes(),
+        batches,
     }))
+}
+
+/// Empties aborted batches, and markers before the end. Their headers tell the other replica how far it has come.
+fn without_aborted(view: &PartitionView, slice: Slice, end: i64) -> Option<Bytes> {
+    if !slice.headers().any(|header| header.is_transactional()) {
+        return Some(slice.into_bytes());
+    }
+    let mut kept = Vec::with_capacity(slice.bytes);
+    for batch in slices::batches(&Payload::from_chunks(slice.chunks)) {
+        let header = BatchHeader::parse(&batch).ok()?;
+        if (header.is_control() && header.next_offset() < end) || view.transactions().is_aborted(&header)? {
+            kept.extend_from_slice(&emptied(&header));
+        } else {
+            kept.extend_from_slice(&batch);
+        }
+    }
+    Some(kept.into())
 }

@@ -15,6 +15,7 @@ mod schema;
 pub(crate) mod security;
 mod texts;
 pub(crate) mod topics;
+pub(crate) mod transactions;
 mod walk;
 
 use bytes::Bytes;

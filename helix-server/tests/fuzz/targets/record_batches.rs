@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use helix_server::config::{StoredCompression, TimestampRule};
 use helix_server::partition::batch::{
-    BatchError, BatchHeader, Compression, NO_TIMESTAMP, ProduceRules, ValidBatch, first_at_or_after,
-    record_of_max_timestamp, thin, validate_produce,
+    BatchError, BatchHeader, Compression, Marker, NO_TIMESTAMP, ProduceRules, Producer, ValidBatch,
+    first_at_or_after, record_of_max_timestamp, thin, validate_produce,
 };
 
 use super::batches::{self, NOW_MS};
@@ -44,6 +44,9 @@ fn run(input: &[u8]) {
     let batch = Bytes::from(batch);
     // Stored batches were validated, but perhaps by an earlier version.
     search(&batch);
+    if let Some(marker) = Marker::decode(&batch) {
+        assert_eq!(Marker::decode(&marker.batch(NOW_MS).chunks(0, 0).concat().into()), Some(marker));
+    }
     with_rules(&batch, timestamps, version, compression);
 }
 
@@ -155,5 +158,11 @@ fn seeds() -> Vec<Vec<u8>> {
         keyed: false,
     };
     batches.iter().for_each(|batch| drop(validate_produce(batch, &rules).expect("a valid example")));
-    (0..32).flat_map(|flags| batches.iter().map(move |batch| [&[flags][..], batch].concat())).collect()
+    let producer = Producer { id: 7, epoch: 1 };
+    let marker = Marker { producer, coordinator_epoch: 2, is_commit: true, number: 3, first_offset: Some(4) };
+    let marker = [&[0][..], &marker.batch(NOW_MS).chunks(0, 0).concat()].concat();
+    (0..32)
+        .flat_map(|flags| batches.iter().map(move |batch| [&[flags][..], batch].concat()))
+        .chain([marker])
+        .collect()
 }

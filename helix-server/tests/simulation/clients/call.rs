@@ -37,6 +37,14 @@ pub(crate) type Endpoint = watch::Sender<Option<Arc<Port>>>;
 /// How long a client waits for a response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const METADATA_VERSION: i16 = 12;
+/// Other late requests would undo later ones of their client, in Kafka too.
+const MAY_BE_LATE: [ApiKey; 5] = [
+    ApiKey::Produce,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::EndTxn,
+];
 
 /// The nodes as clients see them.
 #[derive(Clone)]
@@ -182,8 +190,7 @@ impl Connection {
             Way::Stream(stream) if self.nodes.random(|random| random.random_ratio(1, 40)) => {
                 let (share, late_ms) =
                     self.nodes.random(|random| (random.random_range(0.0..2.0), random.random_range(0..3000)));
-                // Other late requests would undo later ones of their client, in Kafka too.
-                let is_late = key == ApiKey::Produce && share >= 1.0;
+                let is_late = MAY_BE_LATE.contains(&key) && share >= 1.0;
                 self.nodes.witness.reach(if is_late { Path::LateRequest } else { Path::ConnectionCut });
                 let delay = Duration::from_millis(if is_late { late_ms } else { 0 });
                 stream.cut(key, version, &body, share, delay).await;

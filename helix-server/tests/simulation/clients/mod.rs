@@ -14,6 +14,10 @@ pub(crate) mod member;
 pub(crate) mod message;
 pub(crate) mod newcomers;
 pub(crate) mod offsets;
+pub(crate) mod outputs;
 pub(crate) mod producer;
 pub(crate) mod reader;
 mod stream;
+#[path = "../../support/transactional.rs"]
+mod transactional;
+pub(crate) mod transactor;

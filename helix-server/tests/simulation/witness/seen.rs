@@ -47,6 +47,10 @@ paths! {
     TombstonesRemoved,
     HeadFilled,
     TableRestored,
+    TransactionCommitted,
+    TransactionAborted,
+    ProducerFenced,
+    AbortedRead,
 }
 
 /// How often each path was reached.

@@ -20,6 +20,15 @@ impl Membership {
         now: Now,
     ) -> Result<(), GroupError> {
         let is_member = request.generation >= 0 || !request.member.is_empty() || request.instance.is_some();
+        if request.transaction.is_some() {
+            // Older versions don't name the member. The producer's epoch fences them.
+            let instance = request.instance.as_deref();
+            return if is_member {
+                self.check_generation(&request.member, instance, request.generation)
+            } else {
+                Ok(())
+            };
+        }
         if request.generation < 0 && self.state == State::Empty {
             return Ok(());
         }

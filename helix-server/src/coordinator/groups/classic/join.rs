@@ -3,12 +3,13 @@
 use tokio::time::Instant;
 
 use super::membership::{Member, Rebalance, State};
+use crate::coordinator::fields;
+use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, JoinGroup, JoinRefused, JoinResult, Reply, duration_of};
 use crate::coordinator::groups::continuation::{Action, Continuation};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::records::StoredGroup;
 use crate::coordinator::groups::undecided::Change;
-use crate::coordinator::groups::{Groups, records};
 use crate::coordinator::machine::{Effects, Now};
 
 /// How long a new member's JoinGroup may wait. It has no member id yet with which to send heartbeats, and the
@@ -66,7 +67,7 @@ impl Groups {
         if request.group.is_empty() {
             return Err(GroupError::InvalidGroupId);
         }
-        if !texts.into_iter().chain(names).all(|text| records::fits(text) && room_for_id(text)) {
+        if !texts.into_iter().chain(names).all(|text| fields::fits(text) && room_for_id(text)) {
             return Err(GroupError::InvalidRequest);
         }
         if request.protocols.len() > MAX_PROTOCOLS {

@@ -40,6 +40,7 @@ fn unused_offsets_expire() {
 fn offsets_of_an_empty_group_expire_after_the_retention_of_the_commit() {
     let mut world = World::new();
     let request = CommitOffsets {
+        transaction: None,
         group: GROUP.to_owned(),
         generation: -1,
         member: String::new(),
@@ -62,6 +63,7 @@ fn offsets_of_unsubscribed_topics_expire_after_the_retention_of_the_commit() {
     let mut world = World::new();
     let members = world.stable(1);
     let request = CommitOffsets {
+        transaction: None,
         group: GROUP.to_owned(),
         generation: 1,
         member: members[0].member.clone(),

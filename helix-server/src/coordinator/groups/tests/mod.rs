@@ -7,6 +7,7 @@ mod later;
 mod leave;
 mod log;
 mod offsets;
+mod pending;
 mod protocols;
 mod static_members;
 mod sync;
@@ -62,7 +63,7 @@ fn machine(config: GroupsConfig, gone: Arc<AtomicU64>) -> Groups {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let new_uuid = || Uuid::from_u128(NEXT.fetch_add(1, Ordering::Relaxed).into());
     let is_deleted = move |_: &OffsetKey, incarnation: GroupId| incarnation.0 <= gone.load(Ordering::Relaxed);
-    Groups::new(config, Box::new(new_uuid), Box::new(is_deleted))
+    Groups::new(config, Box::new(new_uuid), Box::new(is_deleted), Connections::starting_at(0))
 }
 
 impl World {
@@ -99,7 +100,7 @@ impl World {
                     self.groups.replay(record).expect("just written");
                 }
                 self.log.extend(write.records);
-                self.groups.committed(write.continuation, self.now);
+                self.groups.committed(write.continuation, self.now, &mut Effects::new());
             }
         }
     }
@@ -214,6 +215,7 @@ impl World {
         new: NewOffset,
     ) -> Answer<call::OffsetResults> {
         let request = CommitOffsets {
+            transaction: None,
             group: GROUP.to_owned(),
             generation,
             member: member.to_owned(),
@@ -247,9 +249,9 @@ impl World {
     /// The committed offset of partition 0 of a topic.
     fn committed(&mut self, topic: &str) -> Option<i64> {
         let partitions = Some(BTreeMap::from([(topic.into(), BTreeSet::from([0]))]));
-        let request = FetchOffsets { group: GROUP.to_owned(), partitions };
+        let request = FetchOffsets { requires_stable: false, group: GROUP.to_owned(), partitions };
         let found = self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().expect("never refused");
-        found[topic][0].1.as_ref().map(|committed| committed.offset)
+        found[topic][0].1.committed().map(|committed| committed.offset)
     }
 
     fn delete(&mut self) -> Answer<Result<(), GroupError>> {

@@ -10,7 +10,7 @@ impl World {
             self.groups.replay(record).expect("just written");
         }
         self.log.extend(write.records);
-        self.groups.committed(write.continuation, self.now);
+        self.groups.committed(write.continuation, self.now, &mut Effects::new());
     }
 
     pub(super) fn topics_deleted(&mut self, topic: &str) {

@@ -1,0 +1,91 @@
+//! AddPartitionsToTxn (key 24): adds partitions to a producer's transaction, all or none.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_response::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
+};
+use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+
+use super::context::Context;
+use super::errors;
+use crate::controller::image::ClusterImage;
+use crate::controller::internal_topics::is_internal;
+use crate::coordinator::transactions::call::{Join, Request};
+use crate::coordinator::transactions::state::Member;
+use crate::partition::batch::Producer;
+
+/// First version with PRODUCER_FENCED (KIP-588), of AddOffsetsToTxn too.
+const FENCED_FROM: i16 = 2;
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: AddPartitionsToTxnRequest,
+) -> Option<AddPartitionsToTxnResponse> {
+    let image = context.broker().image();
+    let Some(members) = members(&image, &request) else {
+        let code = |topic: &str, number| {
+            member(&image, topic, number).err().unwrap_or(ResponseError::OperationNotAttempted).code()
+        };
+        return Some(response(&request, code));
+    };
+    let producer =
+        Producer { id: request.v3_and_below_producer_id.0, epoch: request.v3_and_below_producer_epoch };
+    let code = add(context, &request.v3_and_below_transactional_id, producer, members).await?;
+    Some(response(&request, |_, _| code))
+}
+
+/// The partitions, each once; `None` if one of them can't be added.
+fn members(image: &ClusterImage, request: &AddPartitionsToTxnRequest) -> Option<Vec<Member>> {
+    let mut members = BTreeSet::new();
+    for topic in &request.v3_and_below_topics {
+        for number in &topic.partitions {
+            members.insert(member(image, &topic.name, *number).ok()?);
+        }
+    }
+    Some(Vec::from_iter(members))
+}
+
+fn member(image: &ClusterImage, topic: &str, partition: i32) -> Result<Member, ResponseError> {
+    match image.topic_named(topic) {
+        Some(topic) if is_internal(topic) => Err(ResponseError::TopicAuthorizationFailed),
+        found => {
+            found.and_then(|topic| Member::of(topic, partition)).ok_or(ResponseError::UnknownTopicOrPartition)
+        }
+    }
+}
+
+/// Returns the error code; `None` if the connection is outdated.
+pub(super) async fn add(
+    context: &Context,
+    id: &str,
+    producer: Producer,
+    members: Vec<Member>,
+) -> Option<i16> {
+    if id.is_empty() {
+        return Some(ResponseError::InvalidRequest.code());
+    }
+    let join = Request::Join(Join { producer, members, adds: true });
+    match context.transactions().request(id, join, Some(context.session.connection)).await {
+        Ok(_) => Some(errors::NONE),
+        Err(error) => errors::of_transaction(error, context.version >= FENCED_FROM).map(|error| error.code()),
+    }
+}
+
+/// The response with this error code for each topic and partition.
+pub(super) fn response(
+    request: &AddPartitionsToTxnRequest,
+    code: impl Fn(&str, i32) -> i16,
+) -> AddPartitionsToTxnResponse {
+    let topics = request.v3_and_below_topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|number| {
+            let result = AddPartitionsToTxnPartitionResult::default().with_partition_index(*number);
+            result.with_partition_error_code(code(&topic.name, *number))
+        });
+        AddPartitionsToTxnTopicResult::default()
+            .with_name(topic.name.clone())
+            .with_results_by_partition(partitions.collect())
+    });
+    AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())
+}

@@ -1,0 +1,46 @@
+//! Asks the coordinator before the first batch of a transaction goes to a partition.
+//!
+//! The request holds up its connection meanwhile, so no later batch of the producer overtakes it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::context::Services;
+use crate::coordinator::transactions::call::{Join, TransactionError};
+use crate::coordinator::transactions::state::Member;
+use crate::partition::append_request::AppendError;
+use crate::partition::batch::Producer;
+use crate::partition::producers::SequenceError;
+use crate::partition::transactions::{Permission, TransactionRefusal};
+
+/// First version of Produce whose clients send no AddPartitionsToTxn (KIP-890).
+const ADDS_FROM: i16 = 12;
+/// A request waits for half of its timeout, and at most this long.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+/// What a produce request needs a permission for.
+pub(super) struct Joining<'a> {
+    pub(super) transactional_id: &'a str,
+    pub(super) producer: Producer,
+    pub(super) members: Vec<Member>,
+    /// The size of the request's batches.
+    pub(super) bytes: usize,
+    pub(super) version: i16,
+    pub(super) timeout: Duration,
+}
+
+/// The permission, or the error for all batches of the request.
+pub(super) async fn ask(services: &Services, joining: Joining<'_>) -> Result<Permission, AppendError> {
+    let Joining { transactional_id, producer, members, bytes, version, timeout } = joining;
+    let budget = &services.broker.budgets().joining_bytes;
+    let _permit = budget.try_acquire(bytes.min(budget.limit())).ok_or(AppendError::Overloaded)?;
+    let join = Join { producer, members, adds: version >= ADDS_FROM };
+    let until = Instant::now() + (timeout / 2).min(MAX_WAIT);
+    match services.transactions.join(transactional_id, &join, until).await {
+        Ok(number) => Ok(Permission { producer, number, starts_at_zero: join.adds }),
+        Err(TransactionError::Fenced) => Err(SequenceError::InvalidProducerEpoch.into()),
+        Err(error) if error.is_final() => Err(TransactionRefusal::NotJoined.into()),
+        Err(_) => Err(TransactionRefusal::Unconfirmed.into()),
+    }
+}

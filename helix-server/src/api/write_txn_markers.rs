@@ -1,0 +1,98 @@
+//! WriteTxnMarkers (key 27): lets an operator abort a hanging transaction in one partition (KIP-664).
+//!
+//! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one has a
+//! coordinator that may still commit it elsewhere, so it is refused.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::write_txn_markers_request::WritableTxnMarker;
+use kafka_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+
+use super::context::Context;
+use super::{audit, errors};
+use crate::coordinator::markers;
+use crate::coordinator::transactions::state::Member;
+use crate::partition::batch::{Marker, Producer};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: WriteTxnMarkersRequest,
+) -> Option<WriteTxnMarkersResponse> {
+    let mut codes = Vec::new();
+    for marker in &request.markers {
+        for topic in &marker.topics {
+            for number in &topic.partition_indexes {
+                codes.push(
+                    abort(context, marker, &topic.name, *number)
+                        .await
+                        .map_or_else(|error| error.code(), |()| errors::NONE),
+                );
+                tokio::task::consume_budget().await;
+            }
+        }
+    }
+    let response = response(&request, codes.into_iter());
+    audit::log(&request, &response, &context.session, &context.broker().image());
+    Some(response)
+}
+
+async fn abort(
+    context: &Context,
+    wanted: &WritableTxnMarker,
+    topic: &str,
+    number: i32,
+) -> Result<(), ResponseError> {
+    if wanted.transaction_result {
+        return Err(ResponseError::InvalidRequest);
+    }
+    let (broker, producer) =
+        (context.broker(), Producer { id: wanted.producer_id.0, epoch: wanted.producer_epoch });
+    let view = broker.leading_view(topic, number, -1)?;
+    let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
+    let age_ms = broker.env().unix_ms().saturating_sub(standing.since_ms);
+    let hanging = standing.open.filter(|_| age_ms > broker.transaction_settings().max_timeout_ms.into());
+    let hanging = hanging.ok_or(ResponseError::InvalidTxnState)?;
+    if hanging.epoch != producer.epoch {
+        return Err(ResponseError::InvalidProducerEpoch);
+    }
+    let marker = Marker {
+        producer,
+        coordinator_epoch: wanted.coordinator_epoch,
+        is_commit: false,
+        number: Marker::BY_OPERATOR,
+        first_offset: Some(hanging.first_offset),
+    };
+    let member = [Member { topic: topic.to_owned(), partition: number, group: view.group }];
+    match tokio::time::timeout(TIMEOUT, markers::write_here(context.groups(), marker, &member)).await {
+        Ok(written) if written == [true] => Ok(()),
+        Ok(_) => Err(ResponseError::NotLeaderOrFollower),
+        Err(_) => Err(ResponseError::RequestTimedOut),
+    }
+}
+
+/// The response with these error codes, in the order of the request's partitions.
+pub(super) fn response(
+    request: &WriteTxnMarkersRequest,
+    mut codes: impl Iterator<Item = i16>,
+) -> WriteTxnMarkersResponse {
+    let markers = request.markers.iter().map(|marker| {
+        let topics = marker.topics.iter().map(|topic| {
+            let partitions = topic.partition_indexes.iter().zip(&mut codes).map(|(number, code)| {
+                WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(*number)
+                    .with_error_code(code)
+            });
+            WritableTxnMarkerTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_partitions(partitions.collect())
+        });
+        WritableTxnMarkerResult::default().with_producer_id(marker.producer_id).with_topics(topics.collect())
+    });
+    WriteTxnMarkersResponse::default().with_markers(markers.collect())
+}

@@ -1,0 +1,44 @@
+//! The topics in which coordinators keep their logs, ready to be created.
+
+use std::collections::BTreeMap;
+
+use super::Broker;
+use crate::controller::commands::NewTopic;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, TRANSACTIONS_TOPIC_ID};
+
+/// The number of replicas, as in Kafka, if the cluster has enough nodes.
+const REPLICAS: usize = 3;
+
+impl Broker {
+    /// The topic that holds consumer groups.
+    pub(super) fn groups_topic(&self) -> NewTopic {
+        let config = self.config();
+        self.internal_topic(
+            GROUPS_TOPIC,
+            config.offsets_topic_num_partitions,
+            config.offsets_topic_replication_factor,
+        )
+    }
+
+    /// The topic that holds the transactions.
+    pub(super) fn transactions_topic(&self) -> NewTopic {
+        let topic = self.internal_topic(TRANSACTIONS_TOPIC, self.transaction_settings().partitions, None);
+        NewTopic { topic_id: TRANSACTIONS_TOPIC_ID, ..topic }
+    }
+
+    fn internal_topic(&self, name: &str, partitions: i32, replicas: Option<i16>) -> NewTopic {
+        let config = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let usual_replicas = i16::try_from(self.parts.cluster_size.min(REPLICAS)).unwrap_or(1);
+        NewTopic {
+            name: name.to_owned(),
+            topic_id: self.env().random_uuid(),
+            partitions,
+            replication_factor: replicas.unwrap_or(usual_replicas),
+            assignments: None,
+            configs: BTreeMap::from([
+                config("cleanup.policy", "compact"),
+                config("compression.type", "producer"),
+            ]),
+        }
+    }
+}

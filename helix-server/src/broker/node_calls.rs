@@ -1,0 +1,38 @@
+//! Requests that a node sends to another one in its own name. They travel like [`super::user_calls`].
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::Broker;
+use crate::ids::NodeId;
+use crate::peers::codec::user_call::UserCallPart;
+
+/// A response may be lost with its connection, so the caller repeats the request after this time.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Broker {
+    /// Calls another node; across a cut link, through a third one. `None` if there is no response.
+    pub(crate) async fn call_node(&self, to: NodeId, body: Bytes) -> Option<Bytes> {
+        if self.is_alive(to) {
+            return self.call_node_via(to, to, body).await;
+        }
+        let mut others = self.parts.cluster.nodes();
+        others.retain(|node| self.is_alive(*node));
+        let via = others.get(self.env().random_u64() as usize % others.len().max(1))?;
+        self.call_node_via(*via, to, body).await
+    }
+
+    /// Gives up as soon as `via` counts as lost, because another node takes over its partitions then.
+    pub(crate) async fn call_node_via(&self, via: NodeId, to: NodeId, body: Bytes) -> Option<Bytes> {
+        let mut nodes = self.liveness().watch();
+        let lost = async { while self.is_alive(via) && nodes.changed().await.is_ok() {} };
+        let (part, until) = (UserCallPart::NodeRequest(to), Instant::now() + RESPONSE_TIMEOUT);
+        tokio::select! {
+            biased;
+            response = self.parts.user_calls.send(via, part, body, until) => response.ok(),
+            () = lost => None,
+        }
+    }
+}

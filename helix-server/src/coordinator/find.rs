@@ -1,0 +1,49 @@
+//! Finds the coordinator of a key. The first search creates the topic of such coordinators.
+
+use super::hash;
+use super::machine::{CoordinatorError, StateMachine};
+use super::registry::Coordinators;
+use super::transactions::state::Member;
+use crate::broker::controller::SubmitError;
+use crate::controller::commands::{BrokerRegistration, CommandError};
+
+impl<M: StateMachine> Coordinators<M> {
+    /// The node that coordinates a key.
+    ///
+    /// # Errors
+    /// [`CoordinatorError::NotAvailable`] if its partition has no leader at the moment.
+    pub(crate) async fn find(&self, key: &str) -> Result<BrokerRegistration, CoordinatorError> {
+        let group = self.find_partition(key).await?.group;
+        let node = self.broker().running_leader(group).ok_or(CoordinatorError::NotAvailable)?;
+        self.broker().image().broker(node).cloned().ok_or(CoordinatorError::NotAvailable)
+    }
+
+    /// The partition with the records of a key.
+    ///
+    /// # Errors
+    /// [`CoordinatorError::NotAvailable`] if the topic can't be created at the moment.
+    pub(crate) async fn find_partition(&self, key: &str) -> Result<Member, CoordinatorError> {
+        if self.topic_image().is_none() {
+            self.create_topic().await;
+        }
+        self.partition_with(key).ok_or(CoordinatorError::NotAvailable)
+    }
+
+    /// The same, if the topic exists.
+    pub(super) fn partition_with(&self, key: &str) -> Option<Member> {
+        let topic = self.topic_image()?;
+        Member::of(&topic, hash::partition_of(key, topic.partitions.len()) as i32)
+    }
+
+    async fn create_topic(&self) {
+        for outcome in self.broker().auto_create(&[self.topic]).await {
+            match outcome {
+                // Another request has just created it.
+                Ok(_) | Err(SubmitError::Refused(CommandError::TopicExists { .. })) => {}
+                Err(error) => {
+                    tracing::warn!(topic = self.topic, %error, "cannot create an internal topic; clients will retry");
+                }
+            }
+        }
+    }
+}

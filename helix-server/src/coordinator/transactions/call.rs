@@ -1,0 +1,136 @@
+//! The calls of the coordinator of transactions, and their responses.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::state::{Member, Phase, Transaction};
+use crate::coordinator::machine::{CoordinatorError, Reply};
+use crate::partition::batch::{Marker, Producer};
+
+#[derive(Debug)]
+pub(crate) enum TransactionCall {
+    Request {
+        id: Arc<str>,
+        request: Request,
+        /// The client's connection, unless epochs tell a late request from a new one.
+        connection: Option<u64>,
+        reply: Reply<Answer>,
+    },
+    /// Every partition has the marker.
+    MarkersWritten(Arc<str>),
+    Describe(String, Reply<Option<Transaction>>),
+    List(Filter, Reply<Vec<Listed>>),
+}
+
+/// A request that may change a transactional id.
+#[derive(Debug, Clone)]
+pub(crate) enum Request {
+    Init(Init),
+    Join(Join),
+    End(End),
+}
+
+/// InitProducerId.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Init {
+    /// The values of a producer that goes on after an error (KIP-360). `None` replaces any producer.
+    pub(crate) producer: Option<Producer>,
+    pub(crate) timeout_ms: i32,
+    /// An unused producer id, in case that one is needed.
+    pub(crate) spare_id: i64,
+}
+
+/// Asks whether partitions are part of the current transaction.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Join {
+    pub(crate) producer: Producer,
+    pub(crate) members: Vec<Member>,
+    /// Adds them if they are not, and begins a transaction if there is none.
+    pub(crate) adds: bool,
+}
+
+/// EndTxn.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct End {
+    pub(crate) producer: Producer,
+    pub(crate) is_commit: bool,
+    /// The client takes a new epoch from the response (KIP-890).
+    pub(crate) raises_epoch: bool,
+    /// An unused producer id, if the producer has its last epoch.
+    pub(crate) spare_id: Option<i64>,
+}
+
+pub(crate) type Answer = Result<Granted, TransactionError>;
+
+/// The response to a [`Request`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Granted {
+    /// The values with which the producer continues.
+    pub(crate) producer: Producer,
+    /// The number of the last transaction.
+    pub(crate) number: u64,
+    /// The request has been written, which shows that the coordinator was not deposed.
+    pub(crate) is_written: bool,
+}
+
+/// Why a request was refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
+pub(crate) enum TransactionError {
+    #[error("the transactional id has another producer id, or has expired: start a new producer")]
+    UnknownProducer,
+    #[error("a newer producer has this transactional id, or the transaction has timed out")]
+    Fenced,
+    #[error("the request does not fit the state of the transaction")]
+    InvalidState,
+    #[error("the previous transaction is still ending: try again")]
+    Concurrent,
+    #[error("the client has opened a newer connection")]
+    OutdatedConnection,
+    #[error(transparent)]
+    Coordinator(#[from] CoordinatorError),
+}
+
+impl TransactionError {
+    pub(crate) const UNAVAILABLE: Self = Self::Coordinator(CoordinatorError::NotAvailable);
+
+    /// Whether the client gives up the transaction.
+    pub(crate) const fn is_final(self) -> bool {
+        matches!(self, Self::UnknownProducer | Self::Fenced | Self::InvalidState)
+    }
+}
+
+/// The marker of a decided transaction, and where it must go.
+#[derive(Debug)]
+pub(crate) struct Markers {
+    pub(crate) id: Arc<str>,
+    pub(crate) marker: Marker,
+    pub(crate) members: Vec<Member>,
+}
+
+/// Selects transactional ids. `None` selects all.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Filter {
+    pub(crate) phases: Option<Vec<Phase>>,
+    /// Sorted.
+    pub(crate) producer_ids: Option<Arc<[i64]>>,
+    /// Only transactions that began earlier.
+    pub(crate) started_before_ms: Option<i64>,
+}
+
+impl Filter {
+    pub(super) fn selects(&self, state: &Transaction) -> bool {
+        self.phases.as_ref().is_none_or(|phases| phases.contains(&state.phase))
+            && self.producer_ids.as_ref().is_none_or(|ids| ids.binary_search(&state.producer.id).is_ok())
+            && self.started_before_ms.is_none_or(|before_ms| state.started_ms < before_ms)
+    }
+}
+
+/// A transactional id as ListTransactions shows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Listed {
+    pub(crate) id: Arc<str>,
+    pub(crate) producer_id: i64,
+    pub(crate) phase: Phase,
+}

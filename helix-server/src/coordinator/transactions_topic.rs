@@ -1,0 +1,79 @@
+//! The coordinators of transactions, and how clients and the leaders of partitions reach them.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::connections::Connections;
+use super::groups_topic::GroupCoordinators;
+use super::markers;
+use super::node_call::{Backoff, NodeCall};
+use super::registry::Coordinators;
+use super::runtime::Deliver;
+use super::transactions::Transactions;
+use super::transactions::call::{Answer, Join, Markers, Request, TransactionCall, TransactionError};
+use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+
+/// The coordinators of transactions on this node.
+pub(crate) type TransactionCoordinators = Coordinators<Transactions>;
+
+impl TransactionCoordinators {
+    pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
+        let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
+        let new_machine = move |epoch| {
+            let connections = Connections::starting_at(machine_broker.next_connection());
+            Transactions::new(machine_broker.transaction_settings(), epoch, connections)
+        };
+        let deliver: Deliver<Transactions> = Arc::new(move |Markers { id, marker, members }| {
+            let groups = Arc::clone(&groups);
+            Box::pin(async move {
+                markers::deliver(&groups, marker, members).await;
+                TransactionCall::MarkersWritten(id)
+            })
+        });
+        Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver)
+    }
+
+    /// Passes a request to the coordinator of a transactional id on this node. `connection` is given for requests
+    /// that must not come from an outdated one.
+    pub(crate) async fn request(&self, id: &str, request: Request, connection: Option<u64>) -> Answer {
+        // A deposed coordinator would make a producer give up, or take a new EndTxn for a repeated one. Its
+        // permissions are harmless, because partitions know which transactions have ended.
+        let is_join = matches!(request, Request::Join(_));
+        let may_be_outdated = |answer: &Answer| match answer {
+            Ok(granted) => !granted.is_written && !is_join,
+            Err(error) => error.is_final(),
+        };
+        let call = |reply| TransactionCall::Request { id: id.into(), request, connection, reply };
+        self.call_checked(id, call, may_be_outdated).await?
+    }
+
+    /// Asks the coordinator, wherever it is, for the number of the transaction that has these partitions. Tries again
+    /// until it has a final answer or the time is over.
+    pub(crate) async fn join(&self, id: &str, join: &Join, until: Instant) -> Result<u64, TransactionError> {
+        let attempts = async {
+            let mut backoff = Backoff::new();
+            loop {
+                match self.join_once(id, join.clone()).await {
+                    Some(Ok(number)) => return Ok(number),
+                    Some(Err(error)) if error.is_final() => return Err(error),
+                    _ => backoff.pause().await,
+                }
+            }
+        };
+        tokio::time::timeout_at(until, attempts).await.unwrap_or(Err(TransactionError::UNAVAILABLE))
+    }
+
+    async fn join_once(&self, id: &str, join: Join) -> Option<Result<u64, TransactionError>> {
+        let broker = self.broker();
+        match broker.running_leader(self.partition_with(id)?.group)? {
+            node if node == broker.node() => Some(self.join_here(id, join).await),
+            node => NodeCall::Join(id.to_owned(), join).send(broker, node).await,
+        }
+    }
+
+    /// One attempt with the coordinator on this node.
+    pub(crate) async fn join_here(&self, id: &str, join: Join) -> Result<u64, TransactionError> {
+        self.request(id, Request::Join(join), None).await.map(|granted| granted.number)
+    }
+}

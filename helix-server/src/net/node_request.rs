@@ -1,0 +1,40 @@
+//! Answers the requests of other nodes about transactions, or passes them on across a cut link.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::api::Services;
+use crate::broker::user_calls::Caller;
+use crate::coordinator::markers;
+use crate::coordinator::node_call::NodeCall;
+use crate::ids::NodeId;
+use crate::versioned;
+
+/// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own writes need.
+pub(crate) async fn answer(services: Arc<Services>, mut caller: Caller, to: NodeId, body: Bytes) {
+    let (broker, calls) = (&services.broker, &services.broker.parts.user_calls);
+    let Some(_permit) = broker.budgets().node_requests.try_acquire(1) else {
+        return calls.respond(&caller, Err("it has too many requests".to_owned()));
+    };
+    let work = async {
+        if to == broker.node() {
+            respond(&services, &body).await
+        } else {
+            broker.call_node_via(to, to, body).await
+        }
+    };
+    if let Some(response) = caller.while_waiting(work).await {
+        calls.respond(&caller, response.ok_or_else(|| "it has no response".to_owned()));
+    }
+}
+
+async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
+    let response = match versioned::decode(body).ok()? {
+        NodeCall::Join(id, join) => versioned::encode(&services.transactions.join_here(&id, join).await),
+        NodeCall::End(marker, members) => {
+            versioned::encode(&markers::write_here(&services.groups, marker, &members).await)
+        }
+    };
+    Some(response.into())
+}

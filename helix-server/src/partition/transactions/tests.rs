@@ -1,0 +1,212 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use helix_raft::{GroupId, Index, Term};
+use helix_wal::Offset;
+use proptest::prelude::{any, proptest};
+use tokio::time::Instant;
+
+use super::*;
+use crate::config::topic::TopicConfig;
+use crate::config::{BrokerConfig, StoredCompression};
+use crate::entry::Command;
+use crate::partition::Partition;
+use crate::partition::append_request::{
+    Acks, AppendError, AppendOutcome, AppendRequest, Role, append_replies,
+};
+use crate::partition::batch::testing::{BatchBuilder, lenient_rules};
+use crate::partition::batch::{ValidBatch, validate_produce};
+use crate::partition::batcher::BatcherLimits;
+use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::partition::producers::SequenceError;
+
+const TERM: Term = Term(3);
+const A: Producer = Producer { id: 1, epoch: 0 };
+const NEXT_A: Producer = Producer { epoch: 1, ..A };
+const B: Producer = Producer { id: 2, epoch: 0 };
+
+fn replica(checkpoint: PartitionCheckpoint) -> Partition {
+    let limits = BatcherLimits { linger: Duration::ZERO, max_bytes: 1 << 20, max_requests: 100 };
+    let config = Arc::new(TopicConfig::resolve(&Default::default(), &BrokerConfig::default()));
+    Partition::new(GroupId(7), config, limits, checkpoint)
+}
+
+/// A leader and its committed entries.
+struct Leader(Partition, Vec<Command>);
+
+impl Leader {
+    fn new() -> Self {
+        let mut partition = replica(PartitionCheckpoint::default());
+        partition.view().set_quorum_contact(true, 1);
+        partition.start_serving(TERM);
+        Self(partition, Vec::new())
+    }
+
+    fn gather(&mut self, batch: ValidBatch, role: Role) -> AppendOutcome {
+        let (mut replies, outcome) = append_replies(1, Vec::new());
+        let (group, pending, reply) = (self.0.view().group, self.0.view().add_pending(1), replies.remove(0));
+        let request =
+            AppendRequest { group, batch, role, acks: Acks::All, leader_epoch: None, reply, pending };
+        self.0.gather(request, Instant::now());
+        outcome
+    }
+
+    /// Gathers one record, with the permission for the transaction of this number, if any.
+    fn record(&mut self, producer: Producer, sequence: i32, number: Option<u64>) -> AppendOutcome {
+        let batch = BatchBuilder::new().producer(producer.id, producer.epoch, sequence).transactional();
+        let permission = number.map(|number| Permission { producer, number, starts_at_zero: false });
+        self.gather(valid(&batch), permission.map_or(Role::Plain, Role::Permitted))
+    }
+
+    fn marker(&mut self, producer: Producer, number: u64, is_commit: bool) -> AppendOutcome {
+        let marker = Marker { producer, coordinator_epoch: 0, is_commit, number, first_offset: None };
+        self.gather(marker.batch(0), Role::Marker(marker))
+    }
+
+    /// Commits all that is gathered as one entry.
+    fn commit(&mut self) {
+        let (index, offset) = (self.0.applied().next(), Offset(self.0.view().high_watermark() as u64));
+        let later = Instant::now() + Duration::from_secs(3600);
+        if let Some((command, waiting)) = self.0.prepare(index, TERM, offset, later).map(|it| it.into_parts())
+        {
+            self.0.proposed(index, TERM, waiting);
+            self.0.apply(index, TERM, &command, 0);
+            self.1.push(command);
+        }
+    }
+
+    fn offsets<const N: usize>(&mut self, outcomes: [AppendOutcome; N]) -> [Result<i64, AppendError>; N] {
+        self.commit();
+        outcomes.map(|it| Ok(it.wait(Duration::MAX).now_or_never().unwrap().remove(0)?.base_offset))
+    }
+}
+
+fn valid(batch: &BatchBuilder) -> ValidBatch {
+    validate_produce(&batch.build(), &lenient_rules(StoredCompression::AsProduced)).unwrap()
+}
+
+fn aborted(partition: &Partition, offsets: std::ops::Range<i64>) -> Option<Vec<(i64, i64)>> {
+    let found = partition.view().transactions().aborted_in(offsets)?;
+    Some(found.iter().map(|it| (it.producer_id, it.first_offset)).collect())
+}
+
+fn refused(refusal: TransactionRefusal) -> Result<i64, AppendError> {
+    Err(refusal.into())
+}
+
+#[tokio::test]
+async fn readers_stop_at_the_oldest_open_transaction_and_learn_of_aborted_ones() {
+    let mut leader = Leader::new();
+    let sent = [leader.record(A, 0, Some(1)), leader.record(B, 0, Some(1)), leader.record(A, 1, None)];
+    assert_eq!(leader.offsets(sent), [Ok(0), Ok(1), Ok(2)]);
+    assert_eq!(leader.0.view().last_stable(), 0);
+    let sent = [leader.marker(B, 1, false), leader.record(B, 1, Some(2)), leader.marker(A, 1, false)];
+    assert_eq!(leader.offsets(sent), [Ok(3), Ok(4), Ok(5)]);
+    assert_eq!((leader.0.view().last_stable(), leader.0.view().stable_end()), (4, 3));
+    assert_eq!(aborted(&leader.0, 0..4), Some(vec![(1, 0), (2, 1)]));
+    assert_eq!(aborted(&leader.0, 0..1), Some(vec![(1, 0)]));
+    assert_eq!(aborted(&leader.0, 4..5), Some(vec![(1, 0)]), "B's next transaction is not aborted");
+    leader.0.view().transactions().forget_below(4);
+    assert_eq!((aborted(&leader.0, 3..5), aborted(&leader.0, 4..5)), (None, Some(vec![(1, 0)])));
+}
+
+#[tokio::test]
+async fn a_late_marker_ends_nothing() {
+    let mut leader = Leader::new();
+    let sent = [leader.record(A, 0, Some(1)), leader.marker(A, 1, true), leader.marker(A, 1, true)];
+    assert_eq!(leader.offsets(sent), [Ok(0), Ok(1), Ok(-1)]);
+    let sent = [leader.record(A, 1, Some(2)), leader.marker(A, 1, true)];
+    assert_eq!(leader.offsets(sent), [Ok(2), Ok(-1)]);
+    assert_eq!(leader.0.view().last_stable(), 2);
+}
+
+#[tokio::test]
+async fn a_late_permission_opens_nothing() {
+    let mut leader = Leader::new();
+    let sent = [leader.marker(A, 1, false), leader.record(A, 0, Some(1)), leader.record(B, 0, None)];
+    let unconfirmed = || refused(TransactionRefusal::Unconfirmed);
+    assert_eq!(leader.offsets(sent), [Ok(0), unconfirmed(), unconfirmed()]);
+    assert_eq!(leader.0.view().last_stable(), 1);
+}
+
+#[tokio::test]
+async fn only_batches_of_the_same_epoch_continue_a_transaction() {
+    let mut leader = Leader::new();
+    let first = leader.record(A, 0, Some(1));
+    let plain = leader.gather(valid(&BatchBuilder::new().producer(A.id, 0, 1)), Role::Plain);
+    let sent = [
+        first,
+        plain,
+        leader.record(NEXT_A, 0, None),
+        leader.marker(NEXT_A, 1, true),
+        leader.record(A, 1, None),
+    ];
+    let fenced = Err(SequenceError::InvalidProducerEpoch.into());
+    let expected = [
+        Ok(0),
+        refused(TransactionRefusal::OtherIsOpen),
+        refused(TransactionRefusal::Unconfirmed),
+        Ok(1),
+        fenced,
+    ];
+    assert_eq!(leader.offsets(sent), expected);
+}
+
+#[tokio::test]
+async fn a_transaction_does_not_begin_with_its_second_batch() {
+    let mut leader = Leader::new();
+    let sent =
+        [leader.marker(NEXT_A, 1, false), leader.record(NEXT_A, 1, Some(2)), leader.record(B, 7, Some(1))];
+    assert_eq!(
+        leader.offsets(sent),
+        [Ok(0), Err(SequenceError::OutOfOrder.into()), Ok(1)],
+        "B may have expired"
+    );
+}
+
+#[tokio::test]
+async fn markers_pass_when_records_are_refused() {
+    let mut leader = Leader::new();
+    let sent = [leader.record(A, 0, Some(1)), leader.marker(B, 1, true)];
+    leader.0.refuse_uncritical(&AppendError::DiskFull, Instant::now());
+    leader.0.view().set_quorum_contact(true, 0);
+    assert_eq!(leader.offsets(sent), [Err(AppendError::DiskFull), Ok(0)]);
+}
+
+#[tokio::test]
+async fn a_producer_expires_only_a_day_after_its_marker() {
+    let mut leader = Leader::new();
+    let sent = [leader.record(A, 0, Some(1)), leader.marker(B, 1, true)];
+    assert_eq!(leader.offsets(sent), [Ok(0), Ok(1)]);
+    assert!(leader.0.expiry_command(ENDED_KEPT_MS, 1, Offset(2)).is_none());
+    let command = leader.0.expiry_command(ENDED_KEPT_MS + 1, 1, Offset(2)).unwrap();
+    leader.0.apply(Index(2), TERM, &command, 0);
+    assert_eq!(leader.0.view().transactions().producers().keys().collect::<Vec<_>>(), [&A.id]);
+}
+
+proptest! {
+    #[test]
+    fn a_log_may_begin_at_any_entry(steps in proptest::collection::vec((0..3_usize, 0..5_u8, any::<bool>()), 1..40), start: proptest::sample::Index) {
+        let (mut leader, mut producers) = (Leader::new(), [(0, 1); 3]);
+        for (id, kind, ends_entry) in steps {
+            let ((sequence, number), producer) = (&mut producers[id], Producer { id: id as i64, epoch: 0 });
+            drop(if kind < 2 { leader.marker(producer, *number, kind == 0) } else { leader.record(producer, *sequence, Some(*number)) });
+            if kind < 2 { *number += 1 } else { *sequence += 1 }
+            if ends_entry {
+                leader.commit();
+            }
+        }
+        leader.commit();
+        let (whole, first) = (leader.0.checkpoint(), start.index(leader.1.len()));
+        let (offset, end) = (leader.1[first].base_offset.0 as i64, whole.next_offset);
+        let snapshot = whole.clone().as_of(Index(first as u64), 2, offset).encode();
+        let mut follower = replica(PartitionCheckpoint::decode(&snapshot, 0).unwrap());
+        for (index, command) in (1..).zip(&leader.1).skip(first) {
+            follower.apply(Index(index), TERM, command, 0);
+        }
+        assert_eq!(follower.checkpoint().transactions.producers, whole.transactions.producers);
+        assert_eq!(follower.view().last_stable(), leader.0.view().last_stable());
+        assert_eq!(aborted(&follower, offset..end), aborted(&leader.0, offset..end));
+    }
+}
