@@ -9,11 +9,11 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
-use super::offsets::Offsets;
+use super::offsets::{Isolation, Offsets};
 use super::retry::Retry;
 use super::topics::TopicPartition;
 use crate::partition::batch::MAX_DECOMPRESSED_BYTES;
-use crate::partition::batch::codec::{Record, read_records};
+use crate::partition::batch::codec::{Record, read_committed};
 
 /// How long brokers wait for new records.
 const MAX_WAIT_MS: i32 = 250;
@@ -24,14 +24,15 @@ const MAX_PARTITION_BYTES: i32 = 1 << 20;
 /// Reads from these positions on.
 pub(crate) struct Consumer {
     positions: Offsets,
+    isolation: Isolation,
     /// The leaders as of the last metadata; empty if they have to be looked up.
     leaders: BTreeMap<i32, Vec<TopicPartition>>,
 }
 
 impl Consumer {
     /// Starts at these offsets.
-    pub(crate) fn new(positions: Offsets) -> Self {
-        Self { positions, leaders: BTreeMap::new() }
+    pub(crate) fn new(positions: Offsets, isolation: Isolation) -> Self {
+        Self { positions, isolation, leaders: BTreeMap::new() }
     }
 
     /// The offset of the next record of each partition.
@@ -114,6 +115,7 @@ impl Consumer {
         FetchRequest::default()
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_min_bytes(1)
+            .with_isolation_level(self.isolation as i8)
             .with_max_bytes(MAX_BYTES)
             .with_topics(topics.collect())
     }
@@ -138,7 +140,9 @@ impl Consumer {
                     continue;
                 }
                 let batches = partition.records.unwrap_or_default();
-                let read = read_records(batches, *position, MAX_DECOMPRESSED_BYTES);
+                let aborted = partition.aborted_transactions.iter().flatten();
+                let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
+                let read = read_committed(batches, *position, MAX_DECOMPRESSED_BYTES, aborted);
                 if let Some(error) = read.errors.first() {
                     return Err(ClientError::Usage(format!("{what} at offset {position}: {error}")));
                 }

@@ -18,6 +18,13 @@ pub(crate) const EARLIEST: i64 = -2;
 /// An offset for each partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
+/// Which records of transactions a reader gets, with Kafka's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
+}
+
 impl Cluster {
     /// The first offset whose record is from `time_ms` or later, for each partition that has one.
     pub(crate) async fn offsets_at(
@@ -25,9 +32,19 @@ impl Cluster {
         partitions: &[TopicPartition],
         time_ms: i64,
     ) -> Result<Offsets, ClientError> {
+        self.list_offsets(partitions, time_ms, Isolation::Uncommitted).await
+    }
+
+    /// The same for a reader with this isolation.
+    pub(crate) async fn list_offsets(
+        &mut self,
+        partitions: &[TopicPartition],
+        time_ms: i64,
+        isolation: Isolation,
+    ) -> Result<Offsets, ClientError> {
         let mut retry = Retry::new();
         loop {
-            match self.try_offsets_at(partitions, time_ms).await {
+            match self.try_offsets_at(partitions, time_ms, isolation).await {
                 Ok(mut offsets) => {
                     offsets.retain(|_, offset| *offset >= 0);
                     return Ok(offsets);
@@ -44,10 +61,13 @@ impl Cluster {
         &mut self,
         partitions: &[TopicPartition],
         time_ms: i64,
+        isolation: Isolation,
     ) -> Result<Offsets, ClientError> {
-        let mut found = Offsets::new();
+        let (mut found, oldest_version) =
+            (Offsets::new(), if isolation == Isolation::Committed { 2 } else { 1 });
         for (node, partitions) in self.leaders(partitions).await? {
-            let response = self.node(node, &request(&partitions, time_ms), 1..=7).await?;
+            let request = request(&partitions, time_ms).with_isolation_level(isolation as i8);
+            let response = self.node(node, &request, oldest_version..=7).await?;
             for topic in &response.topics {
                 for partition in &topic.partitions {
                     let (name, index) = (topic.name.as_str(), partition.partition_index);

@@ -11,7 +11,7 @@ use super::position::{Position, limits};
 use super::progress::Progress;
 use super::record_format::{Field, as_json, write_fields};
 use crate::client::consumer::Consumer;
-use crate::client::offsets::Offsets;
+use crate::client::offsets::{Isolation, LATEST, Offsets};
 
 /// The arguments of `consume`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -39,6 +39,9 @@ pub struct ConsumeArgs {
     /// What to print for a key or a value that is missing, and not just empty
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
+    /// Also print the records of aborted and open transactions
+    #[arg(long)]
+    uncommitted: bool,
 }
 
 impl ConsumeArgs {
@@ -48,10 +51,14 @@ impl ConsumeArgs {
         }
         let mut cluster = self.connection.connect().await?;
         let partitions = cluster.partitions(&self.topic, &self.partition).await?;
-        let (first, next) = limits(&mut cluster, &partitions).await?;
+        let isolation = if self.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
+        let (first, mut next) = limits(&mut cluster, &partitions).await?;
+        // An open transaction would keep the reader waiting for the end.
+        next.extend(cluster.list_offsets(&partitions, LATEST, isolation).await?);
         let usual = if self.follow { Position::End } else { Position::Beginning };
         let from = self.from.unwrap_or(usual);
-        let mut consumer = Consumer::new(from.offsets(&mut cluster, &partitions, &first, &next).await?);
+        let mut consumer =
+            Consumer::new(from.offsets(&mut cluster, &partitions, &first, &next).await?, isolation);
         let mut output = Output::new(self.connection.json);
         let mut progress = Progress::new("read", !std::io::stdout().is_terminal());
         let mut left = self.count.unwrap_or(u64::MAX);
