@@ -1,4 +1,4 @@
-//! DescribeProducers (key 61, KIP-664): the producers that a partition's leader remembers.
+//! DescribeProducers (key 61, KIP-664): the producers that a replica of a partition remembers.
 
 use std::collections::BTreeMap;
 
@@ -63,13 +63,16 @@ async fn describe(
     let refused = |error: ResponseError| {
         let message = match error {
             ResponseError::NotLeaderOrFollower => {
-                "this broker does not lead the partition: refresh the metadata"
+                "this broker has no replica of the partition: refresh the metadata"
             }
             _ => "this server does not host this topic-partition",
         };
         ApiError::new(error, message)
     };
-    let view = broker.leading_view(&topic.name, number, -1).map_err(refused)?;
+    // Followers answer too: the search for hanging transactions asks one node about all its replicas.
+    let found =
+        broker.image().topic_named(&topic.name).cloned().ok_or(ResponseError::UnknownTopicOrPartition);
+    let view = found.and_then(|topic| broker.view_of(&topic, number, -1)).map_err(refused)?;
     let producers = broker.producers(view.group).await.ok_or(refused(ResponseError::NotLeaderOrFollower))?;
     let mut states: BTreeMap<i64, ProducerState> =
         producers.iter().map(|last| (last.producer_id, shape(last))).collect();

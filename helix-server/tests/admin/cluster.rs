@@ -133,6 +133,26 @@ async fn elect(client: &mut Client) -> i16 {
 }
 
 #[tokio::test]
+async fn every_replica_describes_its_producers() {
+    let nodes = Node::cluster(&["a", "b", "c"], &[]);
+    let topic = describe_producers_request::TopicRequest::default().with_name(TopicName(text("t")));
+    let request =
+        DescribeProducersRequest::default().with_topics(vec![topic.with_partition_indexes(vec![0])]);
+    for node in &nodes {
+        let mut connection = node.connect_to("t").await;
+        until("the replica's producers", async || {
+            let response: DescribeProducersResponse =
+                call(&mut connection, ApiKey::DescribeProducers, 0, &request).await;
+            is(NONE, response.topics[0].partitions[0].error_code)
+        })
+        .await;
+    }
+    for node in nodes {
+        node.end().await;
+    }
+}
+
+#[tokio::test]
 async fn preferred_leaders_can_be_elected() {
     let cluster = Cluster::new();
     let mut nodes: Vec<Option<Node>> = (0..3).map(|number| Some(cluster.start(number, &[]))).collect();
