@@ -1,6 +1,7 @@
 //! Transactions on a whole node.
 
 use std::path::Path;
+use std::process::Command;
 
 use bytes::Bytes;
 use helix_server::levels::Level;
@@ -232,6 +233,27 @@ async fn operators_see_an_open_transaction_and_cannot_break_it() {
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]);
     let deleted: DeleteTopicsResponse = call(connection, ApiKey::DeleteTopics, 6, &request).await;
     assert_eq!(deleted.responses[0].error_code, ResponseError::InvalidRequest.code());
+    node.end().await;
+}
+
+#[tokio::test]
+async fn consume_prints_aborted_and_open_transactions_only_on_request() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(Level::SEVENTH, directory.path());
+    let mut client = Client::new(&node, true).await;
+    for is_commit in [false, true] {
+        client.write().await.unwrap();
+        client.end(is_commit).await.unwrap();
+    }
+    assert_eq!(client.write().await, Ok(4));
+    for (flag, offsets) in [(None, "2\n"), (Some("--uncommitted"), "0\n2\n4\n")] {
+        let mut consume = Command::new(env!("CARGO_BIN_EXE_helix-server"));
+        consume
+            .env_clear()
+            .args(["consume", TOPIC, "--print", "offset", "--bootstrap", &node.kafka])
+            .args(flag);
+        assert_eq!(String::from_utf8(consume.output().unwrap().stdout).unwrap(), offsets);
+    }
     node.end().await;
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use helix_raft::{GroupId, Index, Term};
 use helix_wal::Offset;
-use proptest::prelude::{any, proptest};
+use proptest::prelude::{ProptestConfig, any, proptest};
 use tokio::time::Instant;
 
 use super::*;
@@ -122,6 +122,28 @@ async fn a_late_marker_ends_nothing() {
 }
 
 #[tokio::test]
+async fn an_operator_aborts_only_the_transaction_that_was_found_hanging() {
+    let mut leader = Leader::new();
+    let abort = |first_offset| Marker {
+        producer: A,
+        coordinator_epoch: -1,
+        is_commit: false,
+        number: Marker::BY_OPERATOR,
+        first_offset,
+    };
+    let (other, hanging) = (abort(Some(0)), abort(Some(1)));
+    let sent = [
+        leader.marker(A, 5, true),
+        leader.record(A, 0, Some(6)),
+        leader.gather(other.batch(0), Role::Marker(other)),
+        leader.gather(hanging.batch(0), Role::Marker(hanging)),
+        leader.marker(A, 5, true),
+    ];
+    assert_eq!(leader.offsets(sent), [Ok(0), Ok(1), Ok(-1), Ok(2), Ok(-1)]);
+    assert_eq!((leader.0.view().last_stable(), aborted(&leader.0, 0..3)), (3, Some(vec![(A.id, 1)])));
+}
+
+#[tokio::test]
 async fn a_late_permission_opens_nothing() {
     let mut leader = Leader::new();
     let sent = [leader.marker(A, 1, false), leader.record(A, 0, Some(1)), leader.record(B, 0, None)];
@@ -186,6 +208,9 @@ async fn a_producer_expires_only_a_day_after_its_marker() {
 }
 
 proptest! {
+    // It fails on purpose with a planted bug.
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
     #[test]
     fn a_log_may_begin_at_any_entry(steps in proptest::collection::vec((0..3_usize, 0..5_u8, any::<bool>()), 1..40), start: proptest::sample::Index) {
         let (mut leader, mut producers) = (Leader::new(), [(0, 1); 3]);
