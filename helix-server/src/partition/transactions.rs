@@ -35,7 +35,7 @@ pub enum TransactionRefusal {
     #[error("the coordinator has not confirmed the transaction yet: send the batch again")]
     Unconfirmed,
     /// The batch is not part of it.
-    #[error("the producer has another open transaction in this partition: commit or abort it first")]
+    #[error("the producer has an open transaction in this partition: commit or abort it first")]
     OtherIsOpen,
     /// The coordinator has no such transaction.
     #[error("the partition is not part of an open transaction of this producer: abort, and begin a new one")]
@@ -232,9 +232,10 @@ impl Transactions {
             (false, None) => Ok(()),
             (true, _) if permission.is_some_and(is_over) => Err(TransactionRefusal::Unconfirmed),
             (true, Some(_)) if self.is_open(header.producer()) => Ok(()),
-            (true, _) if permission.is_none() => Err(TransactionRefusal::Unconfirmed),
-            (true, None) => Ok(()),
-            (_, Some(_)) => Err(TransactionRefusal::OtherIsOpen),
+            (true, None) if permission.is_some() => Ok(()),
+            // With a permission, the open transaction has a marker. This leader may be deposed, and not know of it.
+            (true, _) => Err(TransactionRefusal::Unconfirmed),
+            (false, Some(_)) => Err(TransactionRefusal::OtherIsOpen),
         }
     }
 

@@ -176,6 +176,13 @@ async fn only_batches_of_the_same_epoch_continue_a_transaction() {
 }
 
 #[tokio::test]
+async fn a_leader_that_lacks_a_marker_does_not_fail_the_next_transaction() {
+    let mut deposed = Leader::new();
+    let sent = [deposed.record(A, 0, Some(1)), deposed.record(NEXT_A, 0, Some(2))];
+    assert_eq!(deposed.offsets(sent), [Ok(0), refused(TransactionRefusal::Unconfirmed)]);
+}
+
+#[tokio::test]
 async fn a_transaction_does_not_begin_with_its_second_batch() {
     let mut leader = Leader::new();
     let sent =
