@@ -151,8 +151,9 @@ async fn fetch(
     FetchReply { error_code: 0, session_id: answer.session_id, topics, endpoints, permit }
 }
 
-/// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset from the
-/// successor's log as out of range, the consumer would reset its position. So it asks its followers first.
+/// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset
+/// from the successor's log as out of range, the consumer would reset its position. So it asks its followers
+/// first.
 async fn confirm_ends(broker: &Broker, planned: &mut [PlannedPartition]) {
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
     for one in planned {
@@ -454,7 +455,8 @@ fn after_reading(
     }
 }
 
-/// Adds the aborted transactions. If compaction has overtaken the read, the next one gets the records from the head.
+/// Adds the aborted transactions. If compaction has overtaken the read, the next one gets the records from
+/// the head.
 fn with_aborted(view: &PartitionView, offset: i64, slice: Slice) -> Found {
     let batches = slice.headers().filter(|header| header.needs_marker());
     let offsets = batches.map(|header| header.base_offset.max(offset)..header.next_offset());

@@ -1,4 +1,5 @@
-//! InitProducerId (key 22): assigns an id to an idempotent producer, or the next epoch to a transactional one.
+//! InitProducerId (key 22): assigns an id to an idempotent producer, or the next epoch to a transactional
+//! one.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};

@@ -171,7 +171,8 @@ fn request_error(
     }
 }
 
-/// What the batches of a request are to transactions. Waits for the coordinator if one is the first in its partition.
+/// What the batches of a request are to transactions. Waits for the coordinator if one is the first in its
+/// partition.
 async fn role(
     services: &Services,
     transactional_id: Option<&str>,

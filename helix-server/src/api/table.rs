@@ -294,7 +294,8 @@ pub static SERVED: &[ServedApi] = &[
     ),
 ];
 
-/// The APIs of [`Level::SEVENTH`](crate::levels::Level::SEVENTH). Only nodes that support it list and answer them.
+/// The APIs of [`Level::SEVENTH`](crate::levels::Level::SEVENTH). Only nodes that support it list and answer
+/// them.
 pub static TRANSACTIONAL: &[ServedApi] = &[
     // Later versions are for brokers.
     api(

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (key 27): lets an operator abort a hanging transaction in one partition (KIP-664).
 //!
-//! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one has a
-//! coordinator that may still commit it elsewhere, so it is refused.
+//! A transaction hangs if an unclean recovery has lost its marker or its coordinator's records. Any other one
+//! has a coordinator that may still commit it elsewhere, so it is refused.
 
 use std::time::Duration;
 

@@ -89,7 +89,8 @@ pub struct Budgets {
     pub inspections: Budget,
     /// Bytes of responses that can be much larger than their requests, until they have been sent.
     pub answers: Budget,
-    /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of `produce_bytes`.
+    /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of
+    /// `produce_bytes`.
     pub(crate) joining_bytes: Budget,
     /// The number of requests of other nodes about transactions, until their response.
     pub(crate) node_requests: Budget,
@@ -369,7 +370,8 @@ impl Broker {
         self.parts.shards.append(request);
     }
 
-    /// Appends a batch of the broker itself. That has no timeout: it ends with its outcome, or with the leadership.
+    /// Appends a batch of the broker itself. That has no timeout: it ends with its outcome, or with the
+    /// leadership.
     pub(crate) fn append_own(
         &self,
         view: &Arc<PartitionView>,

@@ -1,5 +1,5 @@
-//! The settings of transactions. They apply from [`Level::SEVENTH`](crate::levels::Level::SEVENTH) on, so no property
-//! sets them yet.
+//! The settings of transactions. They apply from [`Level::SEVENTH`](crate::levels::Level::SEVENTH) on, so no
+//! property sets them yet.
 
 /// The settings of the coordinators of transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

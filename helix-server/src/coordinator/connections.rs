@@ -1,8 +1,9 @@
 //! Finds requests that arrive late. Pure.
 //!
 //! In the first version of the protocol, all transactions of a producer have the same epoch. A request from a
-//! connection that the client has given up could end or change the next transaction. So only the youngest connection
-//! that has spoken for a producer may do so. Older ones are closed, and a client that still uses one reconnects.
+//! connection that the client has given up could end or change the next transaction. So only the youngest
+//! connection that has spoken for a producer may do so. Older ones are closed, and a client that still uses
+//! one reconnects.
 
 use std::collections::HashMap;
 
@@ -14,7 +15,8 @@ const MAX_PRODUCERS: usize = 10_000;
 /// Connections are numbered in the order in which this node has accepted them.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    /// What holds for unknown producers. They may have spoken to another coordinator since they opened an older one.
+    /// What holds for unknown producers. They may have spoken to another coordinator since they opened an
+    /// older one.
     oldest: u64,
     youngest: HashMap<i64, u64>,
 }

@@ -174,8 +174,8 @@ pub(crate) trait StateMachine: Send + 'static {
     /// All durable state, as records from which an empty state machine can restore it.
     fn snapshot(&self) -> Vec<LogRecord>;
 
-    /// The call that announces that these topics were deleted, if it needs one. New topics may already have their
-    /// names.
+    /// The call that announces that these topics were deleted, if it needs one. New topics may already have
+    /// their names.
     fn topics_deleted(_names: &[String]) -> Option<Self::Call> {
         None
     }

@@ -50,7 +50,8 @@ async fn send(
     members
 }
 
-/// Writes the marker to those of the partitions that this node leads. Says for each whether that is committed.
+/// Writes the marker to those of the partitions that this node leads. Says for each whether that is
+/// committed.
 pub(crate) async fn write_here(groups: &GroupCoordinators, marker: Marker, members: &[Member]) -> Vec<bool> {
     join_all(members.iter().map(|member| write(groups, marker, member))).await
 }

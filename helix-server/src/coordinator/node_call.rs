@@ -18,9 +18,11 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(320);
 /// A request. Each may be repeated, and may arrive late.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum NodeCall {
-    /// From a partition's leader to the coordinator of this transactional id. The response is the transaction's number.
+    /// From a partition's leader to the coordinator of this transactional id. The response is the
+    /// transaction's number.
     Join(String, Join),
-    /// From a coordinator to the leader of these partitions. The response says for each whether it has the marker.
+    /// From a coordinator to the leader of these partitions. The response says for each whether it has the
+    /// marker.
     End(Marker, Vec<Member>),
 }
 

@@ -48,8 +48,8 @@ impl PartitionLog {
         self.broker.config().coordinator_log_bytes
     }
 
-    /// Whether the replicas compact the log, or soon will because it has transactions. A rewrite would lose their
-    /// pending records.
+    /// Whether the replicas compact the log, or soon will because it has transactions. A rewrite would lose
+    /// their pending records.
     pub(super) fn is_compacted(&self) -> bool {
         self.view.compactable().is_some() || self.view.transactions().first_unstable().is_some()
     }

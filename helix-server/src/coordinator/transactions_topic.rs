@@ -34,8 +34,8 @@ impl TransactionCoordinators {
         Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver)
     }
 
-    /// Passes a request to the coordinator of a transactional id on this node. `connection` is given for requests
-    /// that must not come from an outdated one.
+    /// Passes a request to the coordinator of a transactional id on this node. `connection` is given for
+    /// requests that must not come from an outdated one.
     pub(crate) async fn request(&self, id: &str, request: Request, connection: Option<u64>) -> Answer {
         // A deposed coordinator would make a producer give up, or take a new EndTxn for a repeated one. Its
         // permissions are harmless, because partitions know which transactions have ended.
@@ -48,8 +48,8 @@ impl TransactionCoordinators {
         self.call_checked(id, call, may_be_outdated).await?
     }
 
-    /// Asks the coordinator, wherever it is, for the number of the transaction that has these partitions. Tries again
-    /// until it has a final answer or the time is over.
+    /// Asks the coordinator, wherever it is, for the number of the transaction that has these partitions.
+    /// Tries again until it has a final answer or the time is over.
     pub(crate) async fn join(&self, id: &str, join: &Join, until: Instant) -> Result<u64, TransactionError> {
         let attempts = async {
             let mut backoff = Backoff::new();

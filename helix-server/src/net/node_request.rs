@@ -11,7 +11,8 @@ use crate::coordinator::node_call::NodeCall;
 use crate::ids::NodeId;
 use crate::versioned;
 
-/// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own writes need.
+/// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own
+/// writes need.
 pub(crate) async fn answer(services: Arc<Services>, mut caller: Caller, to: NodeId, body: Bytes) {
     let (broker, calls) = (&services.broker, &services.broker.parts.user_calls);
     let Some(_permit) = broker.budgets().node_requests.try_acquire(1) else {

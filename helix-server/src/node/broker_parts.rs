@@ -29,7 +29,8 @@ use crate::watch;
 const ARRIVALS_SHARE: usize = 4;
 /// Slow consumers get this fraction of the memory for fetches, so that they never hold up the others.
 const SLOW_FETCH_SHARE: usize = 3;
-/// Transactional producers without a coordinator hold at most this fraction of the memory for produce requests.
+/// Transactional producers without a coordinator hold at most this fraction of the memory for produce
+/// requests.
 const JOINING_SHARE: usize = 4;
 /// The most requests of other nodes that are answered at a time. Further ones are refused, and repeated.
 const MAX_NODE_REQUESTS: usize = 20_000;

@@ -32,8 +32,8 @@ pub struct PartitionCheckpoint {
 
 /// The version of the stored form that a [`Compactable`] follows. Other partitions keep version 1.
 const COMPACTED: u8 = 2;
-/// The version that an optional [`Compactable`] and the transactions follow. The state decides, not the feature
-/// level: a follower may apply a transaction before it learns of the level.
+/// The version that an optional [`Compactable`] and the transactions follow. The state decides, not the
+/// feature level: a follower may apply a transaction before it learns of the level.
 const WITH_TRANSACTIONS: u8 = 3;
 
 /// The stored form.

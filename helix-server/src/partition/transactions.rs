@@ -1,10 +1,11 @@
 //! The transactions of one partition: which are open, which have ended, and which were aborted. Pure.
 //!
-//! As for [`super::producers`], there are two layers. The [`TransactionTable`] follows from the order of the committed
-//! log alone. On top of it, the leader keeps what it has appended since.
+//! As for [`super::producers`], there are two layers. The [`TransactionTable`] follows from the order of the
+//! committed log alone. On top of it, the leader keeps what it has appended since.
 //!
-//! Each transaction has a number, which rises per producer. Permissions and markers carry it, and the partition
-//! remembers the last one that has ended here. So a late permission opens nothing, and a late marker ends nothing.
+//! Each transaction has a number, which rises per producer. Permissions and markers carry it, and the
+//! partition remembers the last one that has ended here. So a late permission opens nothing, and a late
+//! marker ends nothing.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -112,8 +113,8 @@ impl TransactionTable {
         self
     }
 
-    /// The state for a log that begins at `next_offset`. It lacks the transactions that were open there and have
-    /// ended since; their markers name their first offsets.
+    /// The state for a log that begins at `next_offset`. It lacks the transactions that were open there and
+    /// have ended since; their markers name their first offsets.
     pub(super) fn for_log_from(mut self, next_offset: i64) -> Self {
         if planted("as-of-knows-too-much") {
             return self;
@@ -174,8 +175,8 @@ impl Transactions {
         self.open.first().map(|(_, entry_offset)| *entry_offset)
     }
 
-    /// The aborted transactions that may have records at these offsets, by first offset. `None` if that is not known
-    /// any more: the records have left the log.
+    /// The aborted transactions that may have records at these offsets, by first offset. `None` if that is
+    /// not known any more: the records have left the log.
     pub(crate) fn aborted_in(&self, offsets: std::ops::Range<i64>) -> Option<Vec<Aborted>> {
         let first = self.table.aborted.partition_point(|aborted| aborted.marker_offset < offsets.start);
         let mut found = Vec::new();
@@ -203,7 +204,8 @@ impl Transactions {
         pending.or_else(|| self.table.producers.get(&producer_id)).copied().unwrap_or_default()
     }
 
-    /// Whether the producer's batches need no permission. A transaction of another epoch only waits for its marker.
+    /// Whether the producer's batches need no permission. A transaction of another epoch only waits for its
+    /// marker.
     pub(crate) fn is_open(&self, producer: Producer) -> bool {
         let open = self.newest(producer.id).open;
         open.is_some_and(|open| open.epoch == producer.epoch || planted("any-epoch-goes-on"))
@@ -233,7 +235,8 @@ impl Transactions {
             (true, _) if permission.is_some_and(is_over) => Err(TransactionRefusal::Unconfirmed),
             (true, Some(_)) if self.is_open(header.producer()) => Ok(()),
             (true, None) if permission.is_some() => Ok(()),
-            // With a permission, the open transaction has a marker. This leader may be deposed, and not know of it.
+            // With a permission, the open transaction has a marker. This leader may be deposed, and not know
+            // of it.
             (true, _) => Err(TransactionRefusal::Unconfirmed),
             (false, Some(_)) => Err(TransactionRefusal::OtherIsOpen),
         }
@@ -248,8 +251,8 @@ impl Transactions {
         }
     }
 
-    /// Decides on a marker that would be at `offset`, in the entry at `index`. It is appended even if nothing is
-    /// open: only so does the next leader know that a late permission is late.
+    /// Decides on a marker that would be at `offset`, in the entry at `index`. It is appended even if nothing
+    /// is open: only so does the next leader know that a late permission is late.
     pub(super) fn append_marker(&mut self, index: u64, marker: Marker, offset: i64) -> MarkerDecision {
         let standing = self.newest(marker.producer.id);
         let first_offset = standing.open.map(|open| open.first_offset);

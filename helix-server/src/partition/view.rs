@@ -153,7 +153,8 @@ impl PartitionView {
         first_unstable.map_or(high_watermark, |offset| offset.max(self.log_start()).min(high_watermark))
     }
 
-    /// The last beginning of an entry at or below the last stable offset. A head must end there at the latest.
+    /// The last beginning of an entry at or below the last stable offset. A head must end there at the
+    /// latest.
     pub(crate) fn stable_end(&self) -> i64 {
         let high_watermark = self.high_watermark();
         let first_unstable = self.transactions().first_unstable_entry();

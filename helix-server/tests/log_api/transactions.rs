@@ -128,7 +128,8 @@ impl Client {
         response.unwrap().topics[0].partitions[0].committed_offset
     }
 
-    /// Once the log ends at `end`: the last stable offset, and the first offsets of the aborted transactions before it.
+    /// Once the log ends at `end`: the last stable offset, and the first offsets of the aborted transactions
+    /// before it.
     async fn read(&mut self, end: i64) -> (i64, Vec<i64>) {
         let partitions = vec![FetchPartition::default().with_partition_max_bytes(1 << 20)];
         let topics =

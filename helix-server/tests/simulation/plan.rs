@@ -109,7 +109,8 @@ pub(crate) struct Plan {
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
-    /// For each transactor, whether it follows KIP-890. Without any, the nodes have the released feature level.
+    /// For each transactor, whether it follows KIP-890. Without any, the nodes have the released feature
+    /// level.
     pub(crate) transactors: Vec<bool>,
     /// The length of the schedule.
     pub(crate) steps: u64,

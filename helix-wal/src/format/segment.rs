@@ -144,8 +144,8 @@ impl SegmentHeader {
         }
     }
 
-    /// Whether these are the first bytes of a prepared file that a machine crash has set back: a new one has lost its
-    /// length, and a recycled one has the header of the segment that it was before.
+    /// Whether these are the first bytes of a prepared file that a machine crash has set back: a new one has
+    /// lost its length, and a recycled one has the header of the segment that it was before.
     pub(crate) fn is_from_before(bytes: &[u8], segment: SegmentId) -> bool {
         let named = (bytes.len() as u64 == SEGMENT_HEADER_BYTES).then(|| SegmentId(read_u64(bytes, 24)));
         let is_of = |other| other < segment && matches!(Self::decode(bytes, other), HeaderFound::Valid(_));

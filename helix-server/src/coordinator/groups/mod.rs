@@ -1,9 +1,10 @@
 //! Consumer groups of the classic protocol, and committed offsets.
 //!
-//! One [`Groups`] holds the groups of one partition of `__consumer_offsets`. A [`group`] has members ([`classic`])
-//! and [`offsets`]. [`describe`] shows and deletes groups, and [`records`] encodes what is stored. Durable state is
-//! the committed offsets, each group as of the end of its last rebalance, and records of later releases ([`later`]).
-//! The rest (waiting requests, pending members, deadlines) ends with the coordinator, and clients retry.
+//! One [`Groups`] holds the groups of one partition of `__consumer_offsets`. A [`group`] has members
+//! ([`classic`]) and [`offsets`]. [`describe`] shows and deletes groups, and [`records`] encodes what is
+//! stored. Durable state is the committed offsets, each group as of the end of its last rebalance, and
+//! records of later releases ([`later`]). The rest (waiting requests, pending members, deadlines) ends with
+//! the coordinator, and clients retry.
 
 pub(crate) mod call;
 mod classic;

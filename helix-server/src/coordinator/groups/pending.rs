@@ -1,7 +1,7 @@
 //! Offsets whose transaction has not ended (KIP-447).
 //!
-//! The newest record of an offset wins, not the newest marker. So a record that takes effect drops all pending ones
-//! before it, as compaction does.
+//! The newest record of an offset wins, not the newest marker. So a record that takes effect drops all
+//! pending ones before it, as compaction does.
 
 use std::collections::BTreeMap;
 

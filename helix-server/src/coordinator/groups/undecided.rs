@@ -145,8 +145,8 @@ impl Group {
         self.write(change, Action::GroupStored, effects);
     }
 
-    /// Every offset that is committed, or may be once transactions and writes in flight are decided, with the Raft group
-    /// of its partition.
+    /// Every offset that is committed, or may be once transactions and writes in flight are decided, with the
+    /// Raft group of its partition.
     pub(super) fn expected_offsets(&self) -> BTreeMap<&OffsetKey, Option<GroupId>> {
         let committed =
             self.offsets.iter().chain(self.pending.newest()).map(|(key, it)| (key, it.incarnation));

@@ -1,11 +1,12 @@
 //! The coordinator of transactions (KIP-98, 360, 890).
 //!
-//! One [`Transactions`] holds the transactional ids of one partition of `__transaction_state`. [`rules`] decides what
-//! a request does, and this file when: an id has at most one write in flight, and its other requests wait.
+//! One [`Transactions`] holds the transactional ids of one partition of `__transaction_state`. [`rules`]
+//! decides what a request does, and this file when: an id has at most one write in flight, and its other
+//! requests wait.
 //!
-//! Markers leave only once the decision is committed, so a deposed coordinator can only repeat what its successor
-//! does. Partitions recognise repeated markers. So the end of a transaction need not be written: the next
-//! transaction's first record usually takes its place.
+//! Markers leave only once the decision is committed, so a deposed coordinator can only repeat what its
+//! successor does. Partitions recognise repeated markers. So the end of a transaction need not be written:
+//! the next transaction's first record usually takes its place.
 
 pub(crate) mod call;
 mod records;

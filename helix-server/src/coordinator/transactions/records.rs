@@ -1,4 +1,5 @@
-//! Encodes the records of `__transaction_state` in Kafka's formats: keys of version 0 and values of version 1.
+//! Encodes the records of `__transaction_state` in Kafka's formats: keys of version 0 and values of version
+//! 1.
 //!
 //! What Kafka lacks is in one tagged field, which Kafka's tools skip.
 

@@ -76,7 +76,8 @@ fn init(state: &Transaction, request: &Init) -> Result<Step, TransactionError> {
     })
 }
 
-/// The abort of an ongoing transaction that its producer has not asked for. With `None`, the producer is replaced.
+/// The abort of an ongoing transaction that its producer has not asked for. With `None`, the producer is
+/// replaced.
 pub(super) fn aborted(state: &Transaction, raised: Option<RaisedBy>) -> Transaction {
     let previous = raised.map(|raised| (state.producer, raised));
     Transaction {
@@ -91,7 +92,8 @@ fn next_epoch(producer: Producer) -> Producer {
     Producer { epoch: producer.epoch.saturating_add(1), ..producer }
 }
 
-/// This comes before any look at the phase: Kafka Streams recovers from being fenced, but not from a wrong state.
+/// This comes before any look at the phase: Kafka Streams recovers from being fenced, but not from a wrong
+/// state.
 fn check_producer(state: &Transaction, producer: Producer) -> Result<(), TransactionError> {
     let ids =
         [Some(state.producer.id), state.next_producer_id, state.previous.map(|(previous, _)| previous.id)];
@@ -142,7 +144,8 @@ fn end(state: &Transaction, request: &End) -> Result<Step, TransactionError> {
         Phase::Ongoing => {
             Ok(Step::Write(Transaction { phase: Phase::Prepare { is_commit }, ..state.clone() }))
         }
-        // The client does not know whether a batch has begun a transaction. The new epoch makes sure that none will.
+        // The client does not know whether a batch has begun a transaction. The new epoch makes sure that
+        // none will.
         Phase::Prepare { .. } if raises_epoch && !is_commit => Ok(Step::Wait),
         _ if raises_epoch && !is_commit => ended(state, request, Phase::Complete { is_commit }),
         _ if has_outcome && state.previous.is_none() => Ok(Step::Grant),

@@ -1,7 +1,8 @@
 //! The control batch that ends a transaction in one partition. Pure.
 //!
-//! It is Kafka's, with one record header more: the transaction's number and its first offset in the partition. With
-//! these, a replica whose log begins in the middle of a transaction learns all about it from its marker.
+//! It is Kafka's, with one record header more: the transaction's number and its first offset in the
+//! partition. With these, a replica whose log begins in the middle of a transaction learns all about it from
+//! its marker.
 
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};

@@ -99,7 +99,8 @@ pub fn thin(batch: &[u8], kept: &[i64]) -> Result<Bytes, BatchError> {
     Ok(thinned.into())
 }
 
-/// The header of a committed batch that is to outlive its marker. Readers would wait for the marker otherwise.
+/// The header of a committed batch that is to outlive its marker. Readers would wait for the marker
+/// otherwise.
 pub(crate) fn outside_transaction(header: &BatchHeader, records: &[u8]) -> BatchHeader {
     let header = BatchHeader { attributes: header.attributes & !TRANSACTIONAL_BIT, ..*header };
     BatchHeader { checksum: header.compute_checksum(records), ..header }

@@ -47,7 +47,8 @@ impl PieceWriter {
         self.bytes
     }
 
-    /// Adds a batch that is not aborted after the others. Retention and searches take `newest_ms` for its time.
+    /// Adds a batch that is not aborted after the others. Retention and searches take `newest_ms` for its
+    /// time.
     pub(super) fn add(&mut self, batch: &[u8], newest_ms: i64) -> Result<(), CompactionError> {
         let header = BatchHeader::parse(batch)?;
         let is_too_far = u32::try_from(header.next_offset() - self.page_offsets.start).is_err();

@@ -46,7 +46,8 @@ pub(super) fn read_part(
     }))
 }
 
-/// Empties aborted batches, and markers before the end. Their headers tell the other replica how far it has come.
+/// Empties aborted batches, and markers before the end. Their headers tell the other replica how far it has
+/// come.
 fn without_aborted(view: &PartitionView, slice: Slice, end: i64) -> Option<Bytes> {
     if !slice.headers().any(|header| header.is_transactional()) {
         return Some(slice.into_bytes());

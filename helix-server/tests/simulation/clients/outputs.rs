@@ -1,7 +1,7 @@
 //! The topics that transactors write, and their readers. The committed logs tell the fate of each record.
 //!
-//! A reader with `read_committed` gets exactly the records of committed transactions, from every replica. At the end,
-//! both topics have each input once, and as many as the committed offset says.
+//! A reader with `read_committed` gets exactly the records of committed transactions, from every replica. At
+//! the end, both topics have each input once, and as many as the committed offset says.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -126,7 +126,8 @@ impl Log {
         Ok(())
     }
 
-    /// Checks what a reader has got from these offsets. Only a newer value of its key excuses a missing record.
+    /// Checks what a reader has got from these offsets. Only a newer value of its key excuses a missing
+    /// record.
     fn check_read(
         &self,
         offsets: std::ops::Range<i64>,
@@ -279,7 +280,8 @@ impl Outputs {
         }
     }
 
-    /// Returns the next position. `stable` has the last stable offset that each process has reported, and its high watermark.
+    /// Returns the next position. `stable` has the last stable offset that each process has reported, and its
+    /// high watermark.
     async fn fetch(
         &self,
         topic: &'static str,

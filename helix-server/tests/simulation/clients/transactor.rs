@@ -1,5 +1,5 @@
-//! An application that copies numbered inputs to two topics exactly once. It commits how far it has come as an offset
-//! in the same transaction. It aborts, stalls and dies, and its twin has the same transactional id.
+//! An application that copies numbered inputs to two topics exactly once. It commits how far it has come as
+//! an offset in the same transaction. It aborts, stalls and dies, and its twin has the same transactional id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ pub(crate) async fn connect_to_coordinator(nodes: &Nodes, target: Target, key: &
     nodes.connect(Place::try_from(found.node_id.0 - 1).ok()?)
 }
 
-/// Runs an application and its twin until `stop` is true. Then one more transaction must commit, and all must be whole.
+/// Runs an application and its twin until `stop` is true. Then one more transaction must commit, and all must
+/// be whole.
 pub(crate) async fn run(
     nodes: Nodes,
     outputs: Arc<Outputs>,

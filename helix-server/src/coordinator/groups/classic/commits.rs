@@ -46,7 +46,8 @@ impl Membership {
         Ok(())
     }
 
-    /// The topics that the members read; `None` if they are not consumers, or a subscription cannot be decoded.
+    /// The topics that the members read; `None` if they are not consumers, or a subscription cannot be
+    /// decoded.
     pub(in super::super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         if self.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) || self.protocol.is_none() {
             return None;
