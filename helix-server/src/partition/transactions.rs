@@ -303,7 +303,7 @@ impl Transactions {
         }
     }
 
-    /// After a loss of leadership, what was appended may never commit.
+    /// A replica that loses its leadership may never commit what it has appended.
     pub(super) fn drop_overlay(&mut self) {
         self.overlay.clear();
     }
