@@ -29,10 +29,10 @@ impl Level {
     pub const FIFTH: Self = Self(5);
     /// Adds compaction.
     pub const SIXTH: Self = Self(6);
-    /// Adds transactions. It is not finished, so only tests support it.
+    /// Adds transactions.
     pub const SEVENTH: Self = Self(7);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::SIXTH;
+    pub const NEWEST: Self = Self::SEVENTH;
 }
 
 impl fmt::Display for Level {

@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors;
 use super::request::{Outcome, Reply};
-use super::table::{SERVED, ServedApi, TRANSACTIONAL};
+use super::table::{SERVED, ServedApi};
 use crate::broker::Broker;
 use crate::levels::{HELIX_VERSION, Level, Levels};
 
@@ -17,14 +17,8 @@ const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
 
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    let (mut response, broker) = (answer(&request, context.version), context.broker());
-    if response.error_code != errors::NONE {
-        return response;
-    }
-    if broker.knows_transactions() {
-        response.api_keys.extend(TRANSACTIONAL.iter().map(versions_of));
-    }
-    if context.version >= 3 {
+    let (response, broker) = (answer(&request, context.version), context.broker());
+    if response.error_code == errors::NONE && context.version >= 3 {
         with_transaction_version(with_features(response, broker), broker)
     } else {
         response
@@ -34,10 +28,8 @@ pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -
 /// It follows from `helix.version`, and can't be changed by itself.
 fn with_transaction_version(mut response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsResponse {
     let (name, level) = TRANSACTION_VERSION;
-    if broker.knows_transactions() {
-        let supported = SupportedFeatureKey::default().with_name(name.into());
-        response.supported_features.push(supported.with_min_version(level).with_max_version(level));
-    }
+    let supported = SupportedFeatureKey::default().with_name(name.into());
+    response.supported_features.push(supported.with_min_version(level).with_max_version(level));
     if broker.has_transactions() {
         let finalized = FinalizedFeatureKey::default().with_name(name.into());
         response

@@ -93,7 +93,7 @@ fn resolve(
 ) -> Result<NewTopic, ApiError> {
     names::check(&topic.name)
         .map_err(|reason| ApiError::new(ResponseError::InvalidTopicException, reason))?;
-    if topic.name.as_str() == TRANSACTIONS_TOPIC && broker.knows_transactions() {
+    if topic.name.as_str() == TRANSACTIONS_TOPIC && broker.has_transactions() {
         return Err(ApiError::new(
             ResponseError::InvalidRequest,
             "the first transactional producer creates this topic",

@@ -62,9 +62,7 @@ impl From<&AppendError> for ApiError {
             }
             AppendError::NotAuthorized => ResponseError::TopicAuthorizationFailed.code(),
             AppendError::TransactionNotAuthorized => ResponseError::TransactionalIdAuthorizationFailed.code(),
-            AppendError::TransactionsUnsupported | AppendError::Transaction(_) => {
-                ResponseError::InvalidTxnState.code()
-            }
+            AppendError::Transaction(_) => ResponseError::InvalidTxnState.code(),
         };
         Self { code, message: Some(error.to_string()) }
     }

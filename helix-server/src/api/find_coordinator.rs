@@ -70,14 +70,14 @@ fn image_endpoint(context: &Context, node: NodeId) -> Option<Endpoint> {
 async fn find(context: &Context, key: &str, key_type: i8) -> Result<BrokerRegistration, ApiError> {
     let found = match key_type {
         GROUP => context.groups().find(key).await,
-        TRANSACTION if context.broker().knows_transactions() => {
+        TRANSACTION => {
             check_transactions(context)
                 .map_err(|reason| ApiError::new(ResponseError::CoordinatorNotAvailable, reason))?;
             context.transactions().find(key).await
         }
         _ => {
             let reason =
-                "this broker coordinates consumer groups; transactions and share groups are not served";
+                "this broker coordinates consumer groups and transactions; share groups are not served";
             return Err(ApiError::new(ResponseError::InvalidRequest, reason));
         }
     };

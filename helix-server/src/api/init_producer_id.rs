@@ -39,11 +39,8 @@ async fn init(context: &Context, request: &InitProducerIdRequest) -> Result<Prod
     let Some(id) = &request.transactional_id else {
         return Ok(Producer { id: new_id(broker).await?, epoch: 0 });
     };
-    if !broker.knows_transactions() {
-        return Err(ResponseError::UnsupportedVersion);
-    }
     let timeout_ms = request.transaction_timeout_ms;
-    if !(1..=broker.transaction_settings().max_timeout_ms).contains(&timeout_ms) {
+    if !(1..=broker.config().transaction_max_timeout_ms).contains(&timeout_ms) {
         return Err(ResponseError::InvalidTransactionTimeout);
     }
     let init =

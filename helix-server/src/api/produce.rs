@@ -165,7 +165,6 @@ fn request_error(
     match (acks, transactional_id) {
         (Err(error), _) => Some(error.clone()),
         (Ok(_), None) => None,
-        (Ok(_), Some(_)) if !broker.knows_transactions() => Some(AppendError::TransactionsUnsupported),
         (Ok(_), Some(id)) if is_denied(id) => Some(AppendError::TransactionNotAuthorized),
         (Ok(acks), Some(_)) => (*acks != Acks::All).then_some(AppendError::TransactionNeedsAllAcks),
     }
@@ -297,9 +296,6 @@ async fn check_one(
         None => validate_in_background(broker, records.clone(), rules, admission).await,
     };
     let batch = checked.inspect_err(|_| note_refusal(&view, SentBatch::in_bytes(records)))?;
-    if batch.header().is_transactional() && !broker.knows_transactions() {
-        return Err(AppendError::TransactionsUnsupported);
-    }
     Ok(Ready { topic: Arc::clone(topic), partition: data.index, view, batch })
 }
 

@@ -121,9 +121,6 @@ macro_rules! transactional {
     ($api:ident) => {
         |services, request| {
             started!(services, request, |context, decoded| {
-                if !context.broker().knows_transactions() {
-                    return Outcome::Close;
-                }
                 let Some(response) = super::$api::handle(&mut context, decoded).await else {
                     return Outcome::Close;
                 };
@@ -195,6 +192,40 @@ pub static SERVED: &[ServedApi] = &[
         First(2),
         &log::OFFSET_FOR_LEADER_EPOCH,
         answer!(offset_for_leader_epoch),
+    ),
+    // Later versions are for brokers.
+    api(
+        ApiKey::AddPartitionsToTxn,
+        0,
+        3,
+        First(0),
+        &transactions::ADD_PARTITIONS_TO_TXN,
+        transactional!(add_partitions_to_txn),
+    ),
+    api(
+        ApiKey::AddOffsetsToTxn,
+        0,
+        4,
+        First(0),
+        &transactions::ADD_OFFSETS_TO_TXN,
+        transactional!(add_offsets_to_txn),
+    ),
+    api(ApiKey::EndTxn, 0, 5, First(0), &transactions::END_TXN, transactional!(end_txn)),
+    api(
+        ApiKey::WriteTxnMarkers,
+        1,
+        1,
+        Absent,
+        &transactions::WRITE_TXN_MARKERS,
+        transactional!(write_txn_markers),
+    ),
+    api(
+        ApiKey::TxnOffsetCommit,
+        0,
+        5,
+        First(0),
+        &transactions::TXN_OFFSET_COMMIT,
+        transactional!(txn_offset_commit),
     ),
     api(ApiKey::DescribeAcls, 1, 3, First(0), &security::DESCRIBE_ACLS, answer!(describe_acls)),
     api(ApiKey::CreateAcls, 1, 3, First(0), &security::CREATE_ACLS, audited!(create_acls)),
@@ -294,48 +325,9 @@ pub static SERVED: &[ServedApi] = &[
     ),
 ];
 
-/// The APIs of [`Level::SEVENTH`](crate::levels::Level::SEVENTH). Only nodes that support it list and answer
-/// them.
-pub static TRANSACTIONAL: &[ServedApi] = &[
-    // Later versions are for brokers.
-    api(
-        ApiKey::AddPartitionsToTxn,
-        0,
-        3,
-        First(0),
-        &transactions::ADD_PARTITIONS_TO_TXN,
-        transactional!(add_partitions_to_txn),
-    ),
-    api(
-        ApiKey::AddOffsetsToTxn,
-        0,
-        4,
-        First(0),
-        &transactions::ADD_OFFSETS_TO_TXN,
-        transactional!(add_offsets_to_txn),
-    ),
-    api(ApiKey::EndTxn, 0, 5, First(0), &transactions::END_TXN, transactional!(end_txn)),
-    api(
-        ApiKey::WriteTxnMarkers,
-        1,
-        1,
-        Absent,
-        &transactions::WRITE_TXN_MARKERS,
-        transactional!(write_txn_markers),
-    ),
-    api(
-        ApiKey::TxnOffsetCommit,
-        0,
-        5,
-        First(0),
-        &transactions::TXN_OFFSET_COMMIT,
-        transactional!(txn_offset_commit),
-    ),
-];
-
 /// The row of an API, if it is served.
 pub fn served(api_key: i16) -> Option<&'static ServedApi> {
-    SERVED.iter().chain(TRANSACTIONAL).find(|api| api.key as i16 == api_key)
+    SERVED.iter().find(|api| api.key as i16 == api_key)
 }
 
 impl ServedApi {
@@ -386,7 +378,7 @@ mod tests {
 
     #[test]
     fn the_decoder_supports_all_served_versions() {
-        for api in SERVED.iter().chain(TRANSACTIONAL) {
+        for api in SERVED {
             let known = api.key.valid_versions();
             assert!(known.min <= api.min && api.max <= known.max, "{:?}", api.key);
             assert!(api.advertised_min <= api.min);

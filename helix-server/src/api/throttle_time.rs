@@ -46,7 +46,7 @@ mod tests {
     use kafka_protocol::protocol::Encodable;
 
     use super::super::request::Reply;
-    use super::super::table::{SERVED, TRANSACTIONAL};
+    use super::super::table::SERVED;
     use super::*;
 
     const MILLIS: i32 = 1234;
@@ -135,7 +135,7 @@ mod tests {
             check::<DescribeQuorumResponse>(ApiKey::DescribeQuorum, None),
             check::<WriteTxnMarkersResponse>(ApiKey::WriteTxnMarkers, None),
         ];
-        for api in SERVED.iter().chain(TRANSACTIONAL) {
+        for api in SERVED {
             assert!(with.contains(&api.key) || without.contains(&api.key), "add {:?} to this test", api.key);
         }
     }

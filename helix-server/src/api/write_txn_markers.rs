@@ -56,7 +56,7 @@ async fn abort(
     let view = broker.leading_view(topic, number, -1)?;
     let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
     let age_ms = broker.env().unix_ms().saturating_sub(standing.since_ms);
-    let hanging = standing.open.filter(|_| age_ms > broker.transaction_settings().max_timeout_ms.into());
+    let hanging = standing.open.filter(|_| age_ms > broker.config().transaction_max_timeout_ms.into());
     let hanging = hanging.ok_or(ResponseError::InvalidTxnState)?;
     if hanging.epoch != producer.epoch {
         return Err(ResponseError::InvalidProducerEpoch);

@@ -22,7 +22,12 @@ impl Broker {
 
     /// The topic that holds the transactions.
     pub(super) fn transactions_topic(&self) -> NewTopic {
-        let topic = self.internal_topic(TRANSACTIONS_TOPIC, self.transaction_settings().partitions, None);
+        let config = self.config();
+        let topic = self.internal_topic(
+            TRANSACTIONS_TOPIC,
+            config.transaction_state_log_num_partitions,
+            config.transaction_state_log_replication_factor,
+        );
         NewTopic { topic_id: TRANSACTIONS_TOPIC_ID, ..topic }
     }
 

@@ -14,12 +14,7 @@ impl Broker {
         &self.parts.config.started().levels
     }
 
-    /// Whether this node's release has transactions.
-    pub(crate) fn knows_transactions(&self) -> bool {
-        self.supported_levels().newest() >= Level::SEVENTH
-    }
-
-    /// Whether the level in force has them.
+    /// Whether the level in force has transactions.
     pub(crate) fn has_transactions(&self) -> bool {
         self.image().levels().helix() >= Level::SEVENTH
     }

@@ -41,7 +41,6 @@ use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::config::BrokerConfig;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::live::{Altered, LiveConfig};
-use crate::config::transactions::TransactionSettings;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::durable::founded::FoundedCluster;
@@ -183,10 +182,6 @@ impl Broker {
     /// The configuration changes made at runtime.
     pub(crate) fn altered<'a>(&self, image: &'a ClusterImage) -> Altered<'a> {
         Altered { everywhere: image.broker_configs(None), here: image.broker_configs(Some(self.parts.node)) }
-    }
-
-    pub(crate) fn transaction_settings(&self) -> TransactionSettings {
-        self.parts.config.started().transactions
     }
 
     /// A number above those of all connections so far.

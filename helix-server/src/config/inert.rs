@@ -186,22 +186,21 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "Helix has no transactions",
+        why: "the coordinators of transactions need no tuning, and always check a producer's first batch",
         properties: &[
             fixed("add.partitions.to.txn.retry.backoff.max.ms", Int),
             fixed("add.partitions.to.txn.retry.backoff.ms", Int),
             fixed("transaction.abort.timed.out.transaction.cleanup.interval.ms", Int),
-            fixed("transaction.max.timeout.ms", Int),
             alterable("transaction.partition.verification.enable", Boolean),
             fixed("transaction.remove.expired.transaction.cleanup.interval.ms", Int),
             fixed("transaction.state.log.load.buffer.size", Int),
             fixed("transaction.state.log.min.isr", Int),
-            fixed("transaction.state.log.num.partitions", Int),
-            fixed("transaction.state.log.replication.factor", Short),
             fixed("transaction.state.log.segment.bytes", Int),
-            fixed("transaction.two.phase.commit.enable", Boolean),
-            fixed("transactional.id.expiration.ms", Int),
         ],
+    },
+    InertGroup {
+        why: "Helix has no two-phase commit",
+        properties: &[fixed("transaction.two.phase.commit.enable", Boolean)],
     },
     InertGroup {
         why: "groups use the classic protocol",

@@ -35,7 +35,6 @@ mod suggest;
 pub mod topic;
 mod topic_defaults;
 mod topic_table;
-pub mod transactions;
 mod translate;
 mod units;
 mod value;

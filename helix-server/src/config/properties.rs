@@ -82,6 +82,7 @@ const KAFKA_KINDS: &[(&str, ConfigKind)] = &[
     ("offsets.commit.timeout.ms", ConfigKind::Int),
     ("offsets.retention.minutes", ConfigKind::Int),
     ("offsets.topic.replication.factor", ConfigKind::Short),
+    ("transaction.state.log.replication.factor", ConfigKind::Short),
 ];
 
 macro_rules! properties {
@@ -252,7 +253,20 @@ properties! {
     "group.max.session.timeout.ms" => group_max_session_timeout_ms: i32 = 1_800_000, "ms", Some(1..=I32_MAX);
     /// Maximum number of members of a group.
     "group.max.size" => group_max_size: usize = 2_147_483_647, "", Some(1..=I32_MAX);
+    /// Longest timeout that a transactional producer may request. An older transaction counts as hanging.
+    "transaction.max.timeout.ms" => transaction_max_timeout_ms: i32 = 900_000, "ms", Some(1..=I32_MAX);
+    /// A transactional id is forgotten after this time without a transaction.
+    "transactional.id.expiration.ms" => transactional_id_expiration_ms: i32 = 604_800_000, "ms", Some(1..=I32_MAX);
+    /// Number of partitions of `__transaction_state`, the topic that stores transactions, when it is created.
+    "transaction.state.log.num.partitions" => transaction_state_log_num_partitions: i32 = 50, "", Some(1..=10_000);
+    /// Number of replicas of `__transaction_state` when it is created. By default 3, or the number of nodes in
+    /// `--peers` if that is lower.
+    "transaction.state.log.replication.factor" => transaction_state_log_replication_factor: Option<i16> = None, "",
+        Some(1..=1000);
 
+    /// Above this number of transactional ids in the cluster, those that have been unused for longest are
+    /// forgotten early. An id with an open transaction never is.
+    "helix.transactional.ids.max" => transactional_ids_max: usize = 1_000_000, "", Some(1000..=I32_MAX);
     /// A coordinator's log is compacted only once this much has been added to it.
     "helix.coordinator.log.bytes" => coordinator_log_bytes: u64 = 4 << 20, "bytes", Some(KIB..=GIB);
     /// How long a partition collects batches for its next log entry while earlier entries are in flight. An

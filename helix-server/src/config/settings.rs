@@ -11,7 +11,6 @@ use super::listeners::{ListenerConfig, SecurityProtocol};
 use super::log_filter;
 use super::note::Note;
 use super::properties::BrokerConfig;
-use super::transactions::TransactionSettings;
 use super::value::{
     DISK_REPLACEMENTS, DURABILITIES, DiskReplacement, LOG_FORMATS, LogFormat, WriteDurability, read_word,
 };
@@ -55,8 +54,6 @@ pub struct ServerConfig {
     pub levels: SupportedLevels,
     /// The sizes in which compacted records are stored. Tests lower them.
     pub head_sizes: HeadSizes,
-    /// The settings of transactions. Tests change them.
-    pub transactions: TransactionSettings,
 }
 
 impl ServerConfig {
@@ -345,7 +342,6 @@ impl RawSettings {
             provenance,
             levels: SupportedLevels::default(),
             head_sizes: HeadSizes::default(),
-            transactions: TransactionSettings::default(),
         })
     }
 }

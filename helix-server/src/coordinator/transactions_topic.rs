@@ -10,19 +10,30 @@ use super::markers;
 use super::node_call::{Backoff, NodeCall};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
-use super::transactions::Transactions;
 use super::transactions::call::{Answer, Join, Markers, Request, TransactionCall, TransactionError};
+use super::transactions::{Retention, Transactions};
+use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 
 /// The coordinators of transactions on this node.
 pub(crate) type TransactionCoordinators = Coordinators<Transactions>;
+
+/// The partitions share the cluster's limit.
+fn retention(broker: &Broker) -> Retention {
+    let config = broker.config();
+    let partitions = broker.image().topic_named(TRANSACTIONS_TOPIC).map_or(1, |topic| topic.partitions.len());
+    Retention {
+        unused_ms: config.transactional_id_expiration_ms.into(),
+        max_ids: config.transactional_ids_max.div_ceil(partitions.max(1)),
+    }
+}
 
 impl TransactionCoordinators {
     pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
         let new_machine = move |epoch| {
             let connections = Connections::starting_at(machine_broker.next_connection());
-            Transactions::new(machine_broker.transaction_settings(), epoch, connections)
+            Transactions::new(retention(&machine_broker), epoch, connections)
         };
         let deliver: Deliver<Transactions> = Arc::new(move |Markers { id, marker, members }| {
             let groups = Arc::clone(&groups);

@@ -120,9 +120,6 @@ pub enum AppendError {
     /// `acks` is not -1, 0 or 1.
     #[error("acks must be -1, 0 or 1")]
     InvalidRequiredAcks,
-    /// Transactions are not supported.
-    #[error("transactional batches are not supported by this version")]
-    TransactionsUnsupported,
     /// The batch does not fit the transactions of its producer.
     #[error(transparent)]
     Transaction(#[from] TransactionRefusal),

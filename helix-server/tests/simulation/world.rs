@@ -216,10 +216,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = newest.get(place).copied().map_or_else(Default::default, SupportedLevels::up_to);
-            if !plan.transactors.is_empty() {
-                (config.levels, config.transactions.partitions) =
-                    (SupportedLevels::up_to(Level::SEVENTH), GROUPS_PARTITIONS);
-            }
+            config.broker.transaction_state_log_num_partitions = GROUPS_PARTITIONS;
             plan.compaction.configure(&mut config);
             *config
         }

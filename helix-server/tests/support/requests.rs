@@ -2,7 +2,7 @@
 //! elements in every array, a value in every field, and unknown tagged fields.
 
 use bytes::{Bytes, BytesMut};
-use helix_server::api::table::{SERVED, TRANSACTIONAL, check, with_valid_texts};
+use helix_server::api::table::{SERVED, check, with_valid_texts};
 use helix_server::wire::frame::head_version;
 use helix_server::wire::guard::GuardLimits;
 use kafka_protocol::messages::create_partitions_request::{
@@ -48,10 +48,7 @@ use super::{group_requests, security_requests, transaction_requests};
 
 /// All APIs and versions that are served.
 pub(crate) fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {
-    SERVED
-        .iter()
-        .chain(TRANSACTIONAL)
-        .flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version)))
+    SERVED.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version)))
 }
 
 pub(super) fn name(text: &'static str) -> TopicName {

@@ -27,7 +27,6 @@ use self::state::{Phase, RaisedBy, Transaction};
 use self::table::Table;
 use super::connections::Connections;
 use super::machine::{EffectsOf, LogRecord, Now, Reply, StateMachine, WriteError};
-use crate::config::transactions::TransactionSettings;
 use crate::partition::append_request::Role;
 use crate::partition::batch::Marker;
 
@@ -44,6 +43,13 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 const EXPIRY_BYTES: usize = 256 << 10;
 
 type Effects = EffectsOf<Transactions>;
+
+/// How long ids without an open transaction are kept, and how many.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Retention {
+    pub(super) unused_ms: i64,
+    pub(super) max_ids: usize,
+}
 
 /// A request without a response.
 #[derive(Debug)]
@@ -79,7 +85,7 @@ pub(crate) enum Continuation {
 /// The transactional ids of one partition.
 #[derive(Debug)]
 pub(crate) struct Transactions {
-    settings: TransactionSettings,
+    retention: Retention,
     /// The leader epoch of the partition.
     epoch: i32,
     table: Table,
@@ -91,9 +97,9 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn new(settings: TransactionSettings, epoch: i32, connections: Connections) -> Self {
+    pub(super) fn new(retention: Retention, epoch: i32, connections: Connections) -> Self {
         let (table, active, wake) = Default::default();
-        Self { settings, epoch, table, active, wake, connections, expiry_at: None, is_expiring: false }
+        Self { retention, epoch, table, active, wake, connections, expiry_at: None, is_expiring: false }
     }
 
     /// Changes what goes on for an id, and then does all that is possible for it now.
@@ -255,8 +261,8 @@ impl Transactions {
         if self.is_expiring {
             return;
         }
-        let max_ids = self.settings.max_ids / self.settings.partitions.max(1) as usize;
-        let expired = self.table.expired(now.unix_ms.saturating_sub(self.settings.id_expiration_ms), max_ids);
+        let expired =
+            self.table.expired(now.unix_ms.saturating_sub(self.retention.unused_ms), self.retention.max_ids);
         let mut bytes = 0;
         let fits = |id: &&Arc<str>| {
             bytes += id.len();

@@ -9,6 +9,7 @@ use crate::coordinator::machine::Write;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::Producer;
 
+const RETENTION: Retention = Retention { unused_ms: 604_800_000, max_ids: 100 };
 const ID: &str = "id";
 const TIMEOUT_MS: i32 = 60_000;
 const FENCED: Result<Producer, TransactionError> = Err(TransactionError::Fenced);
@@ -27,8 +28,7 @@ struct World {
 }
 
 fn machine(epoch: i32) -> Transactions {
-    let settings = TransactionSettings { partitions: 1, max_ids: 100, ..TransactionSettings::default() };
-    Transactions::new(settings, epoch, Connections::starting_at(10))
+    Transactions::new(RETENTION, epoch, Connections::starting_at(10))
 }
 
 impl World {
@@ -273,7 +273,7 @@ fn unused_ids_expire_and_open_ones_never_do() {
     }
     assert_eq!((world.machine.table.iter().count(), world.machine.active.len()), (100, 1));
     assert!(world.state().phase.is_open() && world.machine.table.get("other-999").is_some());
-    world.wait_ms(TransactionSettings::default().id_expiration_ms + 1);
+    world.wait_ms(RETENTION.unused_ms + 1);
     world.settle();
     assert_eq!(world.machine.snapshot().len(), 1);
 }
