@@ -7,19 +7,16 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use kafka_protocol::messages::{ApiKey, FetchResponse, MetadataResponse};
+use kafka_protocol::messages::{ApiKey, FetchResponse};
 
-use crate::groups::connection::{Connection, RESPONSE_TIMEOUT};
-use crate::wire;
+use crate::connection::{Connection, RESPONSE_TIMEOUT};
+use crate::wire::{self, LAST_OFFSET_DELTA_AT, LENGTH_ENDS_AT};
 
 /// Offsets from the start to before the end.
 pub(crate) type OffsetRange = Range<u64>;
 
 /// Bytes of batches to fetch at a time. Only their headers are needed, but no request returns these alone.
 const FETCH_BYTES: i32 = 1 << 20;
-/// The length field of a batch counts the bytes after this position.
-const LENGTH_ENDS_AT: usize = 12;
-const LAST_OFFSET_DELTA_AT: usize = 23;
 
 /// Returns the parts of `gaps` that no batch covers. The gaps are in order and below the end of the
 /// partition.
@@ -49,13 +46,7 @@ pub(crate) fn missing_offsets(
 async fn leader(bootstrap: &str, topic: &str, partition: i32) -> io::Result<String> {
     let mut last = wire::invalid_data("no address is given");
     for address in bootstrap.split(',') {
-        let attempt = async {
-            let request = wire::topic_metadata(topic);
-            let mut connection = Connection::open(address.trim()).await?;
-            let response: MetadataResponse =
-                connection.call(ApiKey::Metadata, wire::METADATA_VERSION, &request, RESPONSE_TIMEOUT).await?;
-            wire::leaders_in(&response)
-        };
+        let attempt = async { Connection::open(address.trim()).await?.leaders(topic).await };
         match attempt.await {
             Ok(leaders) => {
                 let led = leaders.into_iter().find(|led| led.partition == partition);

@@ -28,6 +28,7 @@ pub mod check;
 pub mod client;
 pub mod cluster;
 pub mod compare;
+mod connection;
 pub mod differential;
 pub mod engine;
 pub mod flood;

@@ -15,7 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::client::ClientError;
 use crate::cluster::{Cluster, ClusterError, ClusterOptions, DEADLINE};
-use crate::groups::connection::{Connection, RESPONSE_TIMEOUT};
+use crate::connection::{Connection, RESPONSE_TIMEOUT};
 use crate::history::ReadLog;
 use crate::metrics;
 use crate::progress::Progress;

@@ -122,7 +122,7 @@ mod tests {
 
     use super::*;
     use crate::client::ClientError;
-    use crate::groups::connection::{Connection, RESPONSE_TIMEOUT};
+    use crate::connection::{Connection, RESPONSE_TIMEOUT};
     use crate::history::{ProducerHistory, ReadLog};
     use crate::message::{Identity, RunId};
     use crate::wire;

@@ -20,10 +20,13 @@ const PRODUCE_VERSION: i16 = 9;
 pub(crate) const METADATA_VERSION: i16 = 9;
 /// Identifies topics by name too, and needs no session.
 pub(crate) const FETCH_VERSION: i16 = 11;
-const PRODUCE_TIMEOUT_MS: i32 = 30_000;
+pub(crate) const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 const CLIENT_ID: &str = "helix-workload";
 /// The position of a request's correlation id, after length, API and version.
 pub(crate) const CORRELATION_ID_AT: usize = 8;
+/// The length field of a batch counts the bytes after this position.
+pub(crate) const LENGTH_ENDS_AT: usize = 12;
+pub(crate) const LAST_OFFSET_DELTA_AT: usize = 23;
 /// A longer response can't belong to one of our requests.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
@@ -200,9 +203,14 @@ pub(crate) fn records(messages: u32, bytes: u32, seed: u64) -> io::Result<Bytes>
             record(offset, value.into())
         })
         .collect();
+    batch(&records)
+}
+
+/// Encodes records without compression.
+pub(crate) fn batch(records: &[Record]) -> io::Result<Bytes> {
     let mut buffer = BytesMut::new();
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
-    RecordBatchEncoder::encode(&mut buffer, &records, &options).map_err(invalid_data)?;
+    RecordBatchEncoder::encode(&mut buffer, records, &options).map_err(invalid_data)?;
     Ok(buffer.freeze())
 }
 

@@ -2,13 +2,13 @@
 //! until all in-sync replicas have acknowledged it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::error::CompareError;
+use crate::connection::BlockingConnection;
 use crate::wait;
 use crate::wire::{self, LeaderAddress};
 
@@ -98,34 +98,16 @@ fn write_round(
 }
 
 fn write_to_leader(leader: &str, topic: &str, partitions: &[i32], records: &Bytes) -> io::Result<Outcomes> {
-    let mut socket = connect(leader)?;
+    let mut connection = BlockingConnection::open(leader, CONNECT_TIMEOUT, RESPONSE_TIMEOUT)?;
     let mut outcomes = Vec::new();
     for some in partitions.chunks(PER_REQUEST) {
-        socket.write_all(&wire::produce_request(topic, some, records)?)?;
-        outcomes.extend(wire::produce_errors(read_answer(&mut socket)?, 0)?);
+        let response = connection.call(&wire::produce_request(topic, some, records)?)?;
+        outcomes.extend(wire::produce_errors(response, 0)?);
     }
     Ok(outcomes)
 }
 
 fn fetch_leaders(address: &str, topic: &str) -> io::Result<Vec<LeaderAddress>> {
-    let mut socket = connect(address)?;
-    socket.write_all(&wire::metadata_request(topic)?)?;
-    wire::leaders(read_answer(&mut socket)?)
-}
-
-fn connect(address: &str) -> io::Result<TcpStream> {
-    let address: SocketAddr = address.parse().map_err(io::Error::other)?;
-    let socket = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
-    socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    socket.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
-    Ok(socket)
-}
-
-fn read_answer(socket: &mut TcpStream) -> io::Result<Bytes> {
-    let mut prefix = [0; 4];
-    socket.read_exact(&mut prefix)?;
-    let mut response = vec![0; wire::response_length(prefix)?];
-    socket.read_exact(&mut response)?;
-    Ok(response.into())
+    let mut connection = BlockingConnection::open(address, CONNECT_TIMEOUT, RESPONSE_TIMEOUT)?;
+    wire::leaders(connection.call(&wire::metadata_request(topic)?)?)
 }

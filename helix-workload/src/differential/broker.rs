@@ -1,7 +1,7 @@
 //! One of the two brokers, with its connections and the values saved from its responses.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::case::{Case, Exchange, RequestError, call};
 use super::mask::mask;
 use super::value::Value;
 use super::variables::Variables;
-use crate::wire;
+use crate::connection::BlockingConnection;
 
 /// Longer than any request of the script may take.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) struct Broker {
     address: String,
     /// The address of this machine to connect from, for a client without rights.
     source: Option<IpAddr>,
-    connections: BTreeMap<String, TcpStream>,
+    connections: BTreeMap<String, BlockingConnection>,
     vars: Variables,
     sent_ms: Range<i64>,
     requests: i32,
@@ -116,7 +116,7 @@ impl Broker {
         let connection = self.connections.entry(case.connection.clone()).or_insert(connection);
         // A broker that closes the connection may do so before it has read the whole request, so only the
         // response counts.
-        let _ = connection.write_all(&bytes);
+        let _ = connection.send(&bytes);
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl Broker {
         let Some(connection) = self.connections.get_mut(&case.connection) else {
             return Err(io::ErrorKind::NotConnected.into());
         };
-        let received = frame(connection);
+        let received = connection.receive();
         if !matches!(received, Ok(Some(_))) {
             self.connections.remove(&case.connection);
         }
@@ -170,7 +170,7 @@ fn unmet(case: &Case, response: &Value) -> Option<String> {
     })
 }
 
-fn connect(address: &str, source: Option<IpAddr>) -> io::Result<TcpStream> {
+fn connect(address: &str, source: Option<IpAddr>) -> io::Result<BlockingConnection> {
     let connection = match source {
         None => TcpStream::connect(address)?,
         Some(source) => {
@@ -181,25 +181,7 @@ fn connect(address: &str, source: Option<IpAddr>) -> io::Result<TcpStream> {
             socket.into()
         }
     };
-    connection.set_nodelay(true)?;
-    connection.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    Ok(connection)
-}
-
-fn frame(connection: &mut TcpStream) -> io::Result<Option<Bytes>> {
-    let mut prefix = [0; 4];
-    match connection.read_exact(&mut prefix) {
-        Ok(()) => {}
-        Err(error) if is_end(&error) => return Ok(None),
-        Err(error) => return Err(error),
-    }
-    let mut response = vec![0; wire::response_length(prefix)?];
-    connection.read_exact(&mut response)?;
-    Ok(Some(response.into()))
-}
-
-fn is_end(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+    BlockingConnection::over(connection, RESPONSE_TIMEOUT)
 }
 
 #[cfg(test)]

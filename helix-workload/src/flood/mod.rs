@@ -14,10 +14,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -27,6 +26,7 @@ pub use report::{FloodReport, StreamReport};
 pub use stream::Stream;
 
 use crate::client::{ClientError, ClusterClient, TopicSpec};
+use crate::connection::Connection;
 use crate::floor::{self, FloorError};
 use crate::process::{ProcessError, UsageSnapshot};
 use crate::progress::Progress;
@@ -223,22 +223,11 @@ async fn fetch_leaders(
 ) -> io::Result<Vec<LeaderAddress>> {
     let socket = TcpStream::connect(address).await?;
     match tls {
-        None => ask_for_leaders(socket, topic).await,
-        Some(tls) => ask_for_leaders(connection::encrypt(socket, Arc::clone(tls)).await?, topic).await,
+        None => Connection::over(socket).leaders(topic).await,
+        Some(tls) => {
+            Connection::over(connection::encrypt(socket, Arc::clone(tls)).await?).leaders(topic).await
+        }
     }
-}
-
-async fn ask_for_leaders(
-    mut socket: impl AsyncRead + AsyncWrite + Unpin,
-    topic: &str,
-) -> io::Result<Vec<LeaderAddress>> {
-    socket.write_all(&wire::metadata_request(topic)?).await?;
-    socket.flush().await?;
-    let mut prefix = [0; 4];
-    socket.read_exact(&mut prefix).await?;
-    let mut response = BytesMut::zeroed(wire::response_length(prefix)?);
-    socket.read_exact(&mut response).await?;
-    wire::leaders(response.freeze())
 }
 
 /// Distributes the connections over the brokers. Each connection writes in turn to all partitions that its

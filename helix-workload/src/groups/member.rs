@@ -19,7 +19,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
-use super::connection::{Connection, Coordinator, RESPONSE_TIMEOUT, find_coordinator};
+use crate::connection::{Connection, Coordinator, RESPONSE_TIMEOUT, find_coordinator};
 use crate::wire::topic_name;
 
 const JOIN_VERSION: i16 = 7;

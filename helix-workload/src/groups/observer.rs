@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::connection::{Connection, RESPONSE_TIMEOUT, find_coordinator};
 use super::member::assigned_partitions;
+use crate::connection::{Connection, RESPONSE_TIMEOUT, find_coordinator};
 use crate::wire::topic_name;
 
 const OFFSET_FETCH_VERSION: i16 = 7;
