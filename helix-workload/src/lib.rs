@@ -11,7 +11,7 @@
 //! * [`mod@bench`] combines these, and [`report`] prints the result;
 //! * [`flood`] measures the brokers alone, with prebuilt requests over plain connections;
 //! * `groups` implements members of consumer groups without a client library, so that one process can run
-//!   thousands;
+//!   thousands; [`transactions`] does the same for transactional producers and their readers;
 //! * [`compare`] runs a table of workloads on Helix and on Apache Kafka in turn and writes a page with the
 //!   results;
 //! * [`differential`] sends the same requests to both and compares the responses field by field.
@@ -50,6 +50,7 @@ pub mod reader;
 pub mod report;
 pub mod server_binary;
 pub mod table;
+pub mod transactions;
 pub mod two_loads;
 pub mod upgrade;
 pub mod verify;
