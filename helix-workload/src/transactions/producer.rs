@@ -26,6 +26,9 @@ pub(crate) const INIT_PRODUCER_ID_VERSION: i16 = 5;
 const ADD_PARTITIONS_VERSION: i16 = 3;
 const ADD_OFFSETS_VERSION: i16 = 4;
 
+/// The partition, key and value of a record.
+type Keyed = (i32, Option<Bytes>, Bytes);
+
 /// The protocol of transactions, numbered as Kafka's `transaction.version`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
@@ -110,6 +113,18 @@ impl Producer {
         brokers: &mut Brokers,
         topic: &str,
         values: &[(i32, Bytes)],
+    ) -> Result<BTreeMap<i32, i64>, TransactionError> {
+        let records: Vec<Keyed> =
+            values.iter().map(|(partition, value)| (*partition, None, value.clone())).collect();
+        self.send_keyed(brokers, topic, &records).await
+    }
+
+    /// The same with keys: each record is partition, key and value.
+    pub async fn send_keyed(
+        &mut self,
+        brokers: &mut Brokers,
+        topic: &str,
+        values: &[Keyed],
     ) -> Result<BTreeMap<i32, i64>, TransactionError> {
         self.check_usable()?;
         let outcome = self.produce(brokers, topic, values).await;
@@ -196,9 +211,9 @@ impl Producer {
         &mut self,
         brokers: &mut Brokers,
         topic: &str,
-        values: &[(i32, Bytes)],
+        values: &[Keyed],
     ) -> Result<BTreeMap<i32, i64>, RequestError> {
-        let partitions: BTreeSet<i32> = values.iter().map(|(partition, _)| *partition).collect();
+        let partitions: BTreeSet<i32> = values.iter().map(|(partition, ..)| *partition).collect();
         if self.protocol == Protocol::V1 {
             self.add_partitions(brokers, topic, &partitions).await?;
         }
@@ -230,10 +245,11 @@ impl Producer {
     }
 
     /// Encodes those of the values that are for this partition, with its next sequence numbers.
-    fn batch(&mut self, topic: &str, partition: i32, values: &[(i32, Bytes)]) -> Bytes {
+    fn batch(&mut self, topic: &str, partition: i32, values: &[Keyed]) -> Bytes {
         let next = self.sequences.entry((topic.to_owned(), partition)).or_default();
-        let values = values.iter().filter(|(to, _)| *to == partition);
-        let record = |(index, (_, value)): (i32, &(i32, Bytes))| Record {
+        let values = values.iter().filter(|(to, ..)| *to == partition);
+        let record = |(index, (_, key, value)): (i32, &Keyed)| Record {
+            key: key.clone(),
             transactional: true,
             producer_id: self.producer_id.0,
             producer_epoch: self.epoch,
