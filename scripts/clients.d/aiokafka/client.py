@@ -39,7 +39,51 @@ def raise_errors(results):
             raise for_code(code)(*rest)
 
 
+async def send(producer: AIOKafkaProducer, topic: str, records: list[Record]) -> None:
+    await asyncio.gather(*[await producer.send(topic, one.value, one.key, one.partition, one.timestamp, one.headers)
+                           for one in records])
+
+
+class Transactional:
+    def __init__(self, client: "Aiokafka", transactional_id: str, timeout_ms: int) -> None:
+        self.client, self.call, self.consumer = client, client.call, None
+        self.producer = client.made(AIOKafkaProducer, bootstrap_servers=client.bootstrap,
+                                    transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+
+    def begin(self) -> None:
+        self.call(self.producer.begin_transaction())
+
+    def send(self, topic: str, records: list[Record]) -> None:
+        self.call(send(self.producer, topic, records))
+
+    def commit(self) -> None:
+        self.call(self.producer.commit_transaction())
+
+    def abort(self) -> None:
+        self.call(self.producer.abort_transaction())
+
+    def take(self, topic: str, group: str, count: int) -> list[Record]:
+        self.consumer = self.client.group_consumer(topic, group, enable_auto_commit=False, isolation_level="read_committed")
+        records = self.client.poll_until(self.consumer, count)
+        self.group, self.offsets = group, {TopicPartition(topic, one.partition): one.offset + 1 for one in records}
+        return records
+
+    def send_offsets(self) -> None:
+        self.call(self.producer.send_offsets_to_transaction(self.offsets, self.group))
+
+    def stall(self) -> None:
+        if self.consumer:
+            self.call(self.consumer.stop())
+            self.consumer = None
+
+    def close(self) -> None:
+        self.stall()
+        self.call(self.producer.stop())
+
+
 class Aiokafka(harness.Client):
+    fenced_error = timeout_error = "ProducerFenced"
+
     def __init__(self, bootstrap):
         super().__init__(bootstrap)
         self.loop = asyncio.new_event_loop()
@@ -107,13 +151,8 @@ class Aiokafka(harness.Client):
         compression = None if codec == "none" else codec
         producer = self.made(AIOKafkaProducer, bootstrap_servers=self.bootstrap, acks="all", compression_type=compression,
                              **settings)
-
-        async def send():
-            await asyncio.gather(*[await producer.send(topic, one.value, one.key, one.partition, one.timestamp, one.headers)
-                                   for one in records])
-            await producer.stop()
-
-        self.call(send())
+        self.call(send(producer, topic, records))
+        self.call(producer.stop())
 
     def produce_idempotent(self, topic, records):
         self.produce(topic, records, "none", enable_idempotence=True)
@@ -121,7 +160,7 @@ class Aiokafka(harness.Client):
     def produce_while(self, topic, going, acknowledged):
         producer = self.made(AIOKafkaProducer, bootstrap_servers=self.bootstrap, acks="all", enable_idempotence=True)
 
-        async def send():
+        async def keep_sending():
             sent = []
             while going() or sent:
                 while going() and len(sent) < WINDOW:
@@ -132,7 +171,7 @@ class Aiokafka(harness.Client):
                 acknowledged.append(number)
             await producer.stop()
 
-        self.call(send(), 3 * DEADLINE_S)
+        self.call(keep_sending(), 3 * DEADLINE_S)
 
     def consumer(self, **settings):
         return self.made(AIOKafkaConsumer, bootstrap_servers=self.bootstrap, auto_offset_reset="earliest",
@@ -177,21 +216,36 @@ class Aiokafka(harness.Client):
         self.in_loop(consumer.subscribe, [topic])
         return consumer
 
-    def member(self, topic, group):
-        consumer = self.group_consumer(topic, group)
+    def member(self, topic, group, **settings):
+        consumer = self.group_consumer(topic, group, **settings)
         return harness.Member(lambda: self.poll(consumer), consumer.assignment, lambda: self.call(consumer.stop()))
 
-    def take(self, topic, group, count):
-        consumer, records = self.group_consumer(topic, group, enable_auto_commit=False, max_poll_records=20), []
+    def poll_until(self, consumer: AIOKafkaConsumer, count: int) -> list[Record]:
+        records: list[Record] = []
 
-        def enough():
+        def enough() -> bool:
             records.extend(self.poll(consumer))
             return len(records) >= count
 
-        wait_until(f"{count} records of {topic} in group {group}", enough)
+        wait_until(f"{count} records of {consumer.subscription()}", enough)
+        return records
+
+    def take(self, topic, group, count):
+        consumer = self.group_consumer(topic, group, enable_auto_commit=False, max_poll_records=20)
+        records = self.poll_until(consumer, count)
         self.call(consumer.commit())
         self.call(consumer.stop())
         return records
+
+    def transactional(self, transactional_id: str, timeout_ms: int) -> Transactional:
+        return Transactional(self, transactional_id, timeout_ms)
+
+    def stable_offsets(self, topic: str) -> list[int]:
+        consumer = self.consumer(isolation_level="read_committed")
+        partitions = [TopicPartition(topic, number) for number in range(self.partition_count(topic))]
+        ends = self.call(consumer.end_offsets(partitions))
+        self.call(consumer.stop())
+        return [ends[partition] for partition in partitions]
 
 
 harness.run("aiokafka", aiokafka.__version__, Aiokafka)

@@ -17,7 +17,9 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
 import java.util.function.IntConsumer;
+import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 
 /** The checks that every client goes through, for those written in Java; README.md beside it says what each asks. */
@@ -35,11 +37,18 @@ public final class Harness {
     private static final long TIMED_STEP_MS = 1000;
     private static final int KILL_AFTER = 1000;
     private static final int LOGIN_RECORDS = 20;
+    private static final int PER_BATCH = 30;
+    private static final int TRANSACTIONS = 3;
+    private static final int SHORT_TIMEOUT_MS = 5000;
+    private static final int LONG_TIMEOUT_MS = 120_000;
 
     /** What is written (timestamp null for now, offset -1) and what is read; headers are "key=value". */
     record Message(int partition, String key, String value, List<String> headers, Long timestamp, long offset) {}
 
     record Group(String state, int members) {}
+
+    /** Patterns for the errors of a producer that is fenced, has timed out, or whose consumer is no longer a member. */
+    record Refusals(String fenced, String timeout, String staleMember) {}
 
     /** How a client reaches the cluster, with a login if the cluster asks for one. */
     static Map<String, Object> connection(String bootstrap) {
@@ -94,10 +103,29 @@ public final class Harness {
         List<Message> read(String topic) throws Exception;
         /** The first record of partition 0 at or after the time, found by seeking. */
         Message readFromTime(String topic, long timestamp) throws Exception;
-        /** A member that is polled by a thread of its own. */
-        Source member(String topic, String group);
+        /** A member that is polled by a thread of its own; settings are the consumer's. */
+        Source member(String topic, String group, Map<String, Object> settings);
         /** At least count as a group's only member; commits exactly what it returns. */
         List<Message> take(String topic, String group, int count) throws Exception;
+        Transactional transactional(String id, int timeoutMs);
+        /** Where each partition ends under read_committed. */
+        List<Long> stableOffsets(String topic) throws Exception;
+        Refusals refusals();
+    }
+
+    /** A producer with a transactional id, and the consumer whose offsets it sends. */
+    interface Transactional extends AutoCloseable {
+        void begin();
+        /** All are acknowledged when it returns. */
+        void send(String topic, List<Message> messages) throws Exception;
+        void commit();
+        void abort();
+        /** Joins the group and reads at least count records. It commits nothing. */
+        List<Message> take(String topic, String group, int count) throws Exception;
+        /** Adds the offsets after the records that it took to the transaction. */
+        void sendOffsets();
+        /** Lets the next member have its partitions. The producer does not learn of that. */
+        void stall();
     }
 
     /** A consumer as a member's thread sees it. */
@@ -115,7 +143,7 @@ public final class Harness {
         boolean holds() throws Exception;
     }
 
-    private static final class Member {
+    private static final class Member implements AutoCloseable {
         final Collection<Message> messages = new ConcurrentLinkedQueue<>();
         volatile Set<Integer> owned = Set.of();
         private final AtomicBoolean going = new AtomicBoolean(true);
@@ -138,18 +166,23 @@ public final class Harness {
             thread.start();
         }
 
-        Set<Integer> owned() {
+        void throwFailure() {
             if (failure.get() != null) {
                 throw failure.get();
             }
+        }
+
+        Set<Integer> owned() {
+            throwFailure();
             return owned;
         }
 
-        void leave() throws InterruptedException {
+        @Override
+        public void close() throws InterruptedException {
             going.set(false);
             thread.join(DEADLINE.toMillis());
             expect(!thread.isAlive(), "waited " + DEADLINE + " for a member to leave its group");
-            owned();
+            throwFailure();
         }
     }
 
@@ -250,6 +283,7 @@ public final class Harness {
         check("group-rebalance", this::groupRebalance);
         check("commit-resume", this::commitResume);
         groups();
+        transactions();
         check("leader-kill", this::leaderKill);
     }
 
@@ -314,7 +348,7 @@ public final class Harness {
         List<Member> members = new ArrayList<>();
         List<Member> everyone = new ArrayList<>();
         Body join = () -> {
-            members.add(new Member(client.member(topic, group)));
+            members.add(new Member(client.member(topic, group, Map.of())));
             everyone.add(members.get(members.size() - 1));
         };
         Body settle = () -> waitUntil(members.size() + " members to share " + GROUP_PARTITIONS + " partitions", () -> {
@@ -332,7 +366,7 @@ public final class Harness {
             join.run();
             settle.run();
             wave(topic, everyone, WAVE);
-            members.remove(0).leave();
+            members.remove(0).close();
             settle.run();
             wave(topic, everyone, 2 * WAVE);
             for (Member member : members) {
@@ -340,7 +374,7 @@ public final class Harness {
             }
         } finally {
             for (Member member : members) {
-                member.leave();
+                member.close();
             }
         }
     }
@@ -368,17 +402,173 @@ public final class Harness {
         check("list-groups", () -> expect(client.groups().contains(group), group + " is not listed"));
         check("describe-group", () -> {
             waitUntil("the group to be empty", () -> client.describeGroup(group).equals(new Group("Empty", 0)));
-            Member member = new Member(client.member(group, group));
-            try {
+            try (Member member = new Member(client.member(group, group, Map.of()))) {
                 waitUntil("one member in a stable group", () -> client.describeGroup(group).equals(new Group("Stable", 1)));
-            } finally {
-                member.leave();
             }
         });
         check("delete-group", () -> {
             client.deleteGroup(group);
             expect(!client.groups().contains(group), group + " is still listed");
         });
+    }
+
+    private void transactions() {
+        check("transaction", this::transaction);
+        check("abort", this::abort);
+        check("fenced", this::fenced);
+        check("timeout", this::timeout);
+        check("send-offsets", this::sendOffsets);
+        check("zombie", this::zombie);
+    }
+
+    /** The records of one transaction, for all partitions. */
+    private static List<Message> batch(int number) {
+        return numbered(PER_BATCH, SHARED_PARTITIONS, number * PER_BATCH);
+    }
+
+    /** Where the batch begins in each partition. */
+    private static List<Long> firstOffsets(Collection<Message> messages, int number) {
+        Map<String, Long> offsets = new HashMap<>();
+        messages.forEach(message -> offsets.put(message.value(), message.offset()));
+        return batch(number).stream().limit(SHARED_PARTITIONS).map(message -> offsets.get(message.value())).toList();
+    }
+
+    private static void write(Transactional producer, String topic, int number) throws Exception {
+        producer.begin();
+        producer.send(topic, batch(number));
+    }
+
+    /** Begins a transaction that copies a batch, which must be the next one for the group named like source. */
+    private static void copy(Transactional producer, String source, String target, int number) throws Exception {
+        producer.begin();
+        List<Integer> taken = numbers(producer.take(source, source, PER_BATCH));
+        expectEqual(taken.stream().sorted().toList(), numbers(batch(number)), "the input");
+        producer.send(target, batch(number));
+    }
+
+    /** The reader gets these batches once and nothing else. Whatever was written before them would come first. */
+    private static void expectRead(Member reader, List<Integer> batches) throws Exception {
+        List<Integer> expected = batches.stream().flatMap(number -> numbers(batch(number)).stream()).toList();
+        waitUntil("batches " + batches, () -> {
+            reader.throwFailure();
+            return numbers(reader.messages).containsAll(expected);
+        });
+        expectEqual(numbers(reader.messages).stream().sorted().toList(), expected, "numbers");
+    }
+
+    private static void expectRefusal(String what, String pattern, Runnable action) {
+        try {
+            action.run();
+        } catch (RuntimeException error) {
+            System.err.println(what + ": " + error);
+            expect(Pattern.compile(pattern).matcher(error.toString()).find(), what + ": " + error + " instead of " + pattern);
+            return;
+        }
+        throw new IllegalStateException(what + ": no error");
+    }
+
+    private Member reader(String topic, String isolation) {
+        return new Member(client.member(topic, topic + "-" + isolation, Map.of("isolation.level", isolation)));
+    }
+
+    private Transactional producer(String id) {
+        return client.transactional(id, LONG_TIMEOUT_MS);
+    }
+
+    private void transaction() throws Exception {
+        String topic = topic("transaction", SHARED_PARTITIONS);
+        try (Member committed = reader(topic, "read_committed"); Member uncommitted = reader(topic, "read_uncommitted");
+            Transactional producer = producer(topic)) {
+            for (int number = 0; number < TRANSACTIONS; number++) {
+                write(producer, topic, number);
+                expectRead(uncommitted, upTo(0, number + 1));
+                List<Long> starts = firstOffsets(uncommitted.messages, number);
+                expectEqual(client.stableOffsets(topic), starts, "the ends under read_committed");
+                expectRead(committed, upTo(0, number));
+                producer.commit();
+                expectRead(committed, upTo(0, number + 1));
+            }
+        }
+    }
+
+    private void abort() throws Exception {
+        String topic = topic("abort", SHARED_PARTITIONS);
+        try (Transactional producer = producer(topic)) {
+            write(producer, topic, 0);
+            producer.commit();
+            write(producer, topic, 1);
+            producer.abort();
+            write(producer, topic, 2);
+            producer.commit();
+        }
+        try (Member committed = reader(topic, "read_committed"); Member uncommitted = reader(topic, "read_uncommitted")) {
+            expectRead(committed, List.of(0, 2));
+            expectRead(uncommitted, List.of(0, 1, 2));
+        }
+    }
+
+    private void fenced() throws Exception {
+        String topic = topic("fenced", SHARED_PARTITIONS);
+        try (Member committed = reader(topic, "read_committed"); Transactional first = producer(topic)) {
+            write(first, topic, 0);
+            try (Transactional second = producer(topic)) {
+                write(second, topic, 1);
+                expectRefusal("the first producer's commit", client.refusals().fenced(), first::commit);
+                second.commit();
+            }
+            expectRead(committed, List.of(1));
+        }
+    }
+
+    private void timeout() throws Exception {
+        String topic = topic("timeout", SHARED_PARTITIONS);
+        try (Transactional producer = client.transactional(topic, SHORT_TIMEOUT_MS)) {
+            write(producer, topic, 0);
+            client.produce(topic, batch(1), "none");
+            try (Member committed = reader(topic, "read_committed")) {
+                expectRead(committed, List.of(1));
+            }
+            expectRefusal("the late commit", client.refusals().timeout(), producer::commit);
+        }
+    }
+
+    private void process(String source, String target, int number, Consumer<Transactional> end) throws Exception {
+        try (Transactional producer = producer(source)) {
+            copy(producer, source, target, number);
+            producer.sendOffsets();
+            end.accept(producer);
+        }
+    }
+
+    private void sendOffsets() throws Exception {
+        String source = topic("offsets-in", SHARED_PARTITIONS);
+        String target = topic("offsets-out", SHARED_PARTITIONS);
+        try (Member committed = reader(target, "read_committed")) {
+            client.produce(source, batch(0), "none");
+            process(source, target, 0, Transactional::commit);
+            client.produce(source, batch(1), "none");
+            process(source, target, 1, Transactional::abort);
+            process(source, target, 1, Transactional::commit);
+            expectRead(committed, List.of(0, 1));
+        }
+    }
+
+    private void zombie() throws Exception {
+        String source = topic("zombie-in", SHARED_PARTITIONS);
+        String target = topic("zombie-out", SHARED_PARTITIONS);
+        client.produce(source, batch(0), "none");
+        try (Member committed = reader(target, "read_committed"); Transactional zombie = producer(source)) {
+            copy(zombie, source, target, 0);
+            zombie.stall();
+            try (Transactional successor = producer(source + "-successor")) {
+                copy(successor, source, target, 0);
+                expectRefusal("the zombie's offsets", client.refusals().staleMember(), zombie::sendOffsets);
+                zombie.abort();
+                successor.sendOffsets();
+                successor.commit();
+            }
+            expectRead(committed, List.of(0));
+        }
     }
 
     private void leaderKill() throws Exception {
@@ -445,6 +635,9 @@ public final class Harness {
         Harness harness = new Harness(client, arguments[2] + "-" + name);
         if (arguments[0].equals("check")) {
             harness.all();
+        }
+        if (arguments[0].equals("transactions")) {
+            harness.transactions();
         }
         if (arguments[0].equals("login")) {
             harness.check("login-" + System.getenv("HELIX_CLIENTS_MECHANISM"), harness::login);

@@ -82,6 +82,14 @@ type Record struct {
 	Time       time.Time
 }
 
+// Isolation is a consumer's isolation level. In all these clients, the default is ReadUncommitted.
+type Isolation string
+
+const (
+	ReadCommitted   Isolation = "read_committed"
+	ReadUncommitted Isolation = "read_uncommitted"
+)
+
 // Cannot says why the client has no way to do something.
 type Cannot string
 
@@ -111,7 +119,7 @@ type Client interface {
 	Read(topic string) ([]Record, error)
 	// ReadFromTime reads the first record of partition 0 at or after the time, found by seeking.
 	ReadFromTime(topic string, from time.Time) (Record, error)
-	Member(topic, group string) (*Member, error)
+	Member(topic, group string, isolation Isolation) (*Member, error)
 	// Take reads at least count as a group's only member, and commits exactly what it returns.
 	Take(topic, group string, count int) ([]Record, error)
 }
@@ -278,6 +286,7 @@ func (checks *checks) all() {
 	checks.check("group-rebalance", checks.groupRebalance)
 	checks.check("commit-resume", checks.commitResume)
 	checks.groups()
+	checks.transactions()
 	checks.check("leader-kill", checks.leaderKill)
 }
 
@@ -354,7 +363,7 @@ func (checks *checks) seekTime() {
 func (checks *checks) groupRebalance() {
 	topic, group := checks.topic("group", groupPartitions), checks.prefix+"-group"
 	var members, left []*Member
-	join := func() { members = append(members, get(checks.client.Member(topic, group))) }
+	join := func() { members = append(members, get(checks.client.Member(topic, group, ReadUncommitted))) }
 	defer func() {
 		for _, member := range members {
 			must(member.Leave())
@@ -428,7 +437,7 @@ func (checks *checks) groups() {
 	checks.check("list-groups", func() { expect(slices.Contains(get(client.Groups()), group), "%s is not listed", group) })
 	checks.check("describe-group", func() {
 		waitUntil("the group to be empty", described("Empty", 0))
-		member := get(client.Member(group, group))
+		member := get(client.Member(group, group, ReadUncommitted))
 		defer func() { must(member.Leave()) }()
 		waitUntil("one member in a stable group", described("Stable", 1))
 	})
@@ -506,7 +515,7 @@ func (checks *checks) login() {
 // slowedGroup: a member that expires gets records twice, those that it has not committed.
 func (checks *checks) slowedGroup() {
 	topic := checks.topic("slowed", 1)
-	member := get(checks.client.Member(topic, checks.prefix+"-slowed"))
+	member := get(checks.client.Member(topic, checks.prefix+"-slowed", ReadUncommitted))
 	defer func() { must(member.Leave()) }()
 	filler := []Header{{"filler", bytes.Repeat([]byte("x"), 1000)}}
 	for batch := 1; batch <= slowBatches; batch++ {
@@ -533,6 +542,9 @@ func Run(name, version string, make func(bootstrap []string) (Client, error)) {
 	checks := checks{client: get(make(strings.Split(bootstrap, ","))), prefix: run + "-" + name}
 	if command == "check" {
 		checks.all()
+	}
+	if command == "transactions" {
+		checks.transactions()
 	}
 	if command == "login" {
 		checks.check("login-"+os.Getenv("HELIX_CLIENTS_MECHANISM"), checks.login)

@@ -22,6 +22,10 @@ const KILL_AFTER = 1000
 const LOGIN_RECORDS = 20
 const SLOW_BATCH = 400
 const SLOW_BATCHES = 3
+const PER_BATCH = 30
+const TRANSACTIONS = 3
+const SHORT_TIMEOUT_MS = 5000
+const LONG_TIMEOUT_MS = 120_000
 
 // User, password, mechanism, token and authority, if the cluster asks for a login.
 function login() {
@@ -78,11 +82,57 @@ function verifyShared(records, codecs) {
   expect(written.size === 0, `${written.size} of ${codecs.length * PER_CODEC} records are missing`)
 }
 
+// The records of one transaction, for all partitions.
+const batch = (number) => numbered(PER_BATCH, SHARED_PARTITIONS, number * PER_BATCH)
+
+// Where the batch begins in each partition.
+function firstOffsets(records, number) {
+  const offsets = new Map(records.map((record) => [record.value, Number(record.offset)]))
+  return batch(number).slice(0, SHARED_PARTITIONS).map((record) => offsets.get(record.value))
+}
+
+// [{partition, offset}]: where a member goes on after these records.
+function nextOffsets(records) {
+  const next = new Map(records.map((record) => [record.partition, `${Number(record.offset) + 1}`]))
+  return [...next].map(([partition, offset]) => ({ partition, offset }))
+}
+
+async function write(producer, topic, number) {
+  await producer.begin()
+  await producer.send(topic, batch(number))
+}
+
+// Begins a transaction that copies a batch, which must be the next one for the group named like source.
+async function copy(producer, source, target, number) {
+  await producer.begin()
+  expectEqual(ascending(numbers(await producer.take(source, source, PER_BATCH))), numbers(batch(number)), 'the input')
+  await producer.send(target, batch(number))
+}
+
+// The reader gets these batches once and nothing else. Whatever was written before them would come first.
+async function expectRead(reader, batches) {
+  const expected = numbers(batches.flatMap(batch))
+  await waitUntil(`batches ${batches}`, () => reader.failure || expected.every((number) => numbers(reader.records).includes(number)))
+  if (reader.failure) throw reader.failure
+  expectEqual(ascending(numbers(reader.records)), expected, 'numbers')
+}
+
+async function expectRefusal(what, pattern, action) {
+  const said = await action().then(() => 'no error', String)
+  console.error(`${what}: ${said}`)
+  expect(pattern.test(said), `${what}: ${said} instead of ${pattern}`)
+}
+
 // What a client's program provides. Records are {partition, offset, key, value, headers, timestamp}, the last a number of ms,
 // the others strings. Members are {records, owned(), failure, leave()}.
 class Client {
   codecs = CODECS
   idempotent = true
+  // Patterns for the errors of a producer that is fenced, whose transaction has timed out, and whose consumer is no
+  // longer a member. The last is undefined if the client sends offsets without naming the member.
+  fencedError
+  timeoutError
+  staleMemberError
 
   async connect() {}
   async createTopic(topic, partitions) { throw new Cannot('the client has no createTopic') }
@@ -105,13 +155,23 @@ class Client {
   async read(topic) { throw new Cannot('the client reads nothing') }
   // The first record of partition 0 at or after the time, found by seeking.
   async readFromTime(topic, timestamp) { throw new Cannot('the client finds no offsets by time') }
-  async member(topic, group) { throw new Cannot('the client has no groups') }
+  // The only setting is readUncommitted.
+  async member(topic, group, settings) { throw new Cannot('the client has no groups') }
   // At least count as a group's only member; commits exactly what it returns.
   async take(topic, group, count) { throw new Cannot('the client has no groups') }
+  // A producer with begin(), send(topic, records), commit(), abort() and close(), and with these for its consumer:
+  //   take(topic, group, count)  joins the group and reads at least count records; it commits nothing
+  //   sendOffsets()              adds the offsets after those records to the transaction
+  //   stall()                    lets the next member have its partitions; the producer does not learn of that
+  async transactional(id, timeoutMs) { throw new Cannot('the client has no transactions') }
+  // Where each partition ends under read_committed.
+  async stableOffsets(topic) { throw new Cannot('the client has no transactions') }
 }
 
 class Checks {
   failed = false
+  // Ends the readers and producers of the running check.
+  closers = []
 
   constructor(client, prefix) {
     this.client = client
@@ -149,6 +209,7 @@ class Checks {
     await this.check('group-rebalance', () => this.groupRebalance())
     await this.check('commit-resume', () => this.commitResume())
     await this.groups()
+    await this.transactions()
     await this.check('leader-kill', () => this.leaderKill())
   }
 
@@ -275,6 +336,128 @@ class Checks {
     })
   }
 
+  async transactions() {
+    const check = (name, body) => this.check(name, () => body.call(this).finally(() => this.closeAll()))
+    await check('transaction', this.transaction)
+    await check('abort', this.abort)
+    await check('fenced', this.fenced)
+    await check('timeout', this.timeout)
+    await check('send-offsets', this.sendOffsets)
+    await check('zombie', this.zombie)
+  }
+
+  closeAll() {
+    return Promise.all(this.closers.splice(0).map((close) => close()))
+  }
+
+  async reader(topic, isolation) {
+    const member = await this.client.member(topic, `${topic}-${isolation}`, { readUncommitted: isolation === 'read_uncommitted' })
+    this.closers.push(() => member.leave())
+    return member
+  }
+
+  async producer(id, timeoutMs = LONG_TIMEOUT_MS) {
+    const producer = await this.client.transactional(id, timeoutMs)
+    this.closers.push(() => producer.close())
+    return producer
+  }
+
+  readers(topic) {
+    return Promise.all([this.reader(topic, 'read_committed'), this.reader(topic, 'read_uncommitted')])
+  }
+
+  async transaction() {
+    const topic = await this.topic('transaction', SHARED_PARTITIONS)
+    const [committed, uncommitted] = await this.readers(topic)
+    const producer = await this.producer(topic)
+    for (const number of upTo(0, TRANSACTIONS)) {
+      await write(producer, topic, number)
+      await expectRead(uncommitted, upTo(0, number + 1))
+      expectEqual(await this.client.stableOffsets(topic), firstOffsets(uncommitted.records, number), 'the ends under read_committed')
+      await expectRead(committed, upTo(0, number))
+      await producer.commit()
+      await expectRead(committed, upTo(0, number + 1))
+    }
+  }
+
+  async abort() {
+    const topic = await this.topic('abort', SHARED_PARTITIONS)
+    const producer = await this.producer(topic)
+    for (const [number, end] of ['commit', 'abort', 'commit'].entries()) {
+      await write(producer, topic, number)
+      await producer[end]()
+    }
+    const [committed, uncommitted] = await this.readers(topic)
+    await expectRead(committed, [0, 2])
+    await expectRead(uncommitted, [0, 1, 2])
+  }
+
+  async fenced() {
+    const topic = await this.topic('fenced', SHARED_PARTITIONS)
+    const committed = await this.reader(topic, 'read_committed')
+    const first = await this.producer(topic)
+    await write(first, topic, 0)
+    const second = await this.producer(topic)
+    await write(second, topic, 1)
+    await expectRefusal("the first producer's commit", this.client.fencedError, () => first.commit())
+    await second.commit()
+    await expectRead(committed, [1])
+  }
+
+  async timeout() {
+    const topic = await this.topic('timeout', SHARED_PARTITIONS)
+    const producer = await this.producer(topic, SHORT_TIMEOUT_MS)
+    await write(producer, topic, 0)
+    await this.client.produce(topic, batch(1), 'none')
+    await expectRead(await this.reader(topic, 'read_committed'), [1])
+    await expectRefusal('the late commit', this.client.timeoutError, () => producer.commit())
+  }
+
+  async sendOffsets() {
+    const source = await this.topic('offsets-in', SHARED_PARTITIONS)
+    const target = await this.topic('offsets-out', SHARED_PARTITIONS)
+    const process = async (number, end) => {
+      const producer = await this.producer(source)
+      await copy(producer, source, target, number)
+      await producer.sendOffsets()
+      await producer[end]()
+      await this.closeAll()
+    }
+    await this.client.produce(source, batch(0), 'none')
+    await process(0, 'commit')
+    await this.client.produce(source, batch(1), 'none')
+    await process(1, 'abort')
+    await process(1, 'commit')
+    await expectRead(await this.reader(target, 'read_committed'), [0, 1])
+  }
+
+  async zombie() {
+    const source = await this.topic('zombie-in', SHARED_PARTITIONS)
+    const target = await this.topic('zombie-out', SHARED_PARTITIONS)
+    await this.client.produce(source, batch(0), 'none')
+    const committed = await this.reader(target, 'read_committed')
+    const zombie = await this.producer(source)
+    await copy(zombie, source, target, 0)
+    await zombie.stall()
+    const successor = await this.producer(this.client.staleMemberError ? `${source}-successor` : source)
+    await copy(successor, source, target, 0)
+    await this.refuseZombie(zombie, target)
+    await successor.sendOffsets()
+    await successor.commit()
+    await expectRead(committed, [0])
+  }
+
+  async refuseZombie(zombie, target) {
+    const { fencedError, staleMemberError } = this.client
+    if (staleMemberError) {
+      await expectRefusal("the zombie's offsets", staleMemberError, () => zombie.sendOffsets())
+      await zombie.abort()
+    } else {
+      await expectRefusal("the zombie's records", fencedError, () => zombie.send(target, batch(1)))
+      await expectRefusal("the zombie's offsets", fencedError, () => zombie.sendOffsets())
+    }
+  }
+
   async leaderKill() {
     const control = process.env.HELIX_CLIENTS_CONTROL
     if (!control) throw new Cannot('no cluster whose nodes may be killed')
@@ -337,6 +520,7 @@ async function run(name, version, makeClient) {
   await client.connect()
   const checks = new Checks(client, `${runName}-${name}`)
   if (command === 'check') await checks.all()
+  if (command === 'transactions') await checks.transactions()
   if (command === 'login') await checks.check(`login-${process.env.HELIX_CLIENTS_MECHANISM}`, () => checks.login())
   if (command === 'slowed') await checks.check('slowed-group', () => checks.slowedGroup())
   for (const [writer, codecs] of written.map((argument) => argument.split('='))) {
@@ -346,4 +530,4 @@ async function run(name, version, makeClient) {
   process.exit(checks.failed ? 1 : 0)
 }
 
-module.exports = { Cannot, Client, DEADLINE_MS, WINDOW, expect, login, run, upTo, waitUntil }
+module.exports = { Cannot, Client, DEADLINE_MS, WINDOW, expect, login, nextOffsets, run, upTo, waitUntil }

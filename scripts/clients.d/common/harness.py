@@ -4,6 +4,7 @@ A client's program derives from Client, says in its methods how the client does 
 """
 
 import os
+import re
 import ssl
 import subprocess
 import sys
@@ -11,7 +12,10 @@ import threading
 import time
 import traceback
 from collections import namedtuple
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Protocol
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 DEADLINE_S = 60
@@ -26,6 +30,10 @@ TIMED_STEP_MS = 1000
 KILL_AFTER = 1000
 WINDOW = 100
 LOGIN_RECORDS = 20
+PER_BATCH = 30
+TRANSACTIONS = 3
+SHORT_TIMEOUT_MS = 5000
+LONG_TIMEOUT_MS = 120_000
 
 # What is written (offset: None), and what is read. headers: [(str, bytes)]; timestamp: ms, None for now.
 Record = namedtuple("Record", "partition key value headers timestamp offset", defaults=([], None, None))
@@ -143,11 +151,40 @@ def librdkafka_login() -> dict[str, object]:
     return settings
 
 
+class Transactional(Protocol):
+    """A producer with a transactional id, and the consumer whose offsets it sends."""
+
+    def begin(self) -> None: ...
+
+    def send(self, topic: str, records: list[Record]) -> None:
+        """All are acknowledged when it returns."""
+
+    def commit(self) -> None: ...
+
+    def abort(self) -> None: ...
+
+    def take(self, topic: str, group: str, count: int) -> list[Record]:
+        """Joins the group and reads at least count records. It commits nothing."""
+
+    def send_offsets(self) -> None:
+        """Adds the offsets after the records that it took to the transaction."""
+
+    def stall(self) -> None:
+        """Lets the next member have its partitions. The producer does not learn of that."""
+
+    def close(self) -> None: ...
+
+
 class Client:
     """What a client's program provides. A method that it leaves out is one that the client cannot do."""
 
     codecs = CODECS
     idempotent = True
+    # Patterns for the errors of a producer that is fenced, whose transaction has timed out, and whose
+    # consumer is no longer a member. The last is None if the client sends offsets without naming the member.
+    fenced_error: str
+    timeout_error: str
+    stale_member_error: str | None = None
 
     def __init__(self, bootstrap):
         self.bootstrap = bootstrap
@@ -167,8 +204,10 @@ class Client:
     # produce_while(topic, going, acknowledged)       numbers 0, 1, ... into partition 0 while going(); appends to acknowledged
     # read(topic) -> [Record]                         all of it, without a group
     # read_from_time(topic, timestamp) -> Record      the first of partition 0 at or after the time, found by seeking
-    # member(topic, group) -> Member
+    # member(topic, group, **settings) -> Member      the only setting is isolation_level
     # take(topic, group, count) -> [Record]           as a group's only member: at least count, commits exactly those
+    # transactional(transactional_id, timeout_ms) -> Transactional
+    # stable_offsets(topic) -> [int]                  where each partition ends under read_committed
 
 
 class Checks:
@@ -203,6 +242,7 @@ class Checks:
         self.check("group-rebalance", self.group_rebalance)
         self.check("commit-resume", self.commit_resume)
         self.groups()
+        self.transactions()
         self.check("leader-kill", self.leader_kill)
 
     def topics(self):
@@ -340,6 +380,107 @@ class Checks:
         self.check("describe-group", describe_group)
         self.check("delete-group", delete_group)
 
+    def transactions(self) -> None:
+        self.check("transaction", self.transaction)
+        self.check("abort", self.abort)
+        self.check("fenced", self.fenced)
+        self.check("timeout", self.timeout)
+        self.check("send-offsets", self.send_offsets)
+        self.check("zombie", self.zombie)
+
+    @contextmanager
+    def reader(self, topic: str, isolation: str) -> Iterator[Member]:
+        member = self.client.member(topic, f"{topic}-{isolation}", isolation_level=isolation)
+        try:
+            yield member
+        finally:
+            member.leave()
+
+    def producer(self, transactional_id: str, timeout_ms: int = LONG_TIMEOUT_MS) -> closing[Transactional]:
+        return closing(self.client.transactional(transactional_id, timeout_ms))
+
+    def transaction(self) -> None:
+        topic = self.topic("transaction", SHARED_PARTITIONS)
+        with (self.reader(topic, "read_committed") as committed,
+              self.reader(topic, "read_uncommitted") as uncommitted, self.producer(topic) as producer):
+            for number in range(TRANSACTIONS):
+                write(producer, topic, number)
+                expect_read(uncommitted, *range(number + 1))
+                starts = first_offsets(uncommitted.records, number)
+                expect_equal(self.client.stable_offsets(topic), starts, "the ends under read_committed")
+                expect_read(committed, *range(number))
+                producer.commit()
+                expect_read(committed, *range(number + 1))
+
+    def abort(self) -> None:
+        topic = self.topic("abort", SHARED_PARTITIONS)
+        with self.producer(topic) as producer:
+            for number, end in enumerate([producer.commit, producer.abort, producer.commit]):
+                write(producer, topic, number)
+                end()
+        with (self.reader(topic, "read_committed") as committed,
+              self.reader(topic, "read_uncommitted") as uncommitted):
+            expect_read(committed, 0, 2)
+            expect_read(uncommitted, 0, 1, 2)
+
+    def fenced(self) -> None:
+        topic = self.topic("fenced", SHARED_PARTITIONS)
+        with self.reader(topic, "read_committed") as committed, self.producer(topic) as first:
+            write(first, topic, 0)
+            with self.producer(topic) as second:
+                write(second, topic, 1)
+                expect_refusal("the first producer's commit", self.client.fenced_error, first.commit)
+                second.commit()
+            expect_read(committed, 1)
+
+    def timeout(self) -> None:
+        topic = self.topic("timeout", SHARED_PARTITIONS)
+        with self.producer(topic, SHORT_TIMEOUT_MS) as producer:
+            write(producer, topic, 0)
+            self.client.produce(topic, batch(1), "none")
+            with self.reader(topic, "read_committed") as committed:
+                expect_read(committed, 1)
+            expect_refusal("the late commit", self.client.timeout_error, producer.commit)
+
+    def send_offsets(self) -> None:
+        source, target = self.topic("offsets-in", SHARED_PARTITIONS), self.topic("offsets-out", SHARED_PARTITIONS)
+
+        def process(number: int, commit: bool) -> None:
+            with self.producer(source) as producer:
+                copy(producer, source, target, number)
+                producer.send_offsets()
+                (producer.commit if commit else producer.abort)()
+
+        with self.reader(target, "read_committed") as committed:
+            self.client.produce(source, batch(0), "none")
+            process(0, commit=True)
+            self.client.produce(source, batch(1), "none")
+            process(1, commit=False)
+            process(1, commit=True)
+            expect_read(committed, 0, 1)
+
+    def zombie(self) -> None:
+        source, target = self.topic("zombie-in", SHARED_PARTITIONS), self.topic("zombie-out", SHARED_PARTITIONS)
+        self.client.produce(source, batch(0), "none")
+        successor_id = f"{source}-successor" if self.client.stale_member_error else source
+        with self.reader(target, "read_committed") as committed, self.producer(source) as zombie:
+            copy(zombie, source, target, 0)
+            zombie.stall()
+            with self.producer(successor_id) as successor:
+                copy(successor, source, target, 0)
+                self.refuse_zombie(zombie, target)
+                successor.send_offsets()
+                successor.commit()
+            expect_read(committed, 0)
+
+    def refuse_zombie(self, zombie: Transactional, target: str) -> None:
+        if self.client.stale_member_error:
+            expect_refusal("the zombie's offsets", self.client.stale_member_error, zombie.send_offsets)
+            zombie.abort()
+        else:
+            expect_refusal("the zombie's records", self.client.fenced_error, lambda: zombie.send(target, batch(1)))
+            expect_refusal("the zombie's offsets", self.client.fenced_error, zombie.send_offsets)
+
     def leader_kill(self):
         control = os.environ.get("HELIX_CLIENTS_CONTROL")
         if not control:
@@ -385,6 +526,49 @@ class Checks:
         expect_equal(numbers(self.client.read(topic)), list(range(LOGIN_RECORDS)), "numbers")
 
 
+def batch(number: int) -> list[Record]:
+    """The records of one transaction, for all partitions."""
+    return numbered(PER_BATCH, SHARED_PARTITIONS, number * PER_BATCH)
+
+
+def first_offsets(records: list[Record], number: int) -> list[int]:
+    """Where the batch begins in each partition."""
+    offsets = {record.value: record.offset for record in records}
+    return [offsets[record.value] for record in batch(number)[:SHARED_PARTITIONS]]
+
+
+def write(producer: Transactional, topic: str, number: int) -> None:
+    producer.begin()
+    producer.send(topic, batch(number))
+
+
+def copy(producer: Transactional, source: str, target: str, number: int) -> None:
+    """Begins a transaction that copies a batch, which must be the next one for the group named like source."""
+    producer.begin()
+    taken = producer.take(source, source, PER_BATCH)
+    expect_equal(sorted(numbers(taken)), numbers(batch(number)), "the input")
+    producer.send(target, batch(number))
+
+
+def expect_read(reader: Member, *batches: int) -> None:
+    """The reader gets these batches once and nothing else. Whatever was written before them would come first."""
+    expected = [number for one in batches for number in numbers(batch(one))]
+    wait_until(f"batches {batches}", lambda: reader.error or set(numbers(reader.records)) >= set(expected))
+    if reader.error:
+        raise reader.error
+    expect_equal(sorted(numbers(reader.records)), expected, "numbers")
+
+
+def expect_refusal(what: str, pattern: str, action: Callable[[], None]) -> None:
+    try:
+        action()
+    except Exception as error:
+        print(f"{what}: {error!r}", file=sys.stderr)
+        expect(re.search(pattern, repr(error)), f"{what}: {error!r} instead of {pattern}")
+    else:
+        raise AssertionError(f"{what}: no error")
+
+
 def write_compacted(client, run):
     """For each codec, a topic in which compaction leaves the shared records, with gaps inside and between batches."""
     topics = {codec: f"{run}-compacted-{codec}-shared" for codec in CODECS}
@@ -416,6 +600,8 @@ def run(name, version, make_client):
     checks = Checks(client, name, run_name)
     if command == "check":
         checks.all()
+    if command == "transactions":
+        checks.transactions()
     if command == "compact":
         checks.check("compact", lambda: write_compacted(client, run_name))
     if command == "login":

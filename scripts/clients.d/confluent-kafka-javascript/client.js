@@ -5,7 +5,7 @@
 const { promisify } = require('node:util')
 const harness = require('../common/harness.js')
 const { AdminClient, KafkaJS, librdkafkaVersion } = require('@confluentinc/kafka-javascript')
-const { ConsumerGroupStates, ErrorCodes, Kafka, logLevel } = KafkaJS
+const { ConsumerGroupStates, ErrorCodes, IsolationLevel, Kafka, logLevel } = KafkaJS
 
 const states = { [ConsumerGroupStates.STABLE]: 'Stable', [ConsumerGroupStates.EMPTY]: 'Empty' }
 
@@ -17,7 +17,57 @@ function recordOf({ partition, message }) {
   return { partition, offset: message.offset, key: message.key?.toString(), value: message.value.toString(), headers, timestamp: Number(message.timestamp) }
 }
 
+// It sends offsets only for a running consumer. So that is a static member, which the next one replaces, and which
+// learns of that only from a heartbeat.
+const STATIC_MEMBER = { 'group.instance.id': 'only', 'heartbeat.interval.ms': 120_000, 'session.timeout.ms': 300_000 }
+
+class Transactional {
+  constructor(client, producer) {
+    this.client = client
+    this.producer = producer
+  }
+
+  async begin() {
+    this.transaction = await this.producer.transaction()
+  }
+
+  send(topic, messages) {
+    return this.transaction.send({ topic, messages })
+  }
+
+  commit() {
+    return this.transaction.commit()
+  }
+
+  abort() {
+    return this.transaction.abort()
+  }
+
+  async take(topic, group, count) {
+    const { consumer, records } = await this.client.joinAndRead(topic, group, count, STATIC_MEMBER)
+    this.consumer = consumer
+    this.topics = [{ topic, partitions: harness.nextOffsets(records) }]
+    return records
+  }
+
+  sendOffsets() {
+    return this.transaction.sendOffsets({ consumer: this.consumer, topics: this.topics })
+  }
+
+  // The next member takes its place.
+  async stall() {}
+
+  async close() {
+    await this.consumer?.disconnect()
+    await this.producer.disconnect()
+  }
+}
+
 class Confluent extends harness.Client {
+  fencedError = /fenced by a newer instance/
+  timeoutError = this.fencedError
+  staleMemberError = /Static consumer fenced/
+
   constructor(brokers) {
     super()
     const login = harness.login()
@@ -110,8 +160,8 @@ class Confluent extends harness.Client {
     await producer.disconnect()
   }
 
-  async consumer(topic, groupId, settings, eachMessage) {
-    const consumer = this.kafka.consumer({ kafkaJS: { groupId, fromBeginning: true, maxWaitTimeInMs: 200, ...settings } })
+  async consumer(topic, groupId, settings, eachMessage, properties = {}) {
+    const consumer = this.kafka.consumer({ ...properties, kafkaJS: { groupId, fromBeginning: true, maxWaitTimeInMs: 200, ...settings } })
     await consumer.connect()
     await consumer.subscribe({ topics: [topic] })
     await consumer.run({ eachMessage: async (one) => eachMessage(recordOf(one)) })
@@ -148,22 +198,35 @@ class Confluent extends harness.Client {
     return records.find((record) => Number(record.offset) >= Number(offset))
   }
 
-  async member(topic, group) {
+  async member(topic, group, settings = {}) {
     const member = { records: [] }
-    const consumer = await this.consumer(topic, group, {}, (record) => member.records.push(record))
+    const consumer = await this.consumer(topic, group, settings, (record) => member.records.push(record))
     member.owned = () => consumer.assignment().map((one) => one.partition)
     member.leave = () => consumer.disconnect()
     return member
   }
 
-  async take(topic, group, count) {
+  async joinAndRead(topic, group, count, properties) {
     const records = []
-    const consumer = await this.consumer(topic, group, { autoCommit: false }, (record) => { if (records.length < count) records.push(record) })
+    const consumer = await this.consumer(topic, group, { autoCommit: false }, (record) => { if (records.length < count) records.push(record) }, properties)
     await harness.waitUntil(`${count} records of ${topic} in group ${group}`, () => records.length >= count)
-    const next = new Map(records.map((record) => [record.partition, `${Number(record.offset) + 1}`]))
-    await consumer.commitOffsets([...next].map(([partition, offset]) => ({ topic, partition, offset })))
+    return { consumer, records }
+  }
+
+  async take(topic, group, count) {
+    const { consumer, records } = await this.joinAndRead(topic, group, count)
+    await consumer.commitOffsets(harness.nextOffsets(records).map((next) => ({ topic, ...next })))
     await consumer.disconnect()
     return records
+  }
+
+  async transactional(transactionalId, transactionTimeout) {
+    return new Transactional(this, await this.producer({ transactionalId, transactionTimeout }))
+  }
+
+  async stableOffsets(topic) {
+    const ends = await this.admin.fetchTopicOffsets(topic, { isolationLevel: IsolationLevel.READ_COMMITTED })
+    return ends.sort((a, b) => a.partition - b.partition).map(({ high }) => Number(high))
   }
 }
 

@@ -25,7 +25,55 @@ def result(futures):
     return next(iter(futures.values())).result(DEADLINE_S)
 
 
+def send(producer: Producer, topic: str, records: list[Record]) -> None:
+    errors: list[KafkaError] = []
+    for one in records:
+        producer.produce(topic, one.value, one.key, one.partition, timestamp=one.timestamp or 0, headers=one.headers,
+                         on_delivery=lambda error, _: error and errors.append(error))
+    expect(producer.flush(DEADLINE_S) == 0, f"waited {DEADLINE_S} s for acknowledgements")
+    expect(not errors, errors)
+
+
+class Transactional:
+    def __init__(self, client: "ConfluentKafka", transactional_id: str, timeout_ms: int) -> None:
+        self.client, self.consumer = client, None
+        self.producer = Producer(client.settings(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms))
+        self.producer.init_transactions(DEADLINE_S)
+
+    def begin(self) -> None:
+        self.producer.begin_transaction()
+
+    def send(self, topic: str, records: list[Record]) -> None:
+        send(self.producer, topic, records)
+
+    def commit(self) -> None:
+        self.producer.commit_transaction(DEADLINE_S)
+
+    def abort(self) -> None:
+        self.producer.abort_transaction(DEADLINE_S)
+
+    def take(self, topic: str, group: str, count: int) -> list[Record]:
+        self.consumer, records = self.client.join_and_read(topic, group, count)
+        self.offsets = self.consumer.position(self.consumer.assignment())
+        self.membership = self.consumer.consumer_group_metadata()
+        return records
+
+    def send_offsets(self) -> None:
+        self.producer.send_offsets_to_transaction(self.offsets, self.membership, DEADLINE_S)
+
+    def stall(self) -> None:
+        if self.consumer is not None:
+            self.consumer.close()
+            self.consumer = None
+
+    def close(self) -> None:
+        self.stall()
+
+
 class ConfluentKafka(harness.Client):
+    fenced_error = timeout_error = "code=_FENCED"
+    stale_member_error = "code=UNKNOWN_MEMBER_ID"
+
     def __init__(self, bootstrap):
         super().__init__(bootstrap)
         self.admin = AdminClient(self.settings())
@@ -79,12 +127,7 @@ class ConfluentKafka(harness.Client):
         result(self.admin.delete_consumer_groups([group]))
 
     def produce(self, topic, records, codec, **settings):
-        producer, errors = Producer(self.settings(compression_type=codec, linger_ms=5, **settings)), []
-        for one in records:
-            producer.produce(topic, one.value, one.key, one.partition, timestamp=one.timestamp or 0, headers=one.headers,
-                             on_delivery=lambda error, _: error and errors.append(error))
-        expect(producer.flush(DEADLINE_S) == 0, f"waited {DEADLINE_S} s for acknowledgements")
-        expect(not errors, errors)
+        send(Producer(self.settings(compression_type=codec, linger_ms=5, **settings)), topic, records)
 
     def produce_idempotent(self, topic, records):
         self.produce(topic, records, "none", enable_idempotence=True)
@@ -141,12 +184,12 @@ class ConfluentKafka(harness.Client):
         consumer.close()
         return first
 
-    def member(self, topic, group):
-        consumer = self.consumer(group_id=group)
+    def member(self, topic, group, **settings):
+        consumer = self.consumer(group_id=group, **settings)
         consumer.subscribe([topic])
         return harness.Member(lambda: self.poll(consumer), lambda: [one.partition for one in consumer.assignment()], consumer.close)
 
-    def take(self, topic, group, count):
+    def join_and_read(self, topic: str, group: str, count: int) -> tuple[Consumer, list[Record]]:
         consumer, records = self.consumer(group_id=group, enable_auto_commit=False), []
         consumer.subscribe([topic])
 
@@ -155,9 +198,23 @@ class ConfluentKafka(harness.Client):
             return len(records) >= count
 
         wait_until(f"{count} records of {topic} in group {group}", enough)
+        return consumer, records
+
+    def take(self, topic, group, count):
+        consumer, records = self.join_and_read(topic, group, count)
         consumer.commit(asynchronous=False)
         consumer.close()
         return records
+
+    def transactional(self, transactional_id: str, timeout_ms: int) -> Transactional:
+        return Transactional(self, transactional_id, timeout_ms)
+
+    def stable_offsets(self, topic: str) -> list[int]:
+        consumer = self.consumer(isolation_level="read_committed")
+        partitions = [TopicPartition(topic, number) for number in range(self.partition_count(topic))]
+        ends = [consumer.get_watermark_offsets(one, timeout=DEADLINE_S)[1] for one in partitions]
+        consumer.close()
+        return ends
 
 
 harness.run("confluent-kafka-python", f"{confluent_kafka.__version__} (librdkafka {confluent_kafka.libversion()[0]})", ConfluentKafka)

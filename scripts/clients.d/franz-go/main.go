@@ -23,6 +23,10 @@ var compressions = map[string]kgo.CompressionCodec{
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
+var isolations = map[harness.Isolation]kgo.IsolationLevel{
+	harness.ReadCommitted: kgo.ReadCommitted(), harness.ReadUncommitted: kgo.ReadUncommitted(),
+}
+
 type franz struct {
 	bootstrap []string
 	admin     *kadm.Client
@@ -34,7 +38,7 @@ func connection(bootstrap []string) []kgo.Opt {
 		auth := scram.Auth{User: login.User, Pass: login.Password}
 		mechanism := map[string]sasl.Mechanism{
 			"SCRAM-SHA-256": auth.AsSha256Mechanism(), "SCRAM-SHA-512": auth.AsSha512Mechanism(),
-			"PLAIN": plain.Auth{User: login.User, Pass: login.Password}.AsMechanism(),
+			"PLAIN":       plain.Auth{User: login.User, Pass: login.Password}.AsMechanism(),
 			"OAUTHBEARER": oauth.Auth{Token: login.Token}.AsMechanism(),
 		}[login.Mechanism]
 		options = append(options, kgo.DialTLSConfig(login.TLS), kgo.SASL(mechanism))
@@ -167,6 +171,10 @@ func (franz *franz) Produce(topic string, records []harness.Record, codec string
 		return err
 	}
 	defer producer.Close()
+	return send(producer, topic, records)
+}
+
+func send(producer *kgo.Client, topic string, records []harness.Record) error {
 	var all []*kgo.Record
 	for _, record := range records {
 		one := kgo.Record{Topic: topic, Partition: record.Partition, Key: record.Key, Value: record.Value, Timestamp: record.Time}
@@ -216,10 +224,13 @@ func (franz *franz) ProduceWhile(topic string, going func() bool, acknowledged f
 	}
 }
 
-func (franz *franz) consumer(options ...kgo.Opt) (*kgo.Client, error) {
-	always := append(connection(franz.bootstrap), kgo.MetadataMinAge(100*time.Millisecond),
+func (franz *franz) consumerOptions() []kgo.Opt {
+	return append(connection(franz.bootstrap), kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.MetadataMaxAge(2*time.Second), kgo.FetchMaxWait(200*time.Millisecond))
-	return kgo.NewClient(append(always, options...)...)
+}
+
+func (franz *franz) consumer(options ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(franz.consumerOptions(), options...)...)
 }
 
 func recordsOf(fetches kgo.Fetches) (records []harness.Record) {
@@ -286,7 +297,7 @@ func (franz *franz) ReadFromTime(topic string, from time.Time) (harness.Record, 
 	return recordsOf(fetches)[0], nil
 }
 
-func (franz *franz) Member(topic, group string) (*harness.Member, error) {
+func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*harness.Member, error) {
 	member := &harness.Member{}
 	gone := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) {
 		member.Own(func(owned []int32) []int32 {
@@ -294,7 +305,7 @@ func (franz *franz) Member(topic, group string) (*harness.Member, error) {
 		})
 	}
 	consumer, err := franz.consumer(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.OnPartitionsRevoked(gone), kgo.OnPartitionsLost(gone),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(isolations[isolation]),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			member.Own(func(owned []int32) []int32 { return append(owned, added[topic]...) })
 		}))
@@ -323,7 +334,7 @@ func (franz *franz) Member(topic, group string) (*harness.Member, error) {
 	return member, nil
 }
 
-func (franz *franz) Take(topic, group string, count int) (records []harness.Record, err error) {
+func (franz *franz) Take(topic, group string, count int) ([]harness.Record, error) {
 	consumer, err := franz.consumer(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -332,6 +343,14 @@ func (franz *franz) Take(topic, group string, count int) (records []harness.Reco
 	defer consumer.Close()
 	ctx, cancel := harness.Within()
 	defer cancel()
+	records, err := pollUntil(ctx, consumer, count)
+	if err != nil {
+		return nil, err
+	}
+	return records, consumer.CommitUncommittedOffsets(ctx)
+}
+
+func pollUntil(ctx context.Context, consumer *kgo.Client, count int) (records []harness.Record, err error) {
 	for len(records) < count {
 		fetches := consumer.PollRecords(ctx, 20)
 		if err := fetches.Err(); err != nil {
@@ -339,7 +358,7 @@ func (franz *franz) Take(topic, group string, count int) (records []harness.Reco
 		}
 		records = append(records, recordsOf(fetches)...)
 	}
-	return records, consumer.CommitUncommittedOffsets(ctx)
+	return records, nil
 }
 
 func main() { harness.Run("franz-go", harness.Version("github.com/twmb/franz-go"), connect) }

@@ -19,14 +19,19 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListGroupsOptions;
+import org.apache.kafka.clients.admin.ListOffsetsOptions;
 import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.admin.TopicDescription;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.IsolationLevel;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
@@ -129,20 +134,24 @@ public final class JavaClient implements Harness.Client {
         return new KafkaProducer<>(all, new StringSerializer(), new StringSerializer());
     }
 
+    private static void send(KafkaProducer<String, String> producer, String topic, List<Harness.Message> messages) throws Exception {
+        List<Future<?>> sent = new ArrayList<>();
+        for (Harness.Message message : messages) {
+            var one = new ProducerRecord<>(topic, message.partition(), message.timestamp(), message.key(), message.value());
+            for (String header : message.headers()) {
+                String[] sides = header.split("=", 2);
+                one.headers().add(sides[0], sides[1].getBytes(StandardCharsets.UTF_8));
+            }
+            sent.add(producer.send(one));
+        }
+        for (Future<?> future : sent) {
+            await(future);
+        }
+    }
+
     private void produce(String topic, List<Harness.Message> messages, Map<String, Object> settings) throws Exception {
         try (var producer = producer(settings)) {
-            List<Future<?>> sent = new ArrayList<>();
-            for (Harness.Message message : messages) {
-                var one = new ProducerRecord<>(topic, message.partition(), message.timestamp(), message.key(), message.value());
-                for (String header : message.headers()) {
-                    String[] sides = header.split("=", 2);
-                    one.headers().add(sides[0], sides[1].getBytes(StandardCharsets.UTF_8));
-                }
-                sent.add(producer.send(one));
-            }
-            for (Future<?> future : sent) {
-                await(future);
-            }
+            send(producer, topic, messages);
         }
     }
 
@@ -226,8 +235,10 @@ public final class JavaClient implements Harness.Client {
     }
 
     @Override
-    public Harness.Source member(String topic, String group) {
-        KafkaConsumer<String, String> consumer = consumer(Map.of("group.id", group));
+    public Harness.Source member(String topic, String group, Map<String, Object> settings) {
+        Map<String, Object> all = new HashMap<>(settings);
+        all.put("group.id", group);
+        KafkaConsumer<String, String> consumer = consumer(all);
         consumer.subscribe(List.of(topic));
         return new Harness.Source() {
             @Override
@@ -247,18 +258,102 @@ public final class JavaClient implements Harness.Client {
         };
     }
 
+    private static List<Harness.Message> joinAndRead(KafkaConsumer<String, String> consumer, String topic, int count) throws Exception {
+        List<Harness.Message> messages = new ArrayList<>();
+        consumer.subscribe(List.of(topic));
+        Harness.waitUntil(count + " records of " + topic, () -> {
+            messages.addAll(poll(consumer));
+            return messages.size() >= count;
+        });
+        return messages;
+    }
+
     @Override
     public List<Harness.Message> take(String topic, String group, int count) throws Exception {
-        List<Harness.Message> messages = new ArrayList<>();
         try (var consumer = consumer(Map.of("group.id", group, "enable.auto.commit", false, "max.poll.records", 20))) {
-            consumer.subscribe(List.of(topic));
-            Harness.waitUntil(count + " records of " + topic + " in group " + group, () -> {
-                messages.addAll(poll(consumer));
-                return messages.size() >= count;
-            });
+            List<Harness.Message> messages = joinAndRead(consumer, topic, count);
             consumer.commitSync();
+            return messages;
         }
-        return messages;
+    }
+
+    @Override
+    public Harness.Transactional transactional(String id, int timeoutMs) {
+        return new Transactional(id, timeoutMs);
+    }
+
+    @Override
+    public List<Long> stableOffsets(String topic) throws Exception {
+        var partitions = describe(topic).partitions().stream().map(one -> new TopicPartition(topic, one.partition())).toList();
+        var latest = partitions.stream().collect(Collectors.toMap(one -> one, one -> OffsetSpec.latest()));
+        var ends = await(admin.listOffsets(latest, new ListOffsetsOptions(IsolationLevel.READ_COMMITTED)).all());
+        return partitions.stream().map(one -> ends.get(one).offset()).toList();
+    }
+
+    @Override
+    public Harness.Refusals refusals() {
+        return new Harness.Refusals("ProducerFencedException", "ProducerFencedException|InvalidTxnStateException",
+            "CommitFailedException");
+    }
+
+    private final class Transactional implements Harness.Transactional {
+        private final KafkaProducer<String, String> producer;
+        private final Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
+        private KafkaConsumer<String, String> consumer;
+        private ConsumerGroupMetadata membership;
+
+        Transactional(String id, int timeoutMs) {
+            producer = producer(Map.of("transactional.id", id, "transaction.timeout.ms", timeoutMs));
+            producer.initTransactions();
+        }
+
+        @Override
+        public void begin() {
+            producer.beginTransaction();
+        }
+
+        @Override
+        public void send(String topic, List<Harness.Message> messages) throws Exception {
+            JavaClient.send(producer, topic, messages);
+        }
+
+        @Override
+        public void commit() {
+            producer.commitTransaction();
+        }
+
+        @Override
+        public void abort() {
+            producer.abortTransaction();
+        }
+
+        @Override
+        public List<Harness.Message> take(String topic, String group, int count) throws Exception {
+            consumer = consumer(Map.of("group.id", group, "enable.auto.commit", false, "isolation.level", "read_committed"));
+            List<Harness.Message> messages = joinAndRead(consumer, topic, count);
+            consumer.assignment().forEach(one -> offsets.put(one, new OffsetAndMetadata(consumer.position(one))));
+            membership = consumer.groupMetadata();
+            return messages;
+        }
+
+        @Override
+        public void sendOffsets() {
+            producer.sendOffsetsToTransaction(offsets, membership);
+        }
+
+        @Override
+        public void stall() {
+            if (consumer != null) {
+                consumer.close();
+                consumer = null;
+            }
+        }
+
+        @Override
+        public void close() {
+            stall();
+            producer.close(Harness.DEADLINE);
+        }
     }
 
     public static void main(String[] arguments) throws Exception {

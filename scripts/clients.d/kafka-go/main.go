@@ -282,7 +282,7 @@ func (client *client) ReadFromTime(topic string, from time.Time) (harness.Record
 }
 
 // Member uses ConsumerGroup, since a Reader tells nobody what it owns.
-func (client *client) Member(topic, group string) (*harness.Member, error) {
+func (client *client) Member(topic, group string, _ harness.Isolation) (*harness.Member, error) {
 	consumer, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{Dialer: dialer(), ID: group, Brokers: client.bootstrap, Topics: []string{topic},
 		StartOffset: kafka.FirstOffset, HeartbeatInterval: 500 * time.Millisecond})
 	if err != nil {

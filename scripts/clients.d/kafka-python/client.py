@@ -5,7 +5,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parent.parent / "common"))
 import kafka
-from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, NewTopic
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
@@ -30,7 +30,67 @@ def records_of(polled):
             for messages in polled.values() for one in messages]
 
 
+def send(producer: KafkaProducer, topic: str, records: list[Record]) -> None:
+    sent = [producer.send(topic, one.value, one.key, one.headers, one.partition, one.timestamp) for one in records]
+    for future in sent:
+        future.get(timeout=DEADLINE_S)
+
+
+def poll_until(consumer: KafkaConsumer, count: int) -> list[Record]:
+    records: list[Record] = []
+
+    def enough() -> bool:
+        records.extend(records_of(consumer.poll(timeout_ms=GROUP_POLL_MS)))
+        return len(records) >= count
+
+    wait_until(f"{count} records of {consumer.subscription()}", enough)
+    return records
+
+
+class Transactional:
+    def __init__(self, client: "KafkaPython", transactional_id: str, timeout_ms: int) -> None:
+        self.client, self.consumer = client, None
+        self.producer = KafkaProducer(bootstrap_servers=client.bootstrap, **harness.login(TOKENS),
+                                      transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+        self.producer.init_transactions()
+
+    def begin(self) -> None:
+        self.producer.begin_transaction()
+
+    def send(self, topic: str, records: list[Record]) -> None:
+        send(self.producer, topic, records)
+
+    def commit(self) -> None:
+        self.producer.commit_transaction()
+
+    def abort(self) -> None:
+        self.producer.abort_transaction()
+
+    def take(self, topic: str, group: str, count: int) -> list[Record]:
+        self.consumer = self.client.consumer(group_id=group, enable_auto_commit=False, isolation_level="read_committed")
+        self.consumer.subscribe([topic])
+        records = poll_until(self.consumer, count)
+        self.offsets = {TopicPartition(topic, one.partition): OffsetAndMetadata(one.offset + 1, "", -1) for one in records}
+        self.membership = self.consumer.group_metadata()
+        return records
+
+    def send_offsets(self) -> None:
+        self.producer.send_offsets_to_transaction(self.offsets, self.membership)
+
+    def stall(self) -> None:
+        if self.consumer:
+            self.consumer.close()
+            self.consumer = None
+
+    def close(self) -> None:
+        self.stall()
+        self.producer.close(DEADLINE_S)
+
+
 class KafkaPython(harness.Client):
+    fenced_error = timeout_error = "ProducerFencedError"
+    stale_member_error = "CommitFailedError"
+
     def __init__(self, bootstrap):
         super().__init__(bootstrap)
         self.admin = KafkaAdminClient(bootstrap_servers=bootstrap, **harness.login(TOKENS))
@@ -78,9 +138,7 @@ class KafkaPython(harness.Client):
     def produce(self, topic, records, codec, **settings):
         compression = None if codec == "none" else codec
         producer = KafkaProducer(bootstrap_servers=self.bootstrap, **harness.login(TOKENS), compression_type=compression, acks="all", **settings)
-        sent = [producer.send(topic, one.value, one.key, one.headers, one.partition, one.timestamp) for one in records]
-        for future in sent:
-            future.get(timeout=DEADLINE_S)
+        send(producer, topic, records)
         producer.close()
 
     def produce_idempotent(self, topic, records):
@@ -125,23 +183,27 @@ class KafkaPython(harness.Client):
         consumer.close()
         return first
 
-    def member(self, topic, group):
-        consumer = self.consumer(group_id=group)
+    def member(self, topic, group, **settings):
+        consumer = self.consumer(group_id=group, **settings)
         consumer.subscribe([topic])
         return harness.Member(lambda: records_of(consumer.poll(timeout_ms=GROUP_POLL_MS)), consumer.assignment, consumer.close)
 
     def take(self, topic, group, count):
-        consumer, records = self.consumer(group_id=group, enable_auto_commit=False, max_poll_records=20), []
+        consumer = self.consumer(group_id=group, enable_auto_commit=False, max_poll_records=20)
         consumer.subscribe([topic])
-
-        def enough():
-            records.extend(records_of(consumer.poll(timeout_ms=GROUP_POLL_MS)))
-            return len(records) >= count
-
-        wait_until(f"{count} records of {topic} in group {group}", enough)
+        records = poll_until(consumer, count)
         consumer.commit()
         consumer.close()
         return records
+
+    def transactional(self, transactional_id: str, timeout_ms: int) -> Transactional:
+        return Transactional(self, transactional_id, timeout_ms)
+
+    def stable_offsets(self, topic: str) -> list[int]:
+        consumer = self.consumer(isolation_level="read_committed")
+        ends = consumer.end_offsets([TopicPartition(topic, number) for number in range(self.partition_count(topic))])
+        consumer.close()
+        return [ends[partition] for partition in sorted(ends)]
 
 
 harness.run("kafka-python", kafka.__version__, KafkaPython)

@@ -23,7 +23,53 @@ function recordOf({ partition, message }) {
   return { partition, offset: message.offset, key: message.key?.toString(), value: message.value.toString(), headers, timestamp: Number(message.timestamp) }
 }
 
+class Transactional {
+  constructor(client, producer) {
+    this.client = client
+    this.producer = producer
+  }
+
+  async begin() {
+    this.transaction = await this.producer.transaction()
+  }
+
+  send(topic, messages) {
+    return this.transaction.send({ topic, messages })
+  }
+
+  commit() {
+    return this.transaction.commit()
+  }
+
+  abort() {
+    return this.transaction.abort()
+  }
+
+  async take(topic, group, count) {
+    const { consumer, records } = await this.client.joinAndRead(topic, group, count)
+    this.consumer = consumer
+    this.offsets = { consumerGroupId: group, topics: [{ topic, partitions: harness.nextOffsets(records) }] }
+    return records
+  }
+
+  sendOffsets() {
+    return this.transaction.sendOffsets(this.offsets)
+  }
+
+  async stall() {
+    await this.consumer?.disconnect()
+  }
+
+  async close() {
+    await this.stall()
+    await this.producer.disconnect()
+  }
+}
+
 class KafkaJs extends harness.Client {
+  fencedError = /operation with an old epoch/
+  timeoutError = this.fencedError
+
   constructor(brokers) {
     super()
     // The five retries that it makes by default are over before there is another leader.
@@ -124,8 +170,8 @@ class KafkaJs extends harness.Client {
     await producer.disconnect()
   }
 
-  async consumer(topic, groupId, run, onJoin = () => {}) {
-    const consumer = this.kafka.consumer({ groupId, metadataMaxAge: 2000, maxWaitTimeInMs: 200, heartbeatInterval: 500 })
+  async consumer(topic, groupId, run, onJoin = () => {}, settings = {}) {
+    const consumer = this.kafka.consumer({ groupId, metadataMaxAge: 2000, maxWaitTimeInMs: 200, heartbeatInterval: 500, ...settings })
     await consumer.connect()
     await consumer.subscribe({ topics: [topic], fromBeginning: true })
     const crash = new Promise((_, reject) => consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error)))
@@ -161,24 +207,38 @@ class KafkaJs extends harness.Client {
     return records[0]
   }
 
-  async member(topic, group) {
+  async member(topic, group, settings) {
     const member = { records: [], partitions: [], owned: () => member.partitions }
     const eachMessage = async (one) => { member.records.push(recordOf(one)) }
-    const { consumer, crash } = await this.consumer(topic, group, { eachMessage }, (partitions) => (member.partitions = partitions))
+    const { consumer, crash } = await this.consumer(topic, group, { eachMessage }, (partitions) => (member.partitions = partitions), settings)
     crash.catch((error) => (member.failure = error))
     member.leave = () => consumer.disconnect()
     return member
   }
 
-  async take(topic, group, count) {
+  async joinAndRead(topic, group, count) {
     const records = []
     const eachMessage = async (one) => { if (records.length < count) records.push(recordOf(one)) }
     const { consumer, crash } = await this.consumer(topic, group, { autoCommit: false, eachMessage })
     await Promise.race([harness.waitUntil(`${count} records of ${topic} in group ${group}`, () => records.length >= count), crash])
-    const next = new Map(records.map((record) => [record.partition, `${Number(record.offset) + 1}`]))
-    await consumer.commitOffsets([...next].map(([partition, offset]) => ({ topic, partition, offset })))
+    return { consumer, records }
+  }
+
+  async take(topic, group, count) {
+    const { consumer, records } = await this.joinAndRead(topic, group, count)
+    await consumer.commitOffsets(harness.nextOffsets(records).map((next) => ({ topic, ...next })))
     await consumer.disconnect()
     return records
+  }
+
+  async transactional(transactionalId, transactionTimeout) {
+    return new Transactional(this, await this.producer({ transactionalId, transactionTimeout, idempotent: true, maxInFlightRequests: 1 }))
+  }
+
+  // Its administration client always asks as read_committed.
+  async stableOffsets(topic) {
+    const ends = await this.admin.fetchTopicOffsets(topic)
+    return ends.sort((a, b) => a.partition - b.partition).map(({ high }) => Number(high))
   }
 }
 

@@ -41,7 +41,9 @@ func (client *scramClient) Begin(user, password, authorization string) error {
 // token is a sarama.AccessTokenProvider.
 type token string
 
-func (token token) Token() (*sarama.AccessToken, error) { return &sarama.AccessToken{Token: string(token)}, nil }
+func (token token) Token() (*sarama.AccessToken, error) {
+	return &sarama.AccessToken{Token: string(token)}, nil
+}
 
 func newConfig() *sarama.Config {
 	config := sarama.NewConfig()
@@ -168,6 +170,10 @@ func (client *client) produce(topic string, records []harness.Record, config *sa
 		return err
 	}
 	defer producer.Close()
+	return send(producer, topic, records)
+}
+
+func send(producer sarama.SyncProducer, topic string, records []harness.Record) error {
 	var messages []*sarama.ProducerMessage
 	for _, record := range records {
 		message := sarama.ProducerMessage{Topic: topic, Partition: record.Partition, Key: sarama.ByteEncoder(record.Key),
@@ -305,14 +311,13 @@ func (client *client) ReadFromTime(topic string, from time.Time) (harness.Record
 
 // handler is called by sarama's group consumer; take gets every record, and marks those to be committed.
 type handler struct {
-	own  func([]int32)
+	// own gets nil when a session ends.
+	own  func(sarama.ConsumerGroupSession)
 	take func(record harness.Record, mark func())
 }
 
 func (handler *handler) Setup(session sarama.ConsumerGroupSession) error {
-	for _, partitions := range session.Claims() {
-		handler.own(partitions)
-	}
+	handler.own(session)
 	return nil
 }
 
@@ -332,8 +337,12 @@ func (handler *handler) ConsumeClaim(session sarama.ConsumerGroupSession, claim 
 }
 
 // consume runs a member until the context ends, and leaves the group.
-func (client *client) consume(ctx context.Context, topic, group string, handler *handler) error {
-	consumer, err := sarama.NewConsumerGroup(client.bootstrap, group, consumerConfig())
+func (client *client) consume(ctx context.Context, topic, group string, isolation harness.Isolation, handler *handler) error {
+	config := consumerConfig()
+	if isolation == harness.ReadCommitted {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
+	consumer, err := sarama.NewConsumerGroup(client.bootstrap, group, config)
 	if err != nil {
 		return err
 	}
@@ -345,16 +354,23 @@ func (client *client) consume(ctx context.Context, topic, group string, handler 
 	return consumer.Close()
 }
 
-func (client *client) Member(topic, group string) (*harness.Member, error) {
+func (client *client) Member(topic, group string, isolation harness.Isolation) (*harness.Member, error) {
 	member, ended := &harness.Member{}, make(chan error, 1)
 	ctx, cancel := context.WithCancel(context.Background())
-	own := func(partitions []int32) { member.Own(func([]int32) []int32 { return partitions }) }
+	own := func(session sarama.ConsumerGroupSession) {
+		member.Own(func([]int32) []int32 {
+			if session == nil {
+				return nil
+			}
+			return session.Claims()[topic]
+		})
+	}
 	take := func(record harness.Record, mark func()) {
 		member.Add(record)
 		mark()
 	}
 	go func() {
-		err := client.consume(ctx, topic, group, &handler{own, take})
+		err := client.consume(ctx, topic, group, isolation, &handler{own, take})
 		if err != nil {
 			member.Fail(err)
 		}
@@ -383,7 +399,7 @@ func (client *client) Take(topic, group string, count int) (records []harness.Re
 			cancel()
 		}
 	}
-	err = client.consume(ctx, topic, group, &handler{func([]int32) {}, take})
+	err = client.consume(ctx, topic, group, harness.ReadUncommitted, &handler{func(sarama.ConsumerGroupSession) {}, take})
 	if err == nil && len(records) < count {
 		err = errors.New("waited for records of " + topic)
 	}
