@@ -7,6 +7,8 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 # Downloads, shared by all checkouts.
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
+# The release of Apache Kafka that Helix is compared with.
+kafka_version=4.4.0
 
 say() { printf '\n== %s  [%(%H:%M:%S)T]\n' "$*" -1; }
 fail() {
@@ -99,14 +101,13 @@ build_workload() {
 
 # Sets kafka_libs to Apache Kafka's published artifacts: its clients, and a broker to compare with.
 need_kafka() {
-    local version=4.1.0
-    kafka_libs=$cache/kafka-$version
+    kafka_libs=$cache/kafka-$kafka_version
     command -v javac >/dev/null || need_packages default-jdk-headless
     [ -e "$kafka_libs/complete" ] && return
     command -v mvn >/dev/null || need_packages maven
-    say "fetching Apache Kafka $version from Maven"
+    say "fetching Apache Kafka $kafka_version from Maven"
     mkdir -p "$kafka_libs"
-    sed "s/@version@/$version/" "$root/scripts/clients.d/kafka.pom.xml" >"$kafka_libs/pom.xml"
+    sed "s/@version@/$kafka_version/" "$root/scripts/clients.d/kafka.pom.xml" >"$kafka_libs/pom.xml"
     (cd "$kafka_libs" && mvn -q -B dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=.)
     touch "$kafka_libs/complete"
 }
