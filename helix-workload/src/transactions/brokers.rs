@@ -19,6 +19,10 @@ const RETRY_TIME: Duration = Duration::from_secs(60);
 const BACKOFF: Duration = Duration::from_millis(100);
 const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_millis(20);
 
+/// The key types of FindCoordinator.
+const GROUP_KEY: i8 = 0;
+pub(super) const TRANSACTION_KEY: i8 = 1;
+
 /// The coordinator that a request is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coordinator<'a> {
@@ -72,9 +76,33 @@ impl Brokers {
         request: &R,
         error_code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, RequestError> {
+        self.call_at(Some(coordinator), version, request, error_code).await
+    }
+
+    /// The same for a request that any broker can answer.
+    pub(super) async fn call_any<R: Request>(
+        &mut self,
+        version: i16,
+        request: &R,
+        error_code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, RequestError> {
+        self.call_at(None, version, request, error_code).await
+    }
+
+    async fn call_at<R: Request>(
+        &mut self,
+        coordinator: Option<Coordinator<'_>>,
+        version: i16,
+        request: &R,
+        error_code: impl Fn(&R::Response) -> i16,
+    ) -> Result<R::Response, RequestError> {
         let mut retries = Retries::new(api_of::<R>(), self.retry_time);
         loop {
-            let failure = match self.coordinator(coordinator).await {
+            let address = match coordinator {
+                Some(coordinator) => self.coordinator(coordinator).await,
+                None => Ok(self.next_bootstrap()),
+            };
+            let failure = match address {
                 Ok(address) => match self.exchange(&address, version, request).await {
                     Ok(response) => match ResponseError::try_from_code(error_code(&response)) {
                         None => return Ok(response),
@@ -108,7 +136,7 @@ impl Brokers {
             let by_leader = self.by_leader(topic, &partitions).await.map_err(|error| failures.push(error));
             let mut in_flight = Vec::new();
             for (leader, led) in by_leader.unwrap_or_default() {
-                in_flight.push((self.send(&leader, version, &request(&led)).await, leader));
+                in_flight.push((self.send(&leader, version, &[request(&led)]).await, leader));
             }
             for (connection, leader) in in_flight {
                 let response = async { self.receive::<R>(&leader, connection?, version).await }.await;
@@ -133,7 +161,7 @@ impl Brokers {
     }
 
     /// Those of the partitions that have a leader, by its address.
-    pub(super) async fn by_leader(
+    async fn by_leader(
         &mut self,
         topic: &str,
         partitions: &BTreeSet<i32>,
@@ -153,8 +181,8 @@ impl Brokers {
 
     async fn coordinator(&mut self, coordinator: Coordinator<'_>) -> Result<String, Failure> {
         let (key_type, key) = match coordinator {
-            Coordinator::Group(group) => (0, group),
-            Coordinator::Transaction(id) => (1, id),
+            Coordinator::Group(group) => (GROUP_KEY, group),
+            Coordinator::Transaction(id) => (TRANSACTION_KEY, id),
         };
         if let Some((_, address)) = self.coordinators.get(&key_type).filter(|(known, _)| known == key) {
             return Ok(address.clone());
@@ -172,10 +200,14 @@ impl Brokers {
         }
     }
 
-    /// Asks another broker each time, because one that is cut off may keep giving an old response.
-    async fn ask_any<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, Failure> {
+    /// Another broker each time, because one that is cut off may keep giving an old response.
+    fn next_bootstrap(&mut self) -> String {
         self.turn = (self.turn + 1) % self.bootstrap.len();
-        let address = self.bootstrap[self.turn].clone();
+        self.bootstrap[self.turn].clone()
+    }
+
+    async fn ask_any<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, Failure> {
+        let address = self.next_bootstrap();
         self.exchange(&address, version, request).await.map_err(Failure::not_sent)
     }
 
@@ -185,15 +217,32 @@ impl Brokers {
         version: i16,
         request: &R,
     ) -> Result<R::Response, Failure> {
-        let connection = self.send(address, version, request).await?;
+        let connection = self.send(address, version, std::slice::from_ref(request)).await?;
         self.receive::<R>(address, connection, version).await
+    }
+
+    /// Sends all requests before it waits for the first response. Does not retry.
+    pub(super) async fn pipeline<R: Request>(
+        &mut self,
+        address: &str,
+        version: i16,
+        requests: &[R],
+    ) -> Result<Vec<R::Response>, Failure> {
+        let (mut connection, mut responses) = (self.send(address, version, requests).await?, Vec::new());
+        for _ in requests {
+            responses.push(
+                within(self.response_timeout, address, connection.receive(api_of::<R>(), version)).await?,
+            );
+        }
+        self.idle.insert(address.to_owned(), connection);
+        Ok(responses)
     }
 
     async fn send<R: Request>(
         &mut self,
         address: &str,
         version: i16,
-        request: &R,
+        requests: &[R],
     ) -> Result<Connection, Failure> {
         let mut connection = match self.idle.remove(address) {
             Some(connection) => connection,
@@ -201,7 +250,7 @@ impl Brokers {
                 .await
                 .map_err(|error| Failure::NotSent(format!("{address}: {error}")))?,
         };
-        let sending = connection.send(api_of::<R>(), version, std::slice::from_ref(request));
+        let sending = connection.send(api_of::<R>(), version, requests);
         within(self.response_timeout, address, sending).await?;
         Ok(connection)
     }

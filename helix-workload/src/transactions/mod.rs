@@ -19,6 +19,7 @@
 
 mod brokers;
 mod error;
+pub(crate) mod many_ids;
 mod producer;
 mod reader;
 

@@ -21,7 +21,7 @@ use super::brokers::{Brokers, Coordinator, text};
 use super::error::{RequestError, TransactionError};
 use crate::wire::{self, topic_name};
 
-pub(crate) const INIT_PRODUCER_ID_VERSION: i16 = 5;
+pub(super) const INIT_PRODUCER_ID_VERSION: i16 = 5;
 /// Later versions are for brokers.
 const ADD_PARTITIONS_VERSION: i16 = 3;
 const ADD_OFFSETS_VERSION: i16 = 4;
@@ -55,7 +55,7 @@ impl Protocol {
 pub struct Producer {
     id: TransactionalId,
     protocol: Protocol,
-    timeout_ms: i32,
+    timeout: Duration,
     producer_id: ProducerId,
     epoch: i16,
     /// The next sequence number, by topic and partition.
@@ -86,7 +86,7 @@ impl Producer {
         let mut producer = Self {
             id: TransactionalId(text(id)),
             protocol,
-            timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
+            timeout,
             producer_id: ProducerId(-1),
             epoch: -1,
             sequences: BTreeMap::new(),
@@ -168,9 +168,7 @@ impl Producer {
     }
 
     async fn renew_epoch(&mut self, brokers: &mut Brokers) -> Result<(), TransactionError> {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(self.id.clone()))
-            .with_transaction_timeout_ms(self.timeout_ms)
+        let request = init_request(&self.id, self.timeout)
             .with_producer_id(self.producer_id)
             .with_producer_epoch(self.epoch);
         let call = brokers.call(self.coordinator(), INIT_PRODUCER_ID_VERSION, &request, |one| one.error_code);
@@ -325,8 +323,15 @@ impl Producer {
     }
 }
 
+/// The request of a producer that has no epoch yet.
+pub(super) fn init_request(id: &str, timeout: Duration) -> InitProducerIdRequest {
+    InitProducerIdRequest::default()
+        .with_transactional_id(Some(TransactionalId(text(id))))
+        .with_transaction_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
+}
+
 /// The first error code, or 0. One that only points to another partition's error comes last.
-fn first_error(codes: impl Iterator<Item = i16>) -> i16 {
+pub(super) fn first_error(codes: impl Iterator<Item = i16>) -> i16 {
     let errors = codes.filter(|code| *code != 0);
     errors.min_by_key(|code| *code == ResponseError::OperationNotAttempted.code()).unwrap_or(0)
 }
