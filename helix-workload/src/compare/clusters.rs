@@ -48,6 +48,8 @@ pub(super) struct Clusters {
     kafka_warmup_gb: Option<f64>,
     /// What the Java client added to it.
     java_warmup_gb: Option<f64>,
+    /// The transactions that Apache Kafka got before their row.
+    transactions_warmup: Option<usize>,
     /// Writes of the usual Helix cluster that had failed at the last check.
     failed_writes: f64,
     topics: u32,
@@ -72,6 +74,7 @@ impl Clusters {
             kafka: None,
             kafka_warmup_gb: None,
             java_warmup_gb: None,
+            transactions_warmup: None,
             failed_writes: 0.0,
             topics: 0,
             memory: None,
@@ -131,7 +134,12 @@ impl Clusters {
             .java_warmup_gb
             .map(|gb| format!(", and {gb:.0} GB more from the Java client before its row"));
         let (gb, java) = (self.kafka_warmup_gb?, java.unwrap_or_default());
-        Some(format!("before its first measurement, Apache Kafka was given {gb:.0} GB of load{java}"))
+        let transactions =
+            self.transactions_warmup.map(|count| format!(", and {count} transactions before their row"));
+        let transactions = transactions.unwrap_or_default();
+        Some(format!(
+            "before its first measurement, Apache Kafka was given {gb:.0} GB of load{java}{transactions}"
+        ))
     }
 
     /// The requests of the Java client run other code of Apache Kafka than those of librdkafka. So the first
@@ -146,6 +154,19 @@ impl Clusters {
         self.progress.note("warming Apache Kafka up with the Java client");
         let topic = self.topic(PARTITIONS, &SHORT_LIVED);
         self.java_warmup_gb = Some(load(self, &topic, self.options.kafka_warmup / 2)?);
+        self.settle()
+    }
+
+    /// The same for transactions: the first call runs `load`, which returns their number.
+    pub(super) fn warm_kafka_for_transactions(
+        &mut self,
+        load: impl FnOnce(&mut Self, Duration) -> Result<usize, CompareError>,
+    ) -> Result<(), CompareError> {
+        if self.transactions_warmup.is_some() {
+            return Ok(());
+        }
+        self.progress.note("warming Apache Kafka up with transactions");
+        self.transactions_warmup = Some(load(self, self.options.kafka_warmup)?);
         self.settle()
     }
 
@@ -325,7 +346,11 @@ impl Clusters {
                 directory: self.options.directory.join("kafka"),
                 nodes: NODES as usize,
                 heap: "1g",
-                settings: vec![("log.retention.check.interval.ms", "5000".into()), removals::kafka_setting()],
+                settings: vec![
+                    ("log.retention.check.interval.ms", "5000".into()),
+                    ("transaction.state.log.replication.factor", NODES.to_string()),
+                    removals::kafka_setting(),
+                ],
             })?;
             let info = ClusterInfo::of_kafka(&cluster);
             self.kafka = Some(cluster);

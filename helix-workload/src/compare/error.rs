@@ -11,6 +11,7 @@ use crate::kafka::ApacheKafkaError;
 use crate::metrics::HttpError;
 use crate::process::ProcessError;
 use crate::reader::ReadError;
+use crate::transactions::{RequestError, TransactionError};
 use crate::wait::TimedOut;
 
 /// A measurement failed.
@@ -40,6 +41,12 @@ pub enum CompareError {
     /// A client's request failed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A transaction failed.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    /// A request without a client library failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// A topic could not be read completely.
     #[error(transparent)]
     Read(#[from] ReadError),

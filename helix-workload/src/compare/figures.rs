@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::transactions::Protocol;
+
 /// Payload per second.
 pub(super) const MB_PER_S: &str = "MB/s";
 /// The same for the producer, where the other figure is for the consumers.
@@ -130,9 +132,75 @@ pub(super) const MOVED_PER_BYTE: &str = "bytes read and written per dirty byte";
 /// `helix.memory.bytes`.
 pub(super) const BUDGET_MB: &str = "memory budget MB";
 
+/// A load of transactions, and the names of its figures.
+pub(super) struct TransactionFigures {
+    pub(super) protocol: Protocol,
+    pub(super) producers: u32,
+    pub(super) per_s: &'static str,
+    /// From the commit call until a consumer has all records of the transaction.
+    pub(super) p50_ms: &'static str,
+    pub(super) p99_ms: &'static str,
+    /// CPU time per transaction.
+    pub(super) broker_cpu_us: &'static str,
+    pub(super) client_cpu_us: &'static str,
+}
+
+macro_rules! transaction_figures {
+    ($protocol:ident, $producers:literal) => {
+        transaction_figures!($protocol, $producers, concat!(", ", stringify!($protocol), " x ", $producers))
+    };
+    ($protocol:ident, $producers:literal, $load:expr) => {
+        TransactionFigures {
+            protocol: Protocol::$protocol,
+            producers: $producers,
+            per_s: concat!("transactions/s", $load),
+            p50_ms: concat!("p50 ms", $load),
+            p99_ms: concat!("p99 ms", $load),
+            broker_cpu_us: concat!("broker CPU us/transaction", $load),
+            client_cpu_us: concat!("client CPU us/transaction", $load),
+        }
+    };
+}
+
+pub(super) const V1_1: TransactionFigures = transaction_figures!(V1, 1);
+pub(super) const V1_10: TransactionFigures = transaction_figures!(V1, 10);
+pub(super) const V1_100: TransactionFigures = transaction_figures!(V1, 100);
+pub(super) const V2_1: TransactionFigures = transaction_figures!(V2, 1);
+pub(super) const V2_10: TransactionFigures = transaction_figures!(V2, 10);
+pub(super) const V2_100: TransactionFigures = transaction_figures!(V2, 100);
+pub(super) const TRANSACTION_LOADS: [TransactionFigures; 6] = [V1_1, V1_10, V1_100, V2_1, V2_10, V2_100];
+
+/// Transactions that were decided and not yet complete when their coordinators' node was killed.
+pub(super) const COMMITTING: &str = "transactions committing at the kill";
+/// Time from that kill until the first of the coordinators has a successor.
+pub(super) const FIRST_ELECTION_S: &str = "first election after the kill s";
+/// The same for the last.
+pub(super) const LAST_ELECTION_S: &str = "last election after the kill s";
+/// Time from the first election until all transactions are complete.
+pub(super) const ENDED_S: &str = "all ended after the first election s";
+/// The number of different transactional ids.
+pub(super) const IDS: &str = "transactional ids";
+/// The same per second.
+pub(super) const IDS_PER_S: &str = "ids/s";
+/// The largest resident memory of any one node after each tenth of the ids.
+pub(super) const MEMORY_AT_TENTH_MB: [&str; 10] = [
+    "memory of a node MB, tenth 01",
+    "memory of a node MB, tenth 02",
+    "memory of a node MB, tenth 03",
+    "memory of a node MB, tenth 04",
+    "memory of a node MB, tenth 05",
+    "memory of a node MB, tenth 06",
+    "memory of a node MB, tenth 07",
+    "memory of a node MB, tenth 08",
+    "memory of a node MB, tenth 09",
+    "memory of a node MB, tenth 10",
+];
+
 /// Whether a figure is a throughput. All others are costs or delays, of which less is better.
 pub(super) fn more_is_better(name: &str) -> bool {
-    [MB_PER_S, MESSAGES_PER_S, REQUESTS_PER_S].iter().any(|unit| name.starts_with(unit))
+    [MB_PER_S, MESSAGES_PER_S, REQUESTS_PER_S, IDS_PER_S, "transactions/s"]
+        .iter()
+        .any(|unit| name.starts_with(unit))
 }
 
 /// The figures of one measurement, by name.

@@ -4,6 +4,7 @@
 //! * `row` defines what a row is, `rows` lists all rows, and the modules `rows_*` measure them;
 //! * `clusters` runs the clusters to measure, `producer_load` runs librdkafka producers on them, and
 //!   `end_to_end` a producer with consumers;
+//! * `transaction_load` runs transactions and their consumer, and `ledger` checks what that reads;
 //! * `full_memory` fills the machine's memory first, so that no system is measured on memory that was never
 //!   used before, and `removals` waits until the topics of the last measurement are gone;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
@@ -18,6 +19,7 @@ mod end_to_end;
 mod error;
 mod figures;
 mod full_memory;
+mod ledger;
 mod page;
 mod plot;
 mod probe;
@@ -29,6 +31,7 @@ mod rows;
 mod rows_backlog;
 mod rows_compaction;
 mod rows_consumers;
+mod rows_coordinator_kill;
 mod rows_groups;
 mod rows_java;
 mod rows_latency;
@@ -37,8 +40,11 @@ mod rows_partitions;
 mod rows_read;
 mod rows_retention;
 mod rows_start;
+mod rows_transactional_ids;
+mod rows_transactions;
 mod scale;
 mod system;
+mod transaction_load;
 
 use std::path::PathBuf;
 use std::time::Duration;

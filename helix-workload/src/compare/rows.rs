@@ -2,17 +2,19 @@
 
 use super::figures::{
     ALONE_P99_MS, BUDGET_MB, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION,
-    DISK_BOUND_MB, DISK_MB, DISK_REQUESTS, ELECTIONS, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT,
-    GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_DISK_MB, IDLE_PERCENT, KEEPING_FLOOR, KEPT_P99_MS,
-    KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS,
-    P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, USED_DISK_MB, WRITABLE_S,
+    DISK_BOUND_MB, DISK_MB, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S,
+    GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_DISK_MB, IDLE_PERCENT, IDS_PER_S,
+    KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S,
+    MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB,
+    REQUESTS_PER_S, RESTART_S, SECONDS, USED_DISK_MB, V1_1, V1_10, V1_100, V2_1, V2_10, V2_100, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
-    rows_backlog, rows_compaction, rows_consumers, rows_groups, rows_java, rows_latency, rows_load,
-    rows_partitions, rows_read, rows_retention, rows_start,
+    rows_backlog, rows_compaction, rows_consumers, rows_coordinator_kill, rows_groups, rows_java,
+    rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start, rows_transactional_ids,
+    rows_transactions,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -385,6 +387,68 @@ pub static ROWS: &[Row] = &[
         plotted: PEAK_MB,
         targets: &[target(MOVED_PER_BYTE, One, AtMost(6.0)), target(PEAK_MB, Own(BUDGET_MB), AtMost(1.0))],
         measure: rows_compaction::many_keys,
+    },
+    Row {
+        name: "transactions",
+        title: "small transactions of 1, 10 and 100 producers",
+        method: "each producer writes a record of 100 bytes to each of 3 partitions, commits, and begins \
+                 again. `V1 x 10` is ten producers that send AddPartitionsToTxn; V2 is the protocol of \
+                 KIP-890. They use no client library, and wait 20 ms after CONCURRENT_TRANSACTIONS, as the \
+                 Java client does. Latency counts from the commit call until a consumer with \
+                 `read_committed` has all three records; it has to read every record once",
+        kafka: KafkaPart::Broker,
+        summary: &[V1_1.per_s, V2_1.per_s, V1_100.per_s, V2_100.per_s, V2_100.p99_ms, V2_100.broker_cpu_us],
+        plotted: V2_100.per_s,
+        targets: &[
+            target(V1_1.per_s, Kafka, AtLeast(2.0)),
+            target(V1_1.p99_ms, Kafka, AtMost(0.5)),
+            target(V1_10.per_s, Kafka, AtLeast(2.0)),
+            target(V1_10.p99_ms, Kafka, AtMost(0.5)),
+            target(V1_100.per_s, Kafka, AtLeast(2.0)),
+            target(V1_100.p99_ms, Kafka, AtMost(0.5)),
+            target(V2_1.per_s, Kafka, AtLeast(2.0)),
+            target(V2_1.p99_ms, Kafka, AtMost(0.5)),
+            target(V2_10.per_s, Kafka, AtLeast(2.0)),
+            target(V2_10.p99_ms, Kafka, AtMost(0.5)),
+            target(V2_100.per_s, Kafka, AtLeast(2.0)),
+            target(V2_100.p99_ms, Kafka, AtMost(0.5)),
+        ],
+        measure: rows_transactions::transactions,
+    },
+    Row {
+        name: "coordinator-kill",
+        title: "a node killed while its coordinators commit 10,000 transactions",
+        method: "each transaction has written to 3 partitions with two replicas on the other nodes. Their \
+                 leader is down during the commits, so that every marker is still to be written, and starts \
+                 again at the kill -9. A transaction has ended when its new coordinator lists it as \
+                 complete. A consumer then has to read every record once",
+        kafka: KafkaPart::Nothing,
+        summary: &[ENDED_S],
+        plotted: ENDED_S,
+        targets: &[target(ENDED_S, One, AtMost(3.0))],
+        measure: rows_coordinator_kill::coordinator_kill,
+    },
+    Row {
+        name: "transactional-ids",
+        title: "ten million transactional ids, of which the brokers keep a million",
+        method: "each id calls InitProducerId once and has to get a producer id of its own; memory is that of \
+                 the largest node after each tenth of the ids",
+        kafka: KafkaPart::Nothing,
+        summary: &[IDS_PER_S, MEMORY_AT_TENTH_MB[2], MEMORY_AT_TENTH_MB[9]],
+        plotted: MEMORY_AT_TENTH_MB[9],
+        targets: &[target(MEMORY_AT_TENTH_MB[9], Own(MEMORY_AT_TENTH_MB[2]), AtMost(1.2))],
+        measure: rows_transactional_ids::only_init,
+    },
+    Row {
+        name: "one-commit-ids",
+        title: "two million transactional ids that commit once each; the brokers keep a million",
+        method: "each id commits one record with the protocol of KIP-890, and a consumer has to read every \
+                 record once; memory is that of the largest node after each tenth of the ids",
+        kafka: KafkaPart::Nothing,
+        summary: &[IDS_PER_S, MEMORY_AT_TENTH_MB[5], MEMORY_AT_TENTH_MB[9]],
+        plotted: MEMORY_AT_TENTH_MB[9],
+        targets: &[target(MEMORY_AT_TENTH_MB[9], Own(MEMORY_AT_TENTH_MB[5]), AtMost(1.2))],
+        measure: rows_transactional_ids::one_commit_each,
     },
     // This row kills a node, whose restarted process is cold. So it comes last, and nothing else is measured
     // on the same cluster after it.

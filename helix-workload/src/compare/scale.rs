@@ -11,11 +11,12 @@ pub struct Scale {
     pub stress: Duration,
     /// Duration of the measured load in the row `sustained`.
     pub sustained: Duration,
-    /// Partitions in the rows that measure a large number of them.
+    /// Partitions in the rows that measure a large number of them, and transactions in `coordinator-kill`.
     pub partitions: u32,
     /// Bytes to write and read back.
     pub fetch_bytes: u64,
     /// Bytes that are stored in the rows `cold-start` and `table`. The row `many-keys` writes twice as much.
+    /// The row `transactional-ids` uses one id for every 1,000 of them.
     pub stored_bytes: u64,
     /// Number of consumer groups in the row `groups`.
     pub groups: u32,
