@@ -1,6 +1,8 @@
 //! The checks that every client goes through, for those written in Rust; README.md beside it says what each
 //! asks.
 
+pub mod transactions;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::error::Error;
 use std::fmt::{self, Debug, Display};
@@ -9,6 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use transactions::TransactionalClient;
 
 pub const DEADLINE: Duration = Duration::from_secs(60);
 pub const WINDOW: usize = 100;
@@ -74,10 +78,11 @@ pub trait Client: Send + Sync {
     fn read(&self, topic: &str) -> Result<Vec<Message>>;
     /// The first record of partition 0 at or after the time, found by seeking.
     fn read_from_time(&self, topic: &str, timestamp_ms: i64) -> Result<Message>;
-    /// A member that is polled by a thread of its own.
-    fn member(&self, topic: &str, group: &str) -> Result<Box<dyn Source>>;
+    /// A member that is polled by a thread of its own; `settings` are the consumer's.
+    fn member(&self, topic: &str, group: &str, settings: &[(&str, &str)]) -> Result<Box<dyn Source>>;
     /// At least `count` as a group's only member; commits exactly what it returns.
     fn take(&self, topic: &str, group: &str, count: usize) -> Result<Vec<Message>>;
+    fn transactions(&self) -> Result<&dyn TransactionalClient>;
 }
 
 /// A consumer as a member's thread sees it; it leaves its group when it is dropped.
@@ -227,6 +232,7 @@ impl Checks<'_> {
         self.check("group-rebalance", Self::group_rebalance);
         self.check("commit-resume", Self::commit_resume);
         self.groups();
+        transactions::check_all(self);
         self.check("leader-kill", Self::leader_kill);
     }
 
@@ -320,7 +326,7 @@ impl Checks<'_> {
     }
 
     fn join(&self, topic: &str, group: &str, members: &mut Vec<Member>, everyone: &mut Vec<Seen>) -> Result {
-        let member = Member::start(self.client.member(topic, group)?);
+        let member = Member::start(self.client.member(topic, group, &[])?);
         everyone.push(Arc::clone(&member.seen));
         members.push(member);
         Ok(())
@@ -357,7 +363,7 @@ impl Checks<'_> {
         self.check("list-groups", |_| expect(listed()?, format!("{group} is not listed")));
         self.check("describe-group", |_| {
             wait_until("the group to be empty", || described("Empty", 0))?;
-            let member = Member::start(client.member(group, group)?);
+            let member = Member::start(client.member(group, group, &[])?);
             wait_until("one member in a stable group", || described("Stable", 1))?;
             member.leave()
         });
@@ -436,18 +442,21 @@ pub fn control(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
-/// A client's main function; its arguments are: check, login or read, bootstrap, run, then `WRITER=CODEC,...`
-/// for what others wrote.
+/// A client's main function; its arguments are: a command, bootstrap, run, then `WRITER=CODEC,...` for
+/// what others wrote.
 pub fn run<C: Client>(name: &str, version: &str, make: impl FnOnce(Vec<String>) -> Result<C>) -> Result {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, bootstrap, run, written @ ..] = &*arguments else {
-        return Err("usage: check|login|read BOOTSTRAP RUN [WRITER=CODEC,...]".into());
+        return Err("usage: check|transactions|login|read BOOTSTRAP RUN [WRITER=CODEC,...]".into());
     };
     println!("version {version}");
     let client = make(bootstrap.split(',').map(str::to_owned).collect())?;
     let mut checks = Checks { client: &client, prefix: format!("{run}-{name}"), failed: false };
     if command == "check" {
         checks.all();
+    }
+    if command == "transactions" {
+        transactions::check_all(&mut checks);
     }
     if command == "login" {
         let mechanism = std::env::var("HELIX_CLIENTS_MECHANISM")?;

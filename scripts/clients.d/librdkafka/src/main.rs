@@ -6,13 +6,14 @@ mod harness;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use harness::transactions::{Transactional, TransactionalClient};
 use harness::{Client, DEADLINE, Message, Result, Source, WINDOW, wait_until};
 use rdkafka::admin::{
     AdminClient, AdminOptions, AlterConfig, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
 };
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerGroupMetadata};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, Headers, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
@@ -43,7 +44,21 @@ impl Librdkafka {
     }
 
     fn produce_with(&self, topic: &str, messages: &[Message], settings: &[(&str, &str)]) -> Result {
-        let producer: FutureProducer = config(&self.bootstrap, settings).create()?;
+        self.send(&config(&self.bootstrap, settings).create()?, topic, messages)
+    }
+
+    fn join_and_read(&self, topic: &str, group: &str, count: usize) -> Result<(BaseConsumer, Vec<Message>)> {
+        let consumer = self.consumer(&[("group.id", group), ("enable.auto.commit", "false")])?;
+        consumer.subscribe(&[topic])?;
+        let mut messages = Vec::new();
+        wait_until(&format!("{count} records of {topic} in group {group}"), || {
+            messages.extend(poll(&consumer, 20)?);
+            Ok(messages.len() >= count)
+        })?;
+        Ok((consumer, messages))
+    }
+
+    fn send(&self, producer: &FutureProducer, topic: &str, messages: &[Message]) -> Result {
         let mut sent = Vec::new();
         for message in messages {
             let add = |headers: OwnedHeaders, (key, value): &(String, String)| {
@@ -269,22 +284,87 @@ impl Client for Librdkafka {
         Ok(messages.swap_remove(0))
     }
 
-    fn member(&self, topic: &str, group: &str) -> Result<Box<dyn Source>> {
-        let consumer = self.consumer(&[("group.id", group)])?;
+    fn member(&self, topic: &str, group: &str, settings: &[(&str, &str)]) -> Result<Box<dyn Source>> {
+        let consumer = self.consumer(&[&[("group.id", group)], settings].concat())?;
         consumer.subscribe(&[topic])?;
         Ok(Box::new(Member(consumer)))
     }
 
     fn take(&self, topic: &str, group: &str, count: usize) -> Result<Vec<Message>> {
-        let consumer = self.consumer(&[("group.id", group), ("enable.auto.commit", "false")])?;
-        consumer.subscribe(&[topic])?;
-        let mut messages = Vec::new();
-        wait_until(&format!("{count} records of {topic} in group {group}"), || {
-            messages.extend(poll(&consumer, 20)?);
-            Ok(messages.len() >= count)
-        })?;
+        let (consumer, messages) = self.join_and_read(topic, group, count)?;
         consumer.commit_consumer_state(CommitMode::Sync)?;
         Ok(messages)
+    }
+
+    fn transactions(&self) -> Result<&dyn TransactionalClient> {
+        Ok(self)
+    }
+}
+
+impl TransactionalClient for Librdkafka {
+    fn producer(&self, id: &str, timeout: Duration) -> Result<Box<dyn Transactional + '_>> {
+        let settings =
+            [("transactional.id", id), ("transaction.timeout.ms", &timeout.as_millis().to_string())];
+        let producer: FutureProducer = config(&self.bootstrap, &settings).create()?;
+        producer.init_transactions(DEADLINE)?;
+        Ok(Box::new(Processor { client: self, producer, consumer: None, taken: None }))
+    }
+
+    fn stable_offsets(&self, topic: &str) -> Result<Vec<i64>> {
+        let consumer = self.consumer(&[("isolation.level", "read_committed")])?;
+        let end = |partition| Ok(consumer.fetch_watermarks(topic, partition, DEADLINE)?.1);
+        (0..self.partition_count(topic)? as i32).map(end).collect()
+    }
+
+    fn fenced_error(&self) -> &str {
+        "fenced by a newer instance"
+    }
+
+    fn stale_member_error(&self) -> &str {
+        "Unknown member"
+    }
+}
+
+struct Processor<'a> {
+    client: &'a Librdkafka,
+    producer: FutureProducer,
+    consumer: Option<BaseConsumer>,
+    taken: Option<(TopicPartitionList, ConsumerGroupMetadata)>,
+}
+
+impl Transactional for Processor<'_> {
+    fn begin(&self) -> Result {
+        Ok(self.producer.begin_transaction()?)
+    }
+
+    fn send(&self, topic: &str, messages: &[Message]) -> Result {
+        self.client.send(&self.producer, topic, messages)
+    }
+
+    fn commit(&self) -> Result {
+        Ok(self.producer.commit_transaction(DEADLINE)?)
+    }
+
+    fn abort(&self) -> Result {
+        Ok(self.producer.abort_transaction(DEADLINE)?)
+    }
+
+    fn take(&mut self, topic: &str, group: &str, count: usize) -> Result<Vec<Message>> {
+        let (consumer, messages) = self.client.join_and_read(topic, group, count)?;
+        let next = |one: &Message| ((topic.to_owned(), one.partition), Offset::Offset(one.offset + 1));
+        let offsets = TopicPartitionList::from_topic_map(&messages.iter().map(next).collect())?;
+        self.taken = Some((offsets, consumer.group_metadata().ok_or("the consumer has no group")?));
+        self.consumer = Some(consumer);
+        Ok(messages)
+    }
+
+    fn send_offsets(&self) -> Result {
+        let (offsets, membership) = self.taken.as_ref().ok_or("it took no records")?;
+        Ok(self.producer.send_offsets_to_transaction(offsets, membership, DEADLINE)?)
+    }
+
+    fn stall(&mut self) {
+        self.consumer = None;
     }
 }
 

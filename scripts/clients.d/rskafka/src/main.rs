@@ -6,6 +6,7 @@ mod harness;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
+use harness::transactions::TransactionalClient;
 use harness::{Cannot, Client, DEADLINE, Message, Result, Source, WINDOW};
 use rskafka::client::partition::{Compression, OffsetAt, PartitionClient, UnknownTopicHandling};
 use rskafka::client::{Client as Connection, ClientBuilder, Credentials, OauthBearerCredentials, SaslConfig};
@@ -221,12 +222,16 @@ impl Client for Rskafka {
         Ok(found.into_iter().next().ok_or("there is no record")?)
     }
 
-    fn member(&self, _: &str, _: &str) -> Result<Box<dyn Source>> {
+    fn member(&self, _: &str, _: &str, _: &[(&str, &str)]) -> Result<Box<dyn Source>> {
         Err(NO_GROUPS.into())
     }
 
     fn take(&self, _: &str, _: &str, _: usize) -> Result<Vec<Message>> {
         Err(NO_GROUPS.into())
+    }
+
+    fn transactions(&self) -> Result<&dyn TransactionalClient> {
+        Err(Cannot("the client has no transactions").into())
     }
 }
 
