@@ -7,6 +7,8 @@ mod compaction;
 #[path = "simulation/clients/message.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
 mod message;
+#[path = "log_api/produce.rs"]
+mod produce;
 mod support;
 #[path = "log_api/transactions.rs"]
 mod transactions;

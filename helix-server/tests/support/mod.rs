@@ -7,6 +7,7 @@ pub(crate) mod allocations;
 pub(crate) mod authority;
 pub(crate) mod logins;
 pub(crate) mod node;
+pub(crate) mod process;
 pub(crate) mod provider;
 pub(crate) mod records;
 #[macro_use]

@@ -1,13 +1,10 @@
 //! Tests the program as operators use it: its configuration, its log, and the commands for a stopped node.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
-
-mod support;
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -18,22 +15,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tokio::net::TcpStream;
 
-use support::node::{call, free_address, until};
+use crate::support::node::{call, free_address, until};
+use crate::support::process::{Process, program};
 
 /// How long to wait for a line of the log.
 const DEADLINE: Duration = Duration::from_secs(60);
-
-fn program(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_helix-server"));
-    // The environment of the tests must not matter.
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("HELIX_") || name == "RUST_LOG" {
-            command.env_remove(name);
-        }
-    }
-    command.args(arguments);
-    command
-}
 
 /// Runs a command, and returns whether it succeeds and what it writes.
 fn outcome(command: &mut Command) -> (bool, String) {
@@ -43,7 +29,7 @@ fn outcome(command: &mut Command) -> (bool, String) {
 
 /// A running server, and the lines of its log.
 struct Server {
-    process: Child,
+    process: Process,
     kafka: String,
     log: mpsc::Receiver<String>,
 }
@@ -62,7 +48,7 @@ impl Server {
             let lines = BufReader::new(stderr).lines();
             std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         }
-        Self { process, kafka, log }
+        Self { process: Process(process), kafka, log }
     }
 
     /// Returns the next line of the log with all of these words.
@@ -76,20 +62,13 @@ impl Server {
     }
 
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.process.id().to_string()]).status().unwrap();
+        let sent = Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap();
         assert!(sent.success());
     }
 
     fn stop(mut self) {
         self.signal("-TERM");
-        assert!(self.process.wait().unwrap().success());
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // After a successful test, the process has already ended.
-        let _ = self.process.kill();
+        assert!(self.process.0.wait().unwrap().success());
     }
 }
 

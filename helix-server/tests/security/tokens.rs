@@ -1,7 +1,4 @@
 //! Tests logins with the tokens of an identity provider, on a whole node.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
-
-mod support;
 
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
@@ -19,11 +16,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use support::authority::{Authority, write_certificate};
-use support::logins::{choose, send};
-use support::node::{Node, call, free_address, until};
-use support::provider::Provider;
-use support::records::{batch, record};
+use crate::support::authority::{Authority, write_certificate};
+use crate::support::logins::{choose, send};
+use crate::support::node::{Node, call, free_address, until};
+use crate::support::provider::Provider;
+use crate::support::records::{batch, record};
 
 const TOPIC: TopicName = TopicName(StrBytes::from_static_str("orders"));
 /// What the clients write before and after each change of the keys.

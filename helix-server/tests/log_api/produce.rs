@@ -1,7 +1,4 @@
 //! Tests the responses to producers and the fate of their records, on whole nodes.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
-
-mod support;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -21,8 +18,8 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Record;
 use tokio::net::TcpStream;
 
-use support::node::{Node, call};
-use support::records::{batch, record};
+use crate::support::node::{Node, call};
+use crate::support::records::{batch, record};
 
 const TOPIC: &str = "topic";
 const TIMEOUT_MS: i32 = 30_000;

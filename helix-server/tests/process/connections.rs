@@ -1,14 +1,12 @@
 //! Tests connections of clients on whole nodes: when they are accepted, how much memory they may use, that a
 //! stopping node answers the requests that it has read, and that requests of disconnected clients end.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
-#[path = "simulation/clients/message.rs"]
+#[path = "../simulation/clients/message.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
 mod message;
-mod support;
 
 use std::io::ErrorKind;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -23,9 +21,10 @@ use kafka_protocol::protocol::{Decodable, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::support::node::{ANY_TIME, Node, call, free_address, metric_of, response, until, within};
+use crate::support::process::Process;
+use crate::support::requests::{encoded, framed};
 use message::{MessageId, NOT_IDEMPOTENT};
-use support::node::{ANY_TIME, Node, call, free_address, metric_of, response, until, within};
-use support::requests::{encoded, framed};
 
 const TOPIC: &str = "topic";
 /// Longer than any deadline.
@@ -246,16 +245,6 @@ async fn requests_with_invalid_utf8_get_a_response() {
     assert_eq!(name.as_deref(), Some("t\u{fffd}\u{fffd}\u{fffd}"));
     assert_eq!(metadata.topics[0].error_code, 17, "a topic can't have that name");
     node.end().await;
-}
-
-/// A broker in a process of its own, which is killed when this is dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[tokio::test]

@@ -1,8 +1,5 @@
 //! Tests what listeners ask of their clients, on a whole node: TLS, logins, certificates and ACLs, and that
 //! each client is told the addresses of its own listener.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
-
-mod support;
 
 use std::path::Path;
 
@@ -35,10 +32,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use support::authority::{Authority, write_certificate};
-use support::logins::{choose, salted, scram, send};
-use support::node::{Node, call, free_address, metric_over, response, until, within};
-use support::requests::{encoded, framed};
+use crate::support::authority::{Authority, write_certificate};
+use crate::support::logins::{choose, salted, scram, send};
+use crate::support::node::{Node, call, free_address, metric_over, response, until, within};
+use crate::support::requests::{encoded, framed};
 
 const PASSWORD: &str = "correct horse";
 const METADATA_VERSION: i16 = 8;

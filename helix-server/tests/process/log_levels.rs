@@ -1,12 +1,8 @@
 //! Tests that clients can change what a node logs while it runs, as `kafka-configs --entity-type
 //! broker-loggers` does.
-#![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
-
-mod support;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -17,7 +13,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tokio::net::TcpStream;
 
-use support::node::{call, free_address, until};
+use crate::support::node::{call, free_address, until};
+use crate::support::process::{Process, program};
 
 const BROKER_LOGGER: i8 = 8;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
@@ -25,7 +22,7 @@ const NET: &str = "helix_server.net";
 
 /// A node in a process of its own, because all nodes of a process share its log.
 struct Server {
-    process: Child,
+    _process: Process,
     kafka: String,
     log: PathBuf,
     connection: TcpStream,
@@ -34,16 +31,14 @@ struct Server {
 impl Server {
     async fn start(directory: &Path, settings: &[&str]) -> Self {
         let (kafka, http, log) = (free_address(), free_address(), directory.join("log"));
-        let process = Command::new(env!("CARGO_BIN_EXE_helix-server"))
-            .env_clear()
-            .args(["--node-id", "1", "--listen", &kafka, "--http-listen", &http, "--data-dir"])
+        let process = program(&["--node-id", "1", "--listen", &kafka, "--http-listen", &http, "--data-dir"])
             .arg(directory.join("data"))
             .args(settings.iter().flat_map(|setting| ["--set", *setting]))
             .stderr(File::create(&log).unwrap())
             .spawn()
             .unwrap();
         let connection = until("a connection", async || TcpStream::connect(&kafka).await.ok()).await;
-        Self { process, kafka, log, connection }
+        Self { _process: Process(process), kafka, log, connection }
     }
 
     /// Sets the level of a logger, or deletes it. Returns the error code.
@@ -75,13 +70,6 @@ impl Server {
             result if result.error_code != 0 => Err(result.error_code),
             result => Ok(result.configs[0].value.as_ref().unwrap().to_string()),
         }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // A second panic would hide the first.
-        let _ended = self.process.kill().and_then(|()| self.process.wait());
     }
 }
 
