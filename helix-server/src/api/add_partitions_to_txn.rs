@@ -66,7 +66,7 @@ pub(super) async fn add(
     if id.is_empty() {
         return Some(ResponseError::InvalidRequest.code());
     }
-    let join = Request::Join(Join { producer, members, adds: true });
+    let join = Request::Join(Join { producer, members, adds: true, known_epoch: None });
     match context.transactions().request(id, join, Some(context.session.connection)).await {
         Ok(_) => Some(errors::NONE),
         Err(error) => errors::of_transaction(error, context.version >= FENCED_FROM).map(|error| error.code()),

@@ -190,10 +190,12 @@ async fn role(
     if transactional.clone().all(|one| one.view.transactions().is_open(producer)) {
         return Ok(Role::Plain);
     }
+    let known_epoch =
+        transactional.clone().filter_map(|one| one.view.transactions().epoch_of(producer.id)).max();
     // The permission goes with every batch, so it must be for every partition.
     let members = transactional.filter_map(|one| Member::of(&one.topic, one.partition)).collect();
     let bytes = ready.iter().map(|one| one.batch.total_bytes()).sum();
-    let joining = Joining { transactional_id, producer, members, bytes, version, timeout };
+    let joining = Joining { transactional_id, producer, members, known_epoch, bytes, version, timeout };
     produce_permission::ask(services, joining).await.map(Role::Permitted)
 }
 

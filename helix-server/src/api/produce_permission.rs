@@ -24,6 +24,7 @@ pub(super) struct Joining<'a> {
     pub(super) transactional_id: &'a str,
     pub(super) producer: Producer,
     pub(super) members: Vec<Member>,
+    pub(super) known_epoch: Option<i16>,
     /// The size of the request's batches.
     pub(super) bytes: usize,
     pub(super) version: i16,
@@ -32,10 +33,10 @@ pub(super) struct Joining<'a> {
 
 /// The permission, or the error for all batches of the request.
 pub(super) async fn ask(services: &Services, joining: Joining<'_>) -> Result<Permission, AppendError> {
-    let Joining { transactional_id, producer, members, bytes, version, timeout } = joining;
+    let Joining { transactional_id, producer, members, known_epoch, bytes, version, timeout } = joining;
     let budget = &services.broker.budgets().joining_bytes;
     let _permit = budget.try_acquire(bytes.min(budget.limit())).ok_or(AppendError::Overloaded)?;
-    let join = Join { producer, members, adds: version >= ADDS_FROM };
+    let join = Join { producer, members, adds: version >= ADDS_FROM, known_epoch };
     let until = Instant::now() + (timeout / 2).min(MAX_WAIT);
     match services.transactions.join(transactional_id, &join, until).await {
         Ok(number) => Ok(Permission { producer, number, starts_at_zero: join.adds }),

@@ -94,7 +94,9 @@ async fn commit(
         return Err(CoordinatorError::NotCoordinator.into());
     }
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
-    let join = Join { producer, members: vec![member], adds };
+    let known_epoch =
+        broker.partition(member.group).and_then(|view| view.transactions().epoch_of(producer.id));
+    let join = Join { producer, members: vec![member], adds, known_epoch };
     let number = context.transactions().join(&request.transactional_id, &join, until).await?;
     let permission = Permission { producer, number, starts_at_zero: false };
     let call = CommitOffsets {

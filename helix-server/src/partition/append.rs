@@ -156,7 +156,12 @@ impl Partition {
             Decision::Append => {
                 let checked = self.view.transactions().check(header, permission);
                 match checked {
-                    Ok(()) => self.append_of_producer(request, header, entry),
+                    Ok(()) => {
+                        if let Some(permission) = permission.filter(|_| header.is_transactional()) {
+                            self.view.transactions().permit(permission);
+                        }
+                        self.append_of_producer(request, header, entry);
+                    }
                     Err(refusal) => self.refuse(request, refusal.into(), now),
                 }
             }

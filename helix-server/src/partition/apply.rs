@@ -1,6 +1,6 @@
 //! The commit path of a partition: applies committed entries, on leader and followers alike.
 
-use helix_raft::{Index, Term};
+use helix_raft::{Index, Term, planted};
 use tracing::error;
 
 use super::compactable::Compactable;
@@ -72,7 +72,8 @@ impl Partition {
             .filter_map(|header| ProducerBatch::from_header(&header, header.base_offset))
             .collect();
         self.producers.commit(index.0, &batches, now_ms);
-        if has_transactions {
+        let is_late = planted("stable-offset-late");
+        if has_transactions && !is_late {
             self.apply_transactions(index, command, now_ms);
         }
         let base_offset = command.base_offset.0 as i64;
@@ -84,6 +85,9 @@ impl Partition {
         };
         let bytes = tail.memory_bytes();
         self.view.commit(tail);
+        if has_transactions && is_late {
+            self.apply_transactions(index, command, now_ms);
+        }
         bytes
     }
 

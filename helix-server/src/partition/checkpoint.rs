@@ -1,6 +1,6 @@
 //! A partition's state as of an index, so that a restart does not replay the whole log.
 
-use helix_raft::{Index, Term};
+use helix_raft::{Index, Term, planted};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -93,7 +93,7 @@ impl PartitionCheckpoint {
         };
         let encoded = versioned::encode(&stored);
         match self.compactable {
-            _ if !self.transactions.is_empty() => {
+            _ if !self.transactions.is_empty() && !planted("checkpoint-without-transactions") => {
                 versioned::extend(&encoded, WITH_TRANSACTIONS, &(self.compactable, &self.transactions))
             }
             Some(compactable) => versioned::extend(&encoded, COMPACTED, &compactable),

@@ -3,13 +3,16 @@
 //! Both decisions are entries in the log, so that all replicas reach the same state; followers never use
 //! their own clocks.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use helix_raft::{Index, Term};
 use helix_wal::{Offset, Payload};
 
 use super::Partition;
 use crate::entry::{Command, EntryTag};
 use crate::partition::log_start_request::{DeleteRecordsError, HIGH_WATERMARK, LogStartRequest};
+
+/// The most producers that one entry removes.
+const MAX_REMOVED: usize = 250_000;
 
 /// A log start change that was proposed for a client.
 #[derive(Debug)]
@@ -67,15 +70,21 @@ impl Partition {
         // Those that have only committed offsets, or only got markers.
         expired.extend(transactions.producers().keys().filter(|id| !self.producers.has_batches(**id)));
         expired.retain(|id| transactions.may_expire(*id, now_ms));
-        if expired.is_empty() {
-            return None;
-        }
-        let mut bytes = BytesMut::with_capacity(expired.len() * 8);
-        for id in expired {
-            bytes.put_i64(id);
-        }
-        let payload = Payload::from_chunks(vec![bytes.freeze()]);
-        Some(Command::without_offsets(EntryTag::ProducerExpiry, next_offset, payload))
+        self.removal(&expired, next_offset)
+    }
+
+    /// An entry that removes transactional producers early, if there are too many.
+    pub(crate) fn excess_command(&self, now_ms: i64, next_offset: Offset) -> Option<Command> {
+        self.removal(&self.view.transactions().excess(now_ms), next_offset)
+    }
+
+    /// Only a leader that serves knows every transaction in its log.
+    fn removal(&self, producer_ids: &[i64], next_offset: Offset) -> Option<Command> {
+        self.serving?;
+        let bytes: Bytes = producer_ids.iter().take(MAX_REMOVED).flat_map(|id| id.to_be_bytes()).collect();
+        (!bytes.is_empty()).then(|| {
+            Command::without_offsets(EntryTag::ProducerExpiry, next_offset, Payload::from_chunks(vec![bytes]))
+        })
     }
 
     /// The limits for the age and the size of this partition's log; -1 means no limit.

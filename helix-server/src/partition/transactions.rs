@@ -17,6 +17,10 @@ use super::batch::{BatchHeader, Marker, Producer};
 
 /// For this long, a producer is remembered after its marker, whatever `producer.id.expiration.ms` says.
 const ENDED_KEPT_MS: i64 = 86_400_000;
+/// Above this number, the producers with the oldest markers go early. Flink has a new one for each checkpoint.
+const MAX_PRODUCERS: usize = 10_000;
+/// But not before this time, which outlasts every call between nodes.
+const LEAST_KEPT_MS: i64 = 60_000;
 
 /// The coordinator's answer that a partition may take records of a producer's current transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,6 +78,10 @@ pub(crate) struct Standing {
 impl Standing {
     fn has_ended(&self, number: u64) -> bool {
         self.ended.is_some_and(|ended| number <= ended.number)
+    }
+
+    fn is_idle_for(&self, limit_ms: i64, now_ms: i64) -> bool {
+        self.open.is_none() && now_ms.saturating_sub(self.since_ms) > limit_ms
     }
 
     fn after(self, marker: &Marker, offset: i64) -> Self {
@@ -146,6 +154,9 @@ pub(crate) struct Transactions {
     known_from: i64,
     /// By producer id, with the index of the entry that has changed it last.
     overlay: HashMap<i64, (u64, Standing)>,
+    /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
+    /// marker is late even if the producer was forgotten in between.
+    permitted: HashMap<i64, u64>,
 }
 
 impl Transactions {
@@ -153,7 +164,7 @@ impl Transactions {
     pub(super) fn new(table: TransactionTable, known_from: i64) -> Self {
         let open = table.producers.values().filter_map(|standing| standing.open);
         let open = open.map(|open| (open.first_offset, open.entry_offset)).collect();
-        Self { table, open, known_from, overlay: HashMap::new() }
+        Self { table, open, known_from, ..Self::default() }
     }
 
     pub(super) const fn table(&self) -> &TransactionTable {
@@ -216,6 +227,12 @@ impl Transactions {
         self.newest(producer.id).ended.is_some_and(|ended| producer.epoch < ended.epoch)
     }
 
+    /// The highest epoch of the producer.
+    pub(crate) fn epoch_of(&self, producer_id: i64) -> Option<i16> {
+        let Standing { open, ended, .. } = self.newest(producer_id);
+        open.map(|open| open.epoch).max(ended.map(|ended| ended.epoch))
+    }
+
     /// Whether a marker of the producer is known.
     pub(super) fn has_marker(&self, producer_id: i64) -> bool {
         self.newest(producer_id).ended.is_some()
@@ -242,6 +259,11 @@ impl Transactions {
         }
     }
 
+    /// The leader appends a batch with this permission.
+    pub(super) fn permit(&mut self, permission: Permission) {
+        self.permitted.insert(permission.producer.id, permission.number);
+    }
+
     /// The leader has appended records of a transaction at `offset`, in the entry at `index`.
     pub(super) fn append_records(&mut self, index: u64, producer: Producer, offset: i64, entry_offset: i64) {
         let standing = self.newest(producer.id);
@@ -258,11 +280,16 @@ impl Transactions {
         let first_offset = standing.open.map(|open| open.first_offset);
         let is_late = match marker.number {
             Marker::BY_OPERATOR => marker.first_offset != first_offset,
-            number => standing.has_ended(number) && !planted("marker-written-twice"),
+            _ if planted("marker-written-twice") => false,
+            number => {
+                standing.has_ended(number)
+                    || self.permitted.get(&marker.producer.id).is_some_and(|open| number < *open)
+            }
         };
         if is_late {
             return MarkerDecision::Skip(self.overlay.get(&marker.producer.id).map(|(index, _)| *index));
         }
+        self.permitted.remove(&marker.producer.id);
         self.overlay.insert(marker.producer.id, (index, standing.after(&marker, offset)));
         MarkerDecision::Append(Marker { first_offset, ..marker })
     }
@@ -306,6 +333,7 @@ impl Transactions {
     /// A replica that loses its leadership may never commit what it has appended.
     pub(super) fn drop_overlay(&mut self) {
         self.overlay.clear();
+        self.permitted.clear();
     }
 
     /// The log has no records below `offset` any more, and won't have after a restart.
@@ -317,11 +345,24 @@ impl Transactions {
 
     /// Whether the producer may be removed as far as its transactions are concerned.
     pub(super) fn may_expire(&self, producer_id: i64, now_ms: i64) -> bool {
-        let is_idle = |standing: &Standing| {
-            standing.open.is_none() && now_ms.saturating_sub(standing.since_ms) > ENDED_KEPT_MS
-        };
-        let is_idle = self.table.producers.get(&producer_id).is_none_or(is_idle);
+        let is_idle =
+            self.table.producers.get(&producer_id).is_none_or(|it| it.is_idle_for(ENDED_KEPT_MS, now_ms));
         (is_idle && !self.overlay.contains_key(&producer_id)) || planted("expired-while-open")
+    }
+
+    /// The producers that go early because there are too many.
+    pub(super) fn excess(&self, now_ms: i64) -> Vec<i64> {
+        let excess = self.table.producers.len().saturating_sub(MAX_PRODUCERS);
+        if excess == 0 {
+            return Vec::new();
+        }
+        let idle = self.table.producers.iter().filter(|(id, standing)| {
+            standing.is_idle_for(LEAST_KEPT_MS, now_ms) && !self.overlay.contains_key(id)
+        });
+        let mut idle: Vec<_> =
+            idle.map(|(id, standing)| (standing.ended.map(|ended| ended.offset), *id)).collect();
+        idle.sort_unstable();
+        idle.into_iter().take(excess).map(|(_, id)| id).collect()
     }
 
     /// Applies the committed removal of these producers.

@@ -285,7 +285,7 @@ impl Shard {
                 self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
             }
             ShardMessage::Head(group, message) => self.on_head_message(group, message),
-            ShardMessage::Sealed { groups } => self.checkpoint_groups(&groups),
+            ShardMessage::Sealed { groups } => self.checkpoint_after_segment(groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
             ShardMessage::TakeOverMetadata(takeover) => self.take_over_metadata(takeover),

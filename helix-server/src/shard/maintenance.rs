@@ -24,6 +24,8 @@ use crate::shard::replica::Replica;
 const STATUS_TICKS: u64 = 1000 / TICK.as_millis() as u64;
 /// Ticks after which all leaderships are announced again, because announcements may have been lost.
 const ANNOUNCE_TICKS: u64 = 15_000 / TICK.as_millis() as u64;
+/// The checkpoints of a partition take at most one in so many bytes of the WAL.
+const CHECKPOINT_SHARE: u64 = 100;
 
 impl Shard {
     /// Does the periodic work that is due at this tick.
@@ -45,11 +47,25 @@ impl Shard {
         }
         if self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
             self.announce_all();
+            self.remove_excess_producers();
         }
         if self.ticks.is_multiple_of(RECONCILE_TICKS) {
             self.reconcile_members();
         }
         self.continue_hand_over();
+    }
+
+    /// Writes checkpoints of the groups of a full segment. A partition with a large state, such as a million
+    /// aborted transactions, waits for more segments.
+    pub(super) fn checkpoint_after_segment(&mut self, mut groups: Vec<GroupId>) {
+        let share_bytes = self.context.config.get().wal_segment_bytes / CHECKPOINT_SHARE;
+        groups.retain(|&group| {
+            self.replicas.get_mut(group).is_some_and(|replica| {
+                replica.checkpoint_debt_bytes = replica.checkpoint_debt_bytes.saturating_sub(share_bytes);
+                replica.checkpoint_debt_bytes == 0 || group == METADATA_GROUP
+            })
+        });
+        self.checkpoint_groups(&groups);
     }
 
     /// Writes checkpoints of those groups that have applied entries since their last one.
@@ -61,6 +77,7 @@ impl Shard {
             let Some(checkpoint) = has_applied.then(|| self.checkpoint_of(group)).flatten() else { continue };
             if let Some(replica) = self.replicas.get_mut(group) {
                 replica.checkpointed = replica.applied();
+                replica.checkpoint_debt_bytes = checkpoint.state.len() as u64;
                 records.push(checkpoint_record(group, replica, &checkpoint));
             }
         }
@@ -161,6 +178,17 @@ impl Shard {
                 }
             }
         });
+    }
+
+    fn remove_excess_producers(&mut self) {
+        let now_ms = self.context.env.unix_ms();
+        for group in self.replicas.led() {
+            let Some(replica) = self.replicas.get_mut(group) else { continue };
+            let next_offset = replica.track.next_offset();
+            if let Some(command) = replica.partition().and_then(|it| it.excess_command(now_ms, next_offset)) {
+                self.propose_maintenance(group, command);
+            }
+        }
     }
 
     /// As leader, moves the log start to the offset that retention has found.

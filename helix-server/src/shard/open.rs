@@ -324,6 +324,7 @@ impl Shard {
                 .unwrap_or_default(),
             filled: None,
             checkpointed: options.committed,
+            checkpoint_debt_bytes: 0,
             applied_term: Term::ZERO,
             announced: None,
             confirming: VecDeque::new(),

@@ -113,7 +113,10 @@ fn join(
     now_ms: i64,
 ) -> Result<Step, TransactionError> {
     check_producer(state, request.producer)?;
+    let lost_epoch = request.known_epoch.filter(|known| *known > request.producer.epoch);
     let mut next = match state.phase {
+        Phase::Prepare { .. } if lost_epoch.is_some() => return Ok(Step::Wait),
+        _ if lost_epoch.is_some() => state.clone(),
         Phase::Ongoing if request.members.iter().all(|member| state.members.contains(member)) => {
             return Ok(Step::Grant);
         }
@@ -126,7 +129,20 @@ fn join(
         }
     };
     next.members.extend(request.members.iter().cloned());
-    Ok(Step::Write(next))
+    Ok(match lost_epoch {
+        Some(epoch) => Step::WriteFirst(above_lost_epoch(&next, epoch, least_number)),
+        None => Step::Write(next),
+    })
+}
+
+/// A power failure has taken the coordinator's newest records, but not those of a partition, which would
+/// refuse every producer up to its epoch. The transaction ends as after a timeout, above that epoch.
+fn above_lost_epoch(state: &Transaction, epoch: i16, least_number: u64) -> Transaction {
+    Transaction {
+        producer: next_epoch(Producer { epoch, ..state.producer }),
+        number: least_number.max(state.number + 1),
+        ..aborted(state, Some(RaisedBy::Timeout))
+    }
 }
 
 fn end(state: &Transaction, request: &End) -> Result<Step, TransactionError> {

@@ -120,7 +120,7 @@ fn init(producer: Option<Producer>) -> Request {
 
 fn join(producer: Producer, partition: i32, adds: bool) -> Request {
     let member = Member { topic: "topic".to_owned(), partition, group: GroupId(100 + partition as u64) };
-    Request::Join(Join { producer, members: vec![member], adds })
+    Request::Join(Join { producer, members: vec![member], adds, known_epoch: None })
 }
 
 fn end(producer: Producer, is_commit: bool, raises_epoch: bool) -> Request {
@@ -276,6 +276,20 @@ fn unused_ids_expire_and_open_ones_never_do() {
     world.wait_ms(RETENTION.unused_ms + 1);
     world.settle();
     assert_eq!(world.machine.snapshot().len(), 1);
+}
+
+#[test]
+fn a_producer_goes_on_above_an_epoch_that_the_coordinator_has_lost() {
+    for is_ongoing in [false, true] {
+        let (mut world, producer) = World::at(3);
+        if is_ongoing {
+            world.ask(join(producer, 0, true)).unwrap();
+        }
+        let Request::Join(first_batch) = join(producer, 1, !is_ongoing) else { unreachable!() };
+        assert_eq!(world.ask(Request::Join(Join { known_epoch: Some(40), ..first_batch })), FENCED);
+        assert_eq!(world.outcomes(), [(41, false)]);
+        assert_eq!(world.ask(init(Some(producer))), after(producer, 39));
+    }
 }
 
 proptest! {

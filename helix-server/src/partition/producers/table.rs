@@ -1,6 +1,6 @@
 //! Committed producer state. Replicas that have applied the same entries have the same state.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::ProducerBatch;
 
@@ -111,10 +111,6 @@ impl ProducerTable {
         self
     }
 
-    fn was_expired(&self, producer_id: i64) -> bool {
-        self.expired.contains(&producer_id)
-    }
-
     /// Applies the batches of the committed entry at `index`, once. `now_ms` is this replica's clock.
     pub fn apply(&mut self, index: u64, batches: &[ProducerBatch], now_ms: i64) {
         if index <= self.applied_index {
@@ -156,15 +152,12 @@ impl ProducerTable {
             return;
         }
         self.applied_index = index;
-        for &producer_id in producer_ids {
-            let was_expired = self.was_expired(producer_id);
-            if was_expired {
-                self.expired.retain(|&other| other != producer_id);
-            }
-            if self.producers.remove(&producer_id).is_some() || was_expired {
-                self.expired.push_back(producer_id);
-            }
-        }
+        let was_expired: BTreeSet<i64> = self.expired.iter().copied().collect();
+        let is_known = |id: &i64| self.producers.remove(id).is_some() || was_expired.contains(id);
+        let removed: Vec<i64> = producer_ids.iter().copied().filter(is_known).collect();
+        let again: BTreeSet<i64> = removed.iter().copied().filter(|id| was_expired.contains(id)).collect();
+        self.expired.retain(|id| !again.contains(id));
+        self.expired.extend(removed);
         while self.expired.len() > KEPT_EXPIRED {
             self.expired.pop_front();
             self.forgot_expired = true;

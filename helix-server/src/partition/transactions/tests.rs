@@ -1,10 +1,14 @@
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use helix_raft::{GroupId, Index, Term};
 use helix_wal::Offset;
 use proptest::prelude::{ProptestConfig, any, proptest};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::*;
@@ -20,6 +24,7 @@ use crate::partition::batch::{ValidBatch, validate_produce};
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::producers::SequenceError;
+use crate::partition::view::PartitionView;
 
 const TERM: Term = Term(3);
 const A: Producer = Producer { id: 1, epoch: 0 };
@@ -212,6 +217,41 @@ async fn a_producer_expires_only_a_day_after_its_marker() {
     let command = leader.0.expiry_command(ENDED_KEPT_MS + 1, 1, Offset(2)).unwrap();
     leader.0.apply(Index(2), TERM, &command, 0);
     assert_eq!(leader.0.view().transactions().producers().keys().collect::<Vec<_>>(), [&A.id]);
+}
+
+#[tokio::test]
+async fn too_many_producers_go_early_and_a_late_marker_still_ends_nothing() {
+    let mut leader = Leader::new();
+    drop(leader.record(B, 0, Some(1)));
+    for id in [A.id].into_iter().chain(10..10 + MAX_PRODUCERS as i64) {
+        drop(leader.marker(Producer { id, epoch: 0 }, 1, true));
+        leader.commit();
+    }
+    let end = leader.0.view().high_watermark();
+    assert!(leader.0.excess_command(LEAST_KEPT_MS, Offset(end as u64)).is_none());
+    let command = leader.0.excess_command(LEAST_KEPT_MS + 1, Offset(end as u64)).unwrap();
+    leader.0.apply(leader.0.applied().next(), TERM, &command, 0);
+    let kept: Vec<i64> = leader.0.view().transactions().producers().keys().copied().collect();
+    assert_eq!((kept.len(), &kept[..2]), (MAX_PRODUCERS, &[B.id, 11][..]));
+    let sent = [leader.record(A, 5, Some(2)), leader.marker(A, 1, true), leader.marker(A, 2, true)];
+    assert_eq!(leader.offsets(sent), [Ok(end), Ok(-1), Ok(end + 1)]);
+}
+
+#[tokio::test]
+async fn a_reader_that_wakes_at_once_sees_the_open_transaction() {
+    struct Reader(Arc<PartitionView>, AtomicI64);
+    impl Wake for Reader {
+        fn wake(self: Arc<Self>) {
+            self.1.store(self.0.last_stable(), Ordering::Relaxed);
+        }
+    }
+    let (mut leader, notify) = (Leader::new(), Arc::new(Notify::new()));
+    let reader = Arc::new(Reader(Arc::clone(leader.0.view()), AtomicI64::new(-1)));
+    let _watch = reader.0.watch(&notify);
+    let (mut woken, waker) = (pin!(notify.notified()), Waker::from(Arc::clone(&reader)));
+    assert!(woken.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+    let sent = [leader.record(A, 0, Some(1))];
+    assert_eq!((leader.offsets(sent), reader.1.load(Ordering::Relaxed)), ([Ok(0)], 0));
 }
 
 proptest! {
