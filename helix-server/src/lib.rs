@@ -28,6 +28,7 @@ pub mod net;
 pub mod node;
 pub mod ops;
 pub mod partition;
+mod pattern;
 pub mod peers;
 mod pieces;
 mod secrets;
@@ -37,3 +38,6 @@ mod text_file;
 pub mod versioned;
 pub mod watch;
 pub mod wire;
+
+#[doc(hidden)]
+pub use coordinator::transactions::records::reencode_transaction;

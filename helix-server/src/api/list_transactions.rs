@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use crate::coordinator::transactions::call::{Filter, Listed, TransactionCall};
 use crate::coordinator::transactions::state::Phase;
+use crate::pattern;
 
 /// Kafka's states that no transaction has here.
 const OTHER_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
@@ -20,7 +21,10 @@ pub(super) async fn handle(
     context: &mut Context,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let filter = filter(&request, context.broker().env().unix_ms());
+    let Ok(filter) = filter(&request, context.broker().env().unix_ms()) else {
+        return ListTransactionsResponse::default()
+            .with_error_code(ResponseError::InvalidRegularExpression.code());
+    };
     let response =
         ListTransactionsResponse::default().with_unknown_state_filters(unknown_states(request.state_filters));
     let listed =
@@ -37,16 +41,18 @@ pub(super) async fn handle(
     }
 }
 
-fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Filter {
+fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Result<Filter, regex::Error> {
     let is_named = |name: &str| request.state_filters.iter().any(|state| state.as_str() == name);
     let phases = Phase::ALL.into_iter().filter(|(_, name)| is_named(name)).map(|(phase, _)| phase);
     let producer_ids: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
-    Filter {
+    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
+    Ok(Filter {
+        pattern: pattern.map(pattern::compile).transpose()?,
         phases: (!request.state_filters.is_empty()).then(|| phases.collect()),
         producer_ids: (!producer_ids.is_empty()).then(|| producer_ids.into_iter().collect()),
         started_before_ms: (request.duration_filter >= 0)
             .then(|| now_ms.saturating_sub(request.duration_filter)),
-    }
+    })
 }
 
 /// The response names them, so that a typing error does not look like an empty list.

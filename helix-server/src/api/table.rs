@@ -305,8 +305,7 @@ pub static SERVED: &[ServedApi] = &[
         &describe::DESCRIBE_TRANSACTIONS,
         answer!(describe_transactions),
     ),
-    // Version 2 adds a regular expression, which is not supported.
-    api(ApiKey::ListTransactions, 0, 1, First(0), &describe::LIST_TRANSACTIONS, answer!(list_transactions)),
+    api(ApiKey::ListTransactions, 0, 2, First(0), &describe::LIST_TRANSACTIONS, answer!(list_transactions)),
     api(
         ApiKey::ListConfigResources,
         0,

@@ -21,6 +21,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::peer_frames::TARGET,
         targets::logins::TARGET,
         targets::credentials::TARGET,
+        targets::coordinator_records::TARGET,
         targets::node_files::TARGET,
     ])
 });

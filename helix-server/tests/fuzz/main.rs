@@ -47,3 +47,8 @@ fn logins() {
 fn credentials() {
     replay(&targets::credentials::TARGET);
 }
+
+#[test]
+fn coordinator_records() {
+    replay(&targets::coordinator_records::TARGET);
+}

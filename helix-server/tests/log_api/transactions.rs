@@ -1,7 +1,6 @@
 //! Transactions on a whole node.
 
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
 use helix_server::levels::Level;
@@ -25,6 +24,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::support::node::{Node, call, free_address, response, until};
+use super::support::process::program;
 use super::support::requests::{api_versions, encoded, framed};
 use super::support::transactional::{END_TXN, INPUT, PRODUCE, Sender, TXN_OFFSET_COMMIT};
 
@@ -159,7 +159,7 @@ impl Client {
 async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
     for raises_epoch in [false, true] {
         let directory = tempfile::tempdir().unwrap();
-        let node = start(Level::SEVENTH, directory.path());
+        let node = start(Level::NEWEST, directory.path());
         let mut client = Client::new(&node, raises_epoch).await;
         for (offset, outcome) in [(0, Some(true)), (2, Some(false)), (4, None)] {
             assert_eq!(client.write().await, Ok(offset));
@@ -170,7 +170,7 @@ async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
         }
         assert_eq!((client.read(5).await, client.offset().await), ((4, vec![2]), 100));
         node.end().await;
-        let node = start(Level::SEVENTH, directory.path());
+        let node = start(Level::NEWEST, directory.path());
         client.connection = node.connect_to(TOPIC).await;
         assert_eq!((client.read(5).await, client.offset().await), ((4, vec![2]), 100));
         let mut successor = Client::new(&node, raises_epoch).await;
@@ -184,7 +184,7 @@ async fn transactions_of_both_protocols_stay_whole_through_a_restart() {
 #[tokio::test]
 async fn a_late_end_does_not_commit_half_of_the_next_transaction() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::SEVENTH, directory.path());
+    let node = start(Level::NEWEST, directory.path());
     let mut client = Client::new(&node, false).await;
     assert_eq!(
         client.produce().await,
@@ -205,7 +205,7 @@ async fn a_late_end_does_not_commit_half_of_the_next_transaction() {
 #[tokio::test]
 async fn operators_see_an_open_transaction_and_cannot_break_it() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::SEVENTH, directory.path());
+    let node = start(Level::NEWEST, directory.path());
     let mut client = Client::new(&node, true).await;
     client.write().await.unwrap();
     let request = ListTransactionsRequest::default().with_state_filters(vec!["Ongoing".into()]);
@@ -213,6 +213,13 @@ async fn operators_see_an_open_transaction_and_cannot_break_it() {
         .ask((ApiKey::ListTransactions, 1), &request, |it: &ListTransactionsResponse| it.error_code)
         .await;
     let (connection, Producer { id, epoch }) = (&mut client.connection, client.sender.producer);
+    for (pattern, expected) in
+        [("i.", (0, 1)), ("i", (0, 0)), ("(", (ResponseError::InvalidRegularExpression.code(), 0))]
+    {
+        let request = ListTransactionsRequest::default().with_transactional_id_pattern(Some(pattern.into()));
+        let found: ListTransactionsResponse = call(connection, ApiKey::ListTransactions, 2, &request).await;
+        assert_eq!((found.error_code, found.transaction_states.len()), expected, "{pattern}");
+    }
     assert_eq!(listed.unwrap().transaction_states[0].producer_id, id);
     let request =
         DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId("id".into())]);
@@ -240,7 +247,7 @@ async fn operators_see_an_open_transaction_and_cannot_break_it() {
 #[tokio::test]
 async fn consume_prints_aborted_and_open_transactions_only_on_request() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(Level::SEVENTH, directory.path());
+    let node = start(Level::NEWEST, directory.path());
     let mut client = Client::new(&node, true).await;
     for is_commit in [false, true] {
         client.write().await.unwrap();
@@ -248,29 +255,27 @@ async fn consume_prints_aborted_and_open_transactions_only_on_request() {
     }
     assert_eq!(client.write().await, Ok(4));
     for (flag, offsets) in [(None, "2\n"), (Some("--uncommitted"), "0\n2\n4\n")] {
-        let mut consume = Command::new(env!("CARGO_BIN_EXE_helix-server"));
-        consume
-            .env_clear()
-            .args(["consume", TOPIC, "--print", "offset", "--bootstrap", &node.kafka])
-            .args(flag);
+        let mut consume = program(&["consume", TOPIC, "--print", "offset", "--bootstrap", &node.kafka]);
+        consume.args(flag);
         assert_eq!(String::from_utf8(consume.output().unwrap().stdout).unwrap(), offsets);
     }
     node.end().await;
 }
 
 #[tokio::test]
-async fn only_nodes_with_the_level_offer_transactions() {
-    for (newest, is_offered) in [(Level::SIXTH, false), (Level::SEVENTH, true)] {
-        let directory = tempfile::tempdir().unwrap();
+async fn transactions_wait_for_their_feature_level_and_say_so() {
+    let directory = tempfile::tempdir().unwrap();
+    for newest in [Level::SIXTH, Level::NEWEST] {
         let node = start(newest, directory.path());
         let mut connection = node.connect_to(TOPIC).await;
         let versions: ApiVersionsResponse =
             call(&mut connection, ApiKey::ApiVersions, 4, &api_versions(4)).await;
-        assert_eq!(versions.api_keys.iter().any(|api| api.api_key == ApiKey::EndTxn as i16), is_offered);
-        assert_eq!(
-            versions.supported_features.iter().any(|it| it.name.as_str() == "transaction.version"),
-            is_offered
-        );
+        assert!(versions.finalized_features.iter().all(|it| it.name.as_str() != "transaction.version"));
+        let request = FindCoordinatorRequest::default().with_key("id".into()).with_key_type(1);
+        let found: FindCoordinatorResponse =
+            call(&mut connection, ApiKey::FindCoordinator, 3, &request).await;
+        assert_eq!(found.error_code, ResponseError::CoordinatorNotAvailable.code());
+        assert!(found.error_message.unwrap().contains("need feature level 7"));
         node.end().await;
     }
 }

@@ -109,8 +109,7 @@ pub(crate) struct Plan {
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
-    /// For each transactor, whether it follows KIP-890. Without any, the nodes have the released feature
-    /// level.
+    /// For each transactor, whether it follows KIP-890.
     pub(crate) transactors: Vec<bool>,
     /// The length of the schedule.
     pub(crate) steps: u64,
@@ -141,7 +140,7 @@ impl Plan {
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         Self {
-            transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
+            transactors: if has_few { Vec::new() } else { transactors(seed) },
             nodes,
             synced,
             harsh,

@@ -9,7 +9,7 @@
 //! the next transaction's first record usually takes its place.
 
 pub(crate) mod call;
-mod records;
+pub(crate) mod records;
 mod rules;
 pub(crate) mod state;
 mod table;
@@ -340,7 +340,7 @@ impl StateMachine for Transactions {
             TransactionCall::MarkersWritten(id) => self.markers_written(&id, now, effects),
             TransactionCall::Describe(id, reply) => reply.send(self.table.get(&id).cloned()),
             TransactionCall::List(filter, reply) => {
-                let selected = self.table.iter().filter(|(_, state)| filter.selects(state));
+                let selected = self.table.iter().filter(|(id, state)| filter.selects(id, state));
                 let listed = selected.map(|(id, it)| Listed {
                     id: Arc::clone(id),
                     producer_id: it.producer.id,

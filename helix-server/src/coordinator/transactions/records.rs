@@ -78,6 +78,14 @@ pub(super) fn decode(record: &LogRecord) -> Result<(String, Option<Transaction>)
     Ok((id, record.value.as_deref().map(decode_value).transpose()?))
 }
 
+/// For the fuzzer: decodes a record of `__transaction_state`, and encodes its value again.
+///
+/// # Errors
+/// If a coordinator cannot have written it.
+pub fn reencode_transaction(key: Bytes, value: Bytes) -> Result<Option<Bytes>, String> {
+    decode(&LogRecord { key, value: Some(value) }).map(|(id, state)| record(&id, state.as_ref()).value)
+}
+
 fn decode_value(mut bytes: &[u8]) -> Result<Transaction, String> {
     expect("the version of the value", bytes.try_get_i16().map_err(short)?, VALUE_VERSION)?;
     let producer =

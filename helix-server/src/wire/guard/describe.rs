@@ -93,6 +93,7 @@ pub(crate) const LIST_TRANSACTIONS: Schema = Schema::new(
         array::<StrBytes>("state_filters", &Kind::Text),
         array::<ProducerId>("producer_id_filters", &Kind::Fixed(8)),
         int64("duration_filter").since(1),
+        text("transactional_id_pattern").nullable().since(2),
     ],
 );
 

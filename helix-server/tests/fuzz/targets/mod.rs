@@ -2,6 +2,7 @@
 
 pub(crate) mod batches;
 pub(crate) mod client_frames;
+pub(crate) mod coordinator_records;
 pub(crate) mod credentials;
 pub(crate) mod logins;
 pub(crate) mod node_files;
