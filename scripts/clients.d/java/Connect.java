@@ -9,6 +9,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.util.List;
+import java.util.Map;
 import java.util.Properties;
 import java.util.stream.IntStream;
 
@@ -18,6 +19,7 @@ public final class Connect {
     private static final List<String> STORES = List.of("config", "offset", "status");
     private final String bootstrap;
     private final String prefix;
+    private final Map<String, String> moreSettings;
     private final Path directory = Files.createTempDirectory("connect");
     private final Path file = Files.createFile(directory.resolve("lines"));
     private final HttpClient http = HttpClient.newHttpClient();
@@ -25,15 +27,16 @@ public final class Connect {
     private Process worker;
     private int lines;
 
-    private Connect(String bootstrap, String prefix) throws IOException {
+    private Connect(String bootstrap, String prefix, Map<String, String> moreSettings) throws IOException {
         this.bootstrap = bootstrap;
         this.prefix = prefix;
+        this.moreSettings = moreSettings;
     }
 
     private Properties settings() {
         Properties settings = new Properties();
         Harness.connection(bootstrap).forEach((name, value) -> {
-            for (String client : List.of("", "producer.", "admin.")) {
+            for (String client : List.of("", "producer.", "consumer.", "admin.")) {
                 settings.put(client + name, value.toString());
             }
         });
@@ -49,6 +52,7 @@ public final class Connect {
             settings.put(store + ".storage.segment.ms", "100");
             settings.put(store + ".storage.delete.retention.ms", "1000");
         }
+        settings.putAll(moreSettings);
         return settings;
     }
 
@@ -60,8 +64,7 @@ public final class Connect {
         try (var writer = Files.newBufferedWriter(settings)) {
             settings().store(writer, null);
         }
-        var builder = new ProcessBuilder("java", "-cp", System.getenv("CONNECT_CLASSPATH"), "org.apache.kafka.connect.cli.ConnectDistributed", settings.toString());
-        worker = builder.redirectOutput(ProcessBuilder.Redirect.DISCARD).redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        worker = Crashes.java(System.getenv("CONNECT_CLASSPATH"), "org.apache.kafka.connect.cli.ConnectDistributed", settings.toString()).start();
         call("GET", "/health", "");
     }
 
@@ -102,7 +105,8 @@ public final class Connect {
         lines += WAVE;
         String position = "\"position\":" + Files.size(file) + "}";
         Harness.waitUntil("the position after " + lines + " lines", () -> call("GET", "/connectors/kept/offsets", "").contains(position));
-        var copied = Compaction.read(bootstrap, prefix + "-kept").stream().map(one -> Integer.parseInt(one.value())).sorted().toList();
+        var copied = Topics.read(bootstrap, prefix + "-kept", "read_uncommitted").stream()
+            .map(one -> Integer.parseInt(one.value())).sorted().toList();
         Harness.expectEqual(copied, IntStream.range(0, lines).boxed().toList(), "the lines in the topic");
     }
 
@@ -130,15 +134,46 @@ public final class Connect {
         copyWave();
     }
 
+    private void copyExactlyOnce() throws Exception {
+        // With an interval as their boundary, transactions are open most of the time.
+        String config = """
+            {"connector.class": "FileStreamSource", "file": "%s", "topic": "%s", "exactly.once.support": "required",
+             "transaction.boundary": "interval", "transaction.boundary.interval.ms": "2000"}""";
+        try {
+            new Crashes(bootstrap, prefix) {
+                @Override
+                Process start() throws Exception {
+                    boolean first = worker == null;
+                    Connect.this.start();
+                    if (first) {
+                        call("PUT", "/connectors/once/config", config.formatted(file, output));
+                    }
+                    return worker;
+                }
+
+                @Override
+                void feed(int number) throws IOException {
+                    Files.writeString(file, number + "\n", StandardOpenOption.APPEND);
+                }
+            }.run();
+        } finally {
+            stop();
+        }
+    }
+
     public static void main(String[] arguments) throws Exception {
         Harness harness = new Harness(null, "");
-        Connect connect = new Connect(arguments[1], arguments[2] + "-connect");
+        Connect connect = new Connect(arguments[1], arguments[2] + "-connect", Map.of());
         try {
             harness.check("copy-file", connect::copyFile);
             harness.check("restore-after-compaction", connect::restore);
         } finally {
             connect.stop();
         }
+        Map<String, String> exactlyOnce = Map.of("exactly.once.source.support", "enabled",
+            // A new worker waits for the session of a killed one to end.
+            "session.timeout.ms", "6000", "heartbeat.interval.ms", "1000", "scheduled.rebalance.max.delay.ms", "0");
+        harness.check("exactly-once", new Connect(arguments[1], arguments[2] + "-connect-once", exactlyOnce)::copyExactlyOnce);
         harness.exit();
     }
 }

@@ -10,6 +10,7 @@ import java.util.Properties;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -139,6 +140,21 @@ public final class Streams {
         }
     }
 
+    private static void countExactlyOnce(String bootstrap, String prefix) throws Exception {
+        String directory = Files.createTempDirectory("streams").toString();
+        new Crashes(bootstrap, prefix) {
+            @Override
+            Process start() throws Exception {
+                return java(System.getProperty("java.class.path"), "StreamsCounter", bootstrap, input, output, directory).start();
+            }
+
+            @Override
+            void verify(List<ConsumerRecord<String, String>> records) {
+                StreamsCounter.verify(records);
+            }
+        }.run();
+    }
+
     public static void main(String[] arguments) throws Exception {
         System.out.println("version " + Harness.version());
         Harness harness = new Harness(null, "");
@@ -149,6 +165,7 @@ public final class Streams {
         });
         harness.check("resume-with-lost-state", () -> streams.count(1000, 1000));
         harness.check("restore-after-compaction", () -> streams.restore(2000));
+        harness.check("exactly-once", () -> countExactlyOnce(arguments[1], arguments[2] + "-streams-once"));
         harness.exit();
     }
 }
