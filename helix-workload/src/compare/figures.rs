@@ -182,6 +182,8 @@ pub(super) const ENDED_S: &str = "all ended after the first election s";
 pub(super) const IDS: &str = "transactional ids";
 /// The same per second.
 pub(super) const IDS_PER_S: &str = "ids/s";
+/// CPU time of all brokers per id.
+pub(super) const CPU_PER_ID: &str = "broker CPU us/id";
 /// The largest resident memory of any one node after each tenth of the ids.
 pub(super) const MEMORY_AT_TENTH_MB: [&str; 10] = [
     "memory of a node MB, tenth 01",

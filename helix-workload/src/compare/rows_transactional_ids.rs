@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use super::clusters::{Clusters, PARTITIONS};
 use super::error::CompareError;
-use super::figures::{Figures, IDS, IDS_PER_S, MEMORY_AT_TENTH_MB, PEAK_MB};
+use super::figures::{CPU_PER_ID, Figures, IDS, IDS_PER_S, MEMORY_AT_TENTH_MB, PEAK_MB};
 use super::system::{ClusterInfo, System};
 use super::transaction_load::{TRANSACTION_TIMEOUT, TransactionLoad, all, await_coordinators, run};
 use crate::client::ClusterClient;
@@ -18,8 +18,9 @@ use crate::transactions::{Brokers, Producer, Protocol, many_ids};
 const STORED_BYTES_PER_KEPT_ID: u64 = 10_000;
 /// The smallest value of `helix.transactional.ids.max`.
 const LEAST_KEPT: usize = 1000;
-const MAX_CLIENTS: usize = 200;
-/// The requests that a client sends to the coordinators at once.
+/// A broker handles the requests of a connection one after the other, so only many clients fill its batches.
+const MAX_CLIENTS: usize = 1000;
+/// The requests that a client prepares at a time; it pipelines those for one coordinator.
 const IN_FLIGHT: usize = 100;
 
 pub(super) fn only_init(clusters: &mut Clusters, _: System) -> Result<Figures, CompareError> {
@@ -66,6 +67,7 @@ async fn in_tenths<T: Send + 'static, F: Future<Output = Result<T, CompareError>
     let clients = MAX_CLIENTS.min(kept / 100);
     let border = |share: usize| count * share / (10 * clients);
     let (mut figures, mut results, started) = (Figures::default(), Vec::new(), Instant::now());
+    let cpu_before = usage_of_all(&info.pids)?.cpu;
     for (tenth, name) in MEMORY_AT_TENTH_MB.into_iter().enumerate() {
         let shares = (tenth * clients..(tenth + 1) * clients).map(|share| border(share)..border(share + 1));
         results.extend(all(shares.map(|ids| client(Brokers::new(&info.bootstrap), ids))).await?);
@@ -73,10 +75,12 @@ async fn in_tenths<T: Send + 'static, F: Future<Output = Result<T, CompareError>
         let most_bytes = nodes.iter().map(|node| node.resident_bytes).max();
         figures = figures.with_known(name, most_bytes.map(|bytes| bytes as f64 / 1e6));
     }
+    let used = usage_of_all(&info.pids)?;
     let figures = figures
+        .with(CPU_PER_ID, used.cpu.saturating_sub(cpu_before).as_secs_f64() * 1e6 / count as f64)
         .with(IDS, count as f64)
         .with(IDS_PER_S, count as f64 / started.elapsed().as_secs_f64())
-        .with(PEAK_MB, usage_of_all(&info.pids)?.peak_bytes as f64 / 1e6);
+        .with(PEAK_MB, used.peak_bytes as f64 / 1e6);
     Ok((figures, results))
 }
 
