@@ -1,11 +1,14 @@
 //! Rolls a cluster under load from an earlier release to a later one and back, one node at a time, and raises
 //! the feature level at the end. No message may fail, and a compacted topic keeps all records until then.
+//! Afterwards transactions work.
 
+use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use hdrhistogram::Histogram;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
@@ -13,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::client::ClientError;
+use crate::client::{ClientError, ClusterClient, TopicSpec};
 use crate::cluster::{Cluster, ClusterError, ClusterOptions, DEADLINE};
 use crate::connection::{Connection, RESPONSE_TIMEOUT};
 use crate::history::ReadLog;
@@ -21,6 +24,7 @@ use crate::metrics;
 use crate::progress::Progress;
 use crate::reader::ReadError;
 use crate::table::{Table, TableError};
+use crate::transactions::{Brokers, CommittedReader, Producer, Protocol};
 use crate::two_loads::{self, TOPICS, TwoLoads, TwoLoadsError, TwoLoadsOptions, Verdict};
 use crate::wait::{self, TimedOut};
 
@@ -30,6 +34,8 @@ const FEATURE: &str = "helix.version";
 const LEADERS_DEADLINE: Duration = Duration::from_secs(300);
 /// The feature level from which topics are compacted.
 const COMPACTION_LEVEL: i16 = 6;
+/// The feature level from which producers can use transactions.
+const TRANSACTIONS_LEVEL: i16 = 7;
 const TABLE_UPDATES: u64 = 5000;
 /// Messages acknowledged between two restarts.
 const MESSAGES_BETWEEN: u64 = 1000;
@@ -84,6 +90,9 @@ pub enum UpgradeError {
     /// The feature level could not be raised.
     #[error("the feature level can't be raised: {0}")]
     Level(String),
+    /// A transaction has failed, or a reader has got the wrong records.
+    #[error("transactions after the upgrade: {0}")]
+    Transactions(String),
 }
 
 /// All nodes were restarted once, with another release or the same.
@@ -176,6 +185,13 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         raise_level(&cluster, level)?;
         progress.note("the feature level is raised");
         refuses_earlier_release(&mut cluster, &loads, options)?;
+    }
+    if level >= TRANSACTIONS_LEVEL {
+        for protocol in [Protocol::V1, Protocol::V2] {
+            check_transactions(loads.client(), protocol)
+                .map_err(|error| UpgradeError::Transactions(format!("{protocol:?}: {error}")))?;
+        }
+        progress.note("transactions commit and abort");
     }
     loads.await_acknowledged(MESSAGES_BETWEEN)?;
     let (client, outcomes) = loads.stop();
@@ -308,4 +324,34 @@ fn refuses_earlier_release(
     cluster.await_node(NODES, NODES as usize)?;
     loads.await_in_sync()?;
     Ok(())
+}
+
+/// Aborts one transaction and commits another. `read_committed` must get the second in every partition, and
+/// nothing else.
+fn check_transactions(client: &ClusterClient, protocol: Protocol) -> Result<(), Box<dyn Error>> {
+    let (name, partitions) = (format!("transactions-{protocol:?}"), 0..NODES as i32);
+    client.ensure_topic(&TopicSpec::new(&name, NODES, None), DEADLINE)?;
+    let everywhere = |value: &'static str| -> Vec<(i32, Bytes)> {
+        partitions.clone().map(|partition| (partition, value.into())).collect()
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut brokers = Brokers::new(client.bootstrap());
+    runtime.block_on(async {
+        let mut producer = Producer::init(&mut brokers, &name, protocol, DEADLINE).await?;
+        producer.send(&mut brokers, &name, &everywhere("aborted")).await?;
+        producer.abort(&mut brokers).await?;
+        producer.send(&mut brokers, &name, &everywhere("committed")).await?;
+        producer.commit(&mut brokers).await
+    })?;
+    let mut reader = CommittedReader::new(&name, partitions.clone().map(|partition| (partition, 0)));
+    let mut read = Vec::new();
+    wait::until("both transactions to end", DEADLINE, || {
+        let records = runtime.block_on(reader.poll(&mut brokers, Duration::ZERO));
+        read.extend(
+            records.map_err(|error| error.to_string())?.into_iter().map(|one| (one.partition, one.value)),
+        );
+        if reader.is_at_end() { Ok(()) } else { Err(format!("the reader is at {:?}", reader.positions())) }
+    })?;
+    read.sort();
+    if read == everywhere("committed") { Ok(()) } else { Err(format!("read_committed gets {read:?}").into()) }
 }
