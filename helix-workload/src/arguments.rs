@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use helix_workload::chaos::Mode;
 use helix_workload::chaos::fault::Fault;
 use helix_workload::client::TopicSpec;
 use helix_workload::compare::{ROWS, Row};
@@ -216,6 +217,9 @@ pub(crate) struct Verify {
 
 #[derive(Debug, Args)]
 pub(crate) struct Chaos {
+    /// The load
+    #[arg(long, value_enum, default_value_t = Mode::Plain)]
+    pub(crate) mode: Mode,
     /// Start no new fault after this many minutes
     #[arg(long, default_value_t = 5.0)]
     pub(crate) minutes: f64,

@@ -275,6 +275,7 @@ fn run_chaos(command: Chaos) -> CommandResult {
     let options = ChaosOptions {
         binary: server_binary()?,
         directory: command.dir,
+        mode: command.mode,
         nodes: command.nodes,
         write_durability: command.write_durability,
         duration: seconds("--minutes", command.minutes * 60.0)?,

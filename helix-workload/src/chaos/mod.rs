@@ -3,7 +3,8 @@
 //! [`schedule`] determines from a seed which [`fault`] happens when. [`cluster`] runs the nodes and injects
 //! the faults into them, their disks and the [`network`] between them. Meanwhile [`two_loads`] produce,
 //! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, a
-//! compacted table is updated, and [`timeline`] records everything.
+//! compacted table is updated, and [`timeline`] records everything. On request, workers also copy inputs in
+//! [`transactions`].
 //!
 //! At the end all records are read back and checked
 //! ([`check`](crate::check)), the logs of the replicas are compared ([`replicas`]), and [`report`] and [`page`]
@@ -27,6 +28,7 @@ pub mod schedule;
 pub mod small_disk;
 pub mod tail;
 pub mod timeline;
+pub mod transactions;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -35,7 +37,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 
 pub use error::{ChaosError, Unavailable};
-pub use options::ChaosOptions;
+pub use options::{ChaosOptions, Mode};
 
 use crate::client::{ClusterClient, ClusterView};
 use crate::cluster::DEADLINE;
@@ -54,6 +56,7 @@ use report::Report;
 use schedule::{Plan, PlannedFault, Schedule};
 use tail::Tail;
 use timeline::{Episode, Timeline, Totals};
+use transactions::{Transactions, TransactionsReport};
 
 /// The number of producers of each of the two loads.
 const PRODUCERS: u32 = 2;
@@ -103,6 +106,10 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
         |load: usize| Tail::start(&bootstrap, TOPICS[load], PARTITIONS as i32, loads.messages(load).clone());
     let tails = [tail(0)?, tail(1)?];
     let groups = Groups::start(&bootstrap, PARTITIONS as i32, options.seed)?;
+    let transactions = match options.mode {
+        Mode::Plain => None,
+        Mode::Transactions => Some(Transactions::start(&bootstrap, options.seed)?),
+    };
     let stage = progress.timed_stage("chaos", options.duration);
     let status = Mutex::new(String::from("calm"));
     let done = AtomicBool::new(false);
@@ -125,7 +132,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
     if let Err(error) = compacted.finish() {
         timeline.violation(format!("the compacted topic at the end: {error}"));
     }
-    let clients = Clients { loads, tails, groups };
+    let clients = Clients { loads, tails, groups, transactions };
     let report = conclude(options, &mut cluster, clients, timeline, progress)?;
     if report.violations.is_empty() {
         return Ok(report);
@@ -334,6 +341,7 @@ struct Clients {
     loads: TwoLoads,
     tails: [Tail; 2],
     groups: Groups,
+    transactions: Option<Transactions>,
 }
 
 /// What the clients sent and received.
@@ -342,12 +350,18 @@ struct ClientResults {
     outcomes: [LoadOutcome; 2],
     reads: [ReadLog; 2],
     groups: GroupsReport,
+    transactions: Option<TransactionsReport>,
 }
 
 /// Stops all clients once the consumers and groups have received every record. If they do not, that is a
 /// violation.
 fn stop_clients(clients: Clients, timeline: &Timeline) -> ClientResults {
-    let Clients { loads, tails, groups } = clients;
+    let Clients { loads, tails, groups, transactions } = clients;
+    let transactions = transactions.map(|transactions| {
+        let (report, violations) = transactions.finish();
+        violations.into_iter().for_each(|violation| timeline.violation(violation));
+        report
+    });
     let settled = groups.settle();
     let (client, outcomes) = loads.stop();
     for (load, tail) in tails.iter().enumerate() {
@@ -365,7 +379,7 @@ fn stop_clients(clients: Clients, timeline: &Timeline) -> ClientResults {
     }
     let (groups, violations) = groups.finish(&client, settled);
     violations.into_iter().for_each(|violation| timeline.violation(violation));
-    ClientResults { client, outcomes, reads, groups }
+    ClientResults { client, outcomes, reads, groups, transactions }
 }
 
 /// Stops all clients and verifies everything.
@@ -377,7 +391,7 @@ fn conclude(
     progress: Progress,
 ) -> Result<Report, ChaosError> {
     let seconds = timeline.now_s();
-    let ClientResults { client, outcomes, reads, groups } = stop_clients(clients, &timeline);
+    let ClientResults { client, outcomes, reads, groups, transactions } = stop_clients(clients, &timeline);
     let read = reads.iter().map(ReadLog::count).sum();
     let repeated = outcomes.iter().map(|outcome| outcome.retried_messages).sum();
     let failed = outcomes.iter().map(LoadOutcome::failed).sum();
@@ -407,6 +421,7 @@ fn conclude(
         repeated,
         read,
         groups,
+        transactions,
         findings: verdict.map(|verdict| verdict.findings),
         replicas: comparison,
         skipped: cluster.skipped().iter().map(|(fault, reason)| (*fault, reason.0.clone())).collect(),

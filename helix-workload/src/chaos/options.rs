@@ -5,6 +5,15 @@ use std::time::Duration;
 
 use super::fault::Fault;
 
+/// The load of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Mode {
+    /// Producers, consumers, consumer groups and a compacted topic
+    Plain,
+    /// Also workers that copy inputs in transactions; each input must come out exactly once
+    Transactions,
+}
+
 /// Options of a run.
 #[derive(Debug, Clone)]
 pub struct ChaosOptions {
@@ -12,6 +21,8 @@ pub struct ChaosOptions {
     pub binary: PathBuf,
     /// Directory for logs and data; emptied first, removed at the end unless a check failed.
     pub directory: PathBuf,
+    /// The load.
+    pub mode: Mode,
     /// The number of nodes: 3 or 5.
     pub nodes: u32,
     /// `--write-durability`.

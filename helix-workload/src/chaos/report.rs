@@ -10,6 +10,7 @@ use super::fault::Fault;
 use super::groups::GroupsReport;
 use super::replicas::Comparison;
 use super::timeline::{Episode, Second};
+use super::transactions::TransactionsReport;
 use crate::check::Findings;
 
 /// The promised limit for an interruption when a leader is killed.
@@ -40,6 +41,8 @@ pub struct Report {
     pub read: u64,
     /// The results of the consumer groups.
     pub groups: GroupsReport,
+    /// The results of the transactions, if the run had any.
+    pub transactions: Option<TransactionsReport>,
     /// The findings about the plain and the idempotent load; `None` if their topics could not be read back.
     pub findings: Option<[Findings; 2]>,
     /// The result of comparing the replicas' logs.
@@ -155,9 +158,12 @@ impl Report {
             "different on two replicas",
             format!("{} of {} entries in {} groups", replicas.different, replicas.entries, replicas.groups),
         );
-        row("aborted records seen", "not checked: transactions are not supported yet".into());
         row("failed messages", self.failed.to_string());
         rows.extend(self.groups.verdicts());
+        match &self.transactions {
+            Some(transactions) => rows.extend(transactions.verdicts()),
+            None => rows.push(("transactions", "not checked; use --mode transactions".into())),
+        }
         rows
     }
 
@@ -268,6 +274,7 @@ pub(super) mod tests {
             repeated: 3,
             read: 99,
             groups: GroupsReport::default(),
+            transactions: None,
             findings: Some(Default::default()),
             replicas: Comparison::default(),
             skipped: vec![(Fault::DiskFull, "no root".into())],
@@ -298,6 +305,15 @@ pub(super) mod tests {
         let text = report().to_string();
         assert!(text.contains("2.50 s at the longest: MISSED"), "{text}");
         assert!(text.contains("SKIPPED disk-full: no root"), "{text}");
-        assert!(text.contains("aborted records seen") && text.contains("not checked"), "{text}");
+        assert!(text.contains("not checked; use --mode transactions"), "{text}");
+    }
+
+    #[test]
+    fn the_checks_of_transactions_are_reported() {
+        let mut transactions = TransactionsReport::default();
+        transactions.counts.read_aborted = 7;
+        let verdicts = Report { transactions: Some(transactions), ..report() }.verdicts();
+        assert!(verdicts.contains(&("transactions: aborted records read", "7".into())), "{verdicts:?}");
+        assert!(verdicts.contains(&("transactions: all have ended", "NO".into())), "{verdicts:?}");
     }
 }
