@@ -55,9 +55,20 @@ async fn abort(
         (context.broker(), Producer { id: wanted.producer_id.0, epoch: wanted.producer_epoch });
     let view = broker.leading_view(topic, number, -1)?;
     let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
+    let hanging = standing.open.ok_or(ResponseError::InvalidTxnState)?;
     let age_ms = broker.env().unix_ms().saturating_sub(standing.since_ms);
-    let hanging = standing.open.filter(|_| age_ms > broker.config().transaction_max_timeout_ms.into());
-    let hanging = hanging.ok_or(ResponseError::InvalidTxnState)?;
+    // In this order: a transaction that ends in between has got its marker, and then the one below ends nothing.
+    if age_ms <= broker.config().transaction_max_timeout_ms.into()
+        && context.transactions().may_be_open(producer.id).await
+    {
+        tracing::warn!(
+            topic,
+            partition = number,
+            producer_id = producer.id,
+            "not aborting a transaction in one partition, because its coordinator may still commit it: abort it by its transactional id"
+        );
+        return Err(ResponseError::InvalidTxnState);
+    }
     if hanging.epoch != producer.epoch {
         return Err(ResponseError::InvalidProducerEpoch);
     }

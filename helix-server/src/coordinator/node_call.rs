@@ -24,6 +24,9 @@ pub(crate) enum NodeCall {
     /// From a coordinator to the leader of these partitions. The response says for each whether it has the
     /// marker.
     End(Marker, Vec<Member>),
+    /// To the leader of this partition of `__transaction_state`. The response says whether this producer id
+    /// may have an open transaction there.
+    MayBeOpen(Member, i64),
 }
 
 impl NodeCall {

@@ -115,7 +115,16 @@ impl<M: StateMachine> Coordinators<M> {
         key: &str,
         call: impl FnOnce(Reply<T>) -> M::Call,
     ) -> Result<T, CoordinatorError> {
-        let handle = self.handle(self.partition_of(key)?)?;
+        self.call_partition_confirmed(self.partition_of(key)?, call).await
+    }
+
+    /// The same for the coordinator of a partition.
+    pub(super) async fn call_partition_confirmed<T>(
+        &self,
+        partition: usize,
+        call: impl FnOnce(Reply<T>) -> M::Call,
+    ) -> Result<T, CoordinatorError> {
+        let handle = self.handle(partition)?;
         handle.check()?;
         // The coordinator has replayed all that it acknowledged itself, and it read the log of its
         // predecessors before it took calls. So it is enough to confirm that it is not deposed.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::connections::Connections;
@@ -10,7 +11,8 @@ use super::markers;
 use super::node_call::{Backoff, NodeCall};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
-use super::transactions::call::{Answer, Join, Markers, Request, TransactionCall, TransactionError};
+use super::transactions::call::{Answer, Filter, Join, Markers, Request, TransactionCall, TransactionError};
+use super::transactions::state::Member;
 use super::transactions::{Retention, Transactions};
 use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
@@ -81,6 +83,27 @@ impl TransactionCoordinators {
             node if node == broker.node() => Some(self.join_here(id, join).await),
             node => NodeCall::Join(id.to_owned(), join).send(broker, node).await,
         }
+    }
+
+    /// False if every coordinator confirms that it has no open transaction of this producer.
+    pub(crate) async fn may_be_open(&self, producer_id: i64) -> bool {
+        let (broker, Some(topic)) = (self.broker(), self.topic_image()) else { return true };
+        let ask = async |partition: Member| match broker.running_leader(partition.group) {
+            Some(node) if node == broker.node() => self.may_be_open_here(&partition, producer_id).await,
+            Some(node) => {
+                NodeCall::MayBeOpen(partition, producer_id).send(broker, node).await.unwrap_or(true)
+            }
+            None => true,
+        };
+        join_all((0..).map_while(|number| Member::of(&topic, number)).map(ask)).await.contains(&true)
+    }
+
+    /// The same for one coordinator on this node.
+    pub(crate) async fn may_be_open_here(&self, partition: &Member, producer_id: i64) -> bool {
+        let filter = Filter { producer_ids: Some([producer_id].into()), ..Filter::default() };
+        let call = |reply| TransactionCall::List(filter, reply);
+        let listed = self.call_partition_confirmed(partition.partition as usize, call).await;
+        listed.map_or(true, |listed| listed.iter().any(|id| id.phase.is_open()))
     }
 
     /// One attempt with the coordinator on this node.

@@ -33,6 +33,9 @@ pub(crate) async fn answer(services: Arc<Services>, mut caller: Caller, to: Node
 async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
     let response = match versioned::decode(body).ok()? {
         NodeCall::Join(id, join) => versioned::encode(&services.transactions.join_here(&id, join).await),
+        NodeCall::MayBeOpen(partition, producer_id) => {
+            versioned::encode(&services.transactions.may_be_open_here(&partition, producer_id).await)
+        }
         NodeCall::End(marker, members) => {
             versioned::encode(&markers::write_here(&services.groups, marker, &members).await)
         }
