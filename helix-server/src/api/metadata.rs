@@ -38,9 +38,7 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     request.topics = request.topics.map(distinct);
     let auto_create = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
     let requested = requested_topics(broker, request.topics.as_deref(), version);
-    if request.topics.as_ref().is_some_and(|topics| !topics.is_empty()) {
-        broker.wait_for_first_leaders(&requested).await;
-    }
+    broker.wait_for_first_leaders(&requested).await;
     broker.wait_for_failover(&requested).await;
     let topics = match request.topics {
         // Version 0 has no null: an empty list means all topics.
