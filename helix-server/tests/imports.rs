@@ -33,6 +33,7 @@ const LAYERS: &[&[&str]] = &[
         "levels",
         "log_limit",
         "manual",
+        "pattern",
         "pieces",
         "secrets",
         "text_file",

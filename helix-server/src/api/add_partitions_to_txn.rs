@@ -25,15 +25,17 @@ pub(super) async fn handle(
 ) -> Option<AddPartitionsToTxnResponse> {
     let image = context.broker().image();
     let Some(members) = members(&image, &request) else {
-        let code = |topic: &str, number| {
-            member(&image, topic, number).err().unwrap_or(ResponseError::OperationNotAttempted).code()
-        };
-        return Some(response(&request, code));
+        return Some(response(&request, |topic, number| not_added(&image, topic, number)));
     };
     let producer =
         Producer { id: request.v3_and_below_producer_id.0, epoch: request.v3_and_below_producer_epoch };
     let code = add(context, &request.v3_and_below_transactional_id, producer, members).await?;
     Some(response(&request, |_, _| code))
+}
+
+/// The error code of a partition in a request that is refused as a whole.
+pub(super) fn not_added(image: &ClusterImage, topic: &str, partition: i32) -> i16 {
+    member(image, topic, partition).err().unwrap_or(ResponseError::OperationNotAttempted).code()
 }
 
 /// The partitions, each once; `None` if one of them can't be added.

@@ -62,6 +62,10 @@ impl From<&AppendError> for ApiError {
             }
             AppendError::NotAuthorized => ResponseError::TopicAuthorizationFailed.code(),
             AppendError::TransactionNotAuthorized => ResponseError::TransactionalIdAuthorizationFailed.code(),
+            AppendError::Transaction(TransactionRefusal::UnknownProducer) => {
+                ResponseError::InvalidProducerIdMapping.code()
+            }
+            AppendError::Transaction(TransactionRefusal::EmptyId) => ResponseError::InvalidRequest.code(),
             AppendError::Transaction(_) => ResponseError::InvalidTxnState.code(),
         };
         Self { code, message: Some(error.to_string()) }

@@ -232,6 +232,7 @@ async fn validate(
         for mut data in topic.partition_data {
             detach(&mut data, request_bytes);
             let checked = match (request_error, found) {
+                (Some(error @ AppendError::TransactionNotAuthorized), _) => Err(error.clone()),
                 _ if is_denied => Err(AppendError::NotAuthorized),
                 (Some(error), _) => Err(error.clone()),
                 (None, None) => Err(missing.clone()),

@@ -34,6 +34,9 @@ pub(super) struct Joining<'a> {
 /// The permission, or the error for all batches of the request.
 pub(super) async fn ask(services: &Services, joining: Joining<'_>) -> Result<Permission, AppendError> {
     let Joining { transactional_id, producer, members, known_epoch, bytes, version, timeout } = joining;
+    if transactional_id.is_empty() {
+        return Err(TransactionRefusal::EmptyId.into());
+    }
     let budget = &services.broker.budgets().joining_bytes;
     let _permit = budget.try_acquire(bytes.min(budget.limit())).ok_or(AppendError::Overloaded)?;
     let join = Join { producer, members, adds: version >= ADDS_FROM, known_epoch };
@@ -41,6 +44,7 @@ pub(super) async fn ask(services: &Services, joining: Joining<'_>) -> Result<Per
     match services.transactions.join(transactional_id, &join, until).await {
         Ok(number) => Ok(Permission { producer, number, starts_at_zero: join.adds }),
         Err(TransactionError::Fenced) => Err(SequenceError::InvalidProducerEpoch.into()),
+        Err(TransactionError::UnknownProducer) => Err(TransactionRefusal::UnknownProducer.into()),
         Err(error) if error.is_final() => Err(TransactionRefusal::NotJoined.into()),
         Err(_) => Err(TransactionRefusal::Unconfirmed.into()),
     }

@@ -31,6 +31,12 @@ pub(super) async fn handle(
     context: &mut Context,
     request: TxnOffsetCommitRequest,
 ) -> Option<TxnOffsetCommitResponse> {
+    if request.transactional_id.is_empty() {
+        return Some(response(&request, |_, _| ResponseError::InvalidRequest.code()));
+    }
+    if request.group_id.is_empty() {
+        return Some(response(&request, |_, _| ResponseError::InvalidGroupId.code()));
+    }
     let offsets = new_offsets(&context.broker().image(), &request);
     let mut codes: BTreeMap<(Arc<str>, i32), i16> = BTreeMap::new();
     let keys: Vec<OffsetKey> = offsets.iter().map(|offset| offset.key.clone()).collect();

@@ -45,6 +45,12 @@ pub enum TransactionRefusal {
     /// The coordinator has no such transaction.
     #[error("the partition is not part of an open transaction of this producer: abort, and begin a new one")]
     NotJoined,
+    /// The coordinator has no such producer.
+    #[error("the transactional id has another producer id, or has expired: start a new producer")]
+    UnknownProducer,
+    /// No coordinator can have it.
+    #[error("the transactional id must not be empty")]
+    EmptyId,
 }
 
 /// A transaction without a marker.

@@ -1,7 +1,7 @@
 //! Rights for transactions, except those of InitProducerId and Produce.
 
 use kafka_protocol::ResponseError::{
-    ClusterAuthorizationFailed, GroupAuthorizationFailed, OperationNotAttempted, TopicAuthorizationFailed,
+    ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
     TransactionalIdAuthorizationFailed,
 };
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
@@ -40,8 +40,8 @@ impl Restricted for AddPartitionsToTxnRequest {
         }
         let is_allowed =
             self.v3_and_below_topics.iter().all(|topic| rights.topic(Operation::Write, &topic.name));
-        let code = |topic: &str, _| match rights.sees(Operation::Write, ResourceKind::Topic, topic) {
-            true => OperationNotAttempted.code(),
+        let code = |topic: &str, number| match rights.sees(Operation::Write, ResourceKind::Topic, topic) {
+            true => add_partitions_to_txn::not_added(&rights.image, topic, number),
             false => TopicAuthorizationFailed.code(),
         };
         Checked::refused_unless(is_allowed, || add_partitions_to_txn::response(self, code))

@@ -153,10 +153,11 @@ impl ProducerTable {
         }
         self.applied_index = index;
         let was_expired: BTreeSet<i64> = self.expired.iter().copied().collect();
-        let is_known = |id: &i64| self.producers.remove(id).is_some() || was_expired.contains(id);
+        let mut seen = BTreeSet::new();
+        let is_known =
+            |id: &i64| seen.insert(*id) && (self.producers.remove(id).is_some() || was_expired.contains(id));
         let removed: Vec<i64> = producer_ids.iter().copied().filter(is_known).collect();
-        let again: BTreeSet<i64> = removed.iter().copied().filter(|id| was_expired.contains(id)).collect();
-        self.expired.retain(|id| !again.contains(id));
+        self.expired.retain(|id| !seen.contains(id));
         self.expired.extend(removed);
         while self.expired.len() > KEPT_EXPIRED {
             self.expired.pop_front();

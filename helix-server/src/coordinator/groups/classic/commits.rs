@@ -19,6 +19,9 @@ impl Membership {
         request: &CommitOffsets,
         now: Now,
     ) -> Result<(), GroupError> {
+        if request.generation < 0 && self.state == State::Empty {
+            return Ok(());
+        }
         let is_member = request.generation >= 0 || !request.member.is_empty() || request.instance.is_some();
         if request.transaction.is_some() {
             // Older versions don't name the member. The producer's epoch fences them.
@@ -28,9 +31,6 @@ impl Membership {
             } else {
                 Ok(())
             };
-        }
-        if request.generation < 0 && self.state == State::Empty {
-            return Ok(());
         }
         if !is_member {
             // It would overwrite the offsets of the members.
