@@ -51,6 +51,14 @@ groups:
           summary: A node can't write to its log
           description: Read the log messages of the node. The disk is full or failing.
 
+      - alert: HelixTransactionHangs
+        expr: helix_transaction_blocking_seconds{hanging="yes"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A transaction of producer {{ $labels.producer_id }} (transactional id "{{ $labels.transactional_id }}") hangs in partition {{ $labels.partition }} of {{ $labels.topic }}, and holds up consumers
+          description: Start the nodes that are down. If it stays, run `helix-server transactions abort --topic {{ $labels.topic }} --partition {{ $labels.partition }} --start-offset {{ $labels.start_offset }}`.
+
       - alert: HelixNodeDown
         expr: up{job=~"helix.*"} == 0
         for: 2m
@@ -82,6 +90,13 @@ groups:
         annotations:
           summary: A consumer group is more than five minutes late
           description: Add consumers, or find the one that hangs.
+
+      - alert: HelixTransactionOpenForLong
+        expr: helix_transaction_blocking_seconds{hanging="no"} > 300
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction of producer {{ $labels.producer_id }} (transactional id "{{ $labels.transactional_id }}") has held up consumers of partition {{ $labels.partition }} of {{ $labels.topic }} for five minutes
+          description: Run `helix-server transactions list --older-than 5m`. If the producer is stuck or gone, run `helix-server transactions abort ID`.
 
       - alert: HelixCompactionBehind
         expr: helix_compaction_delay_seconds > 3600

@@ -41,6 +41,27 @@ tests:
           - {labels: '{alertname="HelixPanic"}', value: 1}
           - {labels: '{alertname="HelixCompactionBehind"}', value: 1}
 
+  - name: a transaction that holds up consumers is named, with the command to run
+    interval: 1m
+    input_series:
+      - {series: 'helix_transaction_blocking_seconds{job="helix", instance="a", topic="orders", partition="2", start_offset="17", producer_id="5", transactional_id="shop", hanging="no"}', values: 301x5}
+      - {series: 'helix_transaction_blocking_seconds{job="helix", instance="a", topic="orders", partition="2", start_offset="17", producer_id="5", transactional_id="shop", hanging="yes"}', values: 901x5}
+    alert_rule_test:
+      - alertname: HelixTransactionOpenForLong
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: helix, instance: a, topic: orders, partition: "2", start_offset: "17", producer_id: "5", transactional_id: shop, hanging: "no", severity: warning}
+            exp_annotations:
+              summary: A transaction of producer 5 (transactional id "shop") has held up consumers of partition 2 of orders for five minutes
+              description: Run `helix-server transactions list --older-than 5m`. If the producer is stuck or gone, run `helix-server transactions abort ID`.
+      - alertname: HelixTransactionHangs
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {job: helix, instance: a, topic: orders, partition: "2", start_offset: "17", producer_id: "5", transactional_id: shop, hanging: "yes", severity: critical}
+            exp_annotations:
+              summary: A transaction of producer 5 (transactional id "shop") hangs in partition 2 of orders, and holds up consumers
+              description: Start the nodes that are down. If it stays, run `helix-server transactions abort --topic orders --partition 2 --start-offset 17`.
+
   - name: a loss that was counted before the first scrape is reported for an hour
     interval: 1m
     input_series:
@@ -72,6 +93,7 @@ tests:
       - {series: 'helix_certificate_expires_seconds{job="helix", instance="a", listener="SSL"}', values: 1300000x20}
       - {series: 'helix_panics_caught_total{job="helix", instance="a"}', values: 2x20}
       - {series: 'helix_compaction_delay_seconds{job="helix", instance="a"}', values: 3599x20}
+      - {series: 'helix_transaction_blocking_seconds{job="helix", instance="a", topic="orders", partition="2", start_offset="17", producer_id="5", transactional_id="shop", hanging="no"}', values: 300x20}
       - {series: 'process_open_fds{job="other", instance="b"}', values: 95x20}
       - {series: 'process_max_fds{job="other", instance="b"}', values: 100x20}
     promql_expr_test:

@@ -27,13 +27,15 @@ pub(super) enum Level {
     Warning,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Alarm {
     pub(super) level: Level,
     /// What is wrong.
     pub(super) title: String,
     /// What it means and what to do.
     pub(super) advice: String,
+    /// What to run, after the advice.
+    pub(super) command: Option<String>,
 }
 
 /// Partitions with the same trouble.
@@ -51,7 +53,7 @@ impl Affected {
         }
     }
 
-    fn names(&self) -> String {
+    pub(super) fn names(&self) -> String {
         let mut names = self.first.join(", ");
         if self.count > self.first.len() {
             write!(names, " and {} more", self.count - self.first.len())
@@ -79,13 +81,15 @@ pub(super) struct Findings {
     pub(super) now_s: u64,
     /// Why this node is not ready, and what it warns about.
     pub(super) own: Vec<String>,
+    pub(super) transactions: Vec<Alarm>,
 }
 
 impl Findings {
     /// The alarms, the most urgent first.
     pub(super) fn alarms(&self) -> Vec<Alarm> {
         let mut alarms = Vec::new();
-        let mut add = |level, title: String, advice: String| alarms.push(Alarm { level, title, advice });
+        let mut add =
+            |level, title: String, advice: String| alarms.push(Alarm { level, title, advice, command: None });
         for (node, host) in &self.down {
             let advice = format!(
                 "Start it again, or look at its log on {host}. Other nodes serve its partitions if they have \
@@ -118,6 +122,7 @@ impl Findings {
         }
         alarms.extend(self.disks.iter().filter_map(|(node, space)| disk(*node, *space)));
         alarms.extend(self.certificates.iter().filter_map(|used| certificate(used, self.now_s)));
+        alarms.extend(self.transactions.iter().cloned());
         alarms.sort_by_key(|alarm| alarm.level);
         alarms
     }
@@ -131,6 +136,7 @@ fn disk(node: NodeId, space: DiskSpace) -> Option<Alarm> {
         advice: "A node with a full disk refuses messages. Delete topics, lower their retention or enlarge \
                  the disk."
             .to_owned(),
+        command: None,
     })
 }
 
@@ -141,6 +147,7 @@ fn certificate(used: &CertificateInUse, now_s: u64) -> Option<Alarm> {
         title: format!("The certificate of {} expires in {days} days", used.listener),
         advice: "Replace its file. This node uses the new one after ten seconds, without a restart."
             .to_owned(),
+        command: None,
     })
 }
 

@@ -27,6 +27,7 @@ pub(super) const ASSETS: &[Asset] = &[
     asset!("/console/style.css", CSS, "style.css"),
     asset!("/console/icon.svg", IMAGE, "icon.svg"),
     asset!("/console/app.js", SCRIPT, "app.js"),
+    asset!("/console/alarms.js", SCRIPT, "alarms.js"),
     asset!("/console/api.js", SCRIPT, "api.js"),
     asset!("/console/dom.js", SCRIPT, "dom.js"),
     asset!("/console/format.js", SCRIPT, "format.js"),

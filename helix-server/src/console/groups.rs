@@ -11,11 +11,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use serde::{Deserialize, Serialize};
 
-use super::members;
+use super::alarms::Alarm;
 use super::offsets::{self, Offsets, Partitions, Spot};
 use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
+use super::{members, transactions};
 use crate::ids::NodeId;
 
 const LIST_VERSION: i16 = 4;
@@ -53,6 +54,8 @@ pub(super) struct Group {
     members: Vec<Member>,
     offsets: Page<OffsetRow>,
     topics: Vec<String>,
+    /// Transactions that hold up the topics that it reads.
+    alarms: Vec<Alarm>,
 }
 
 #[derive(Debug, Serialize)]
@@ -118,6 +121,7 @@ async fn rows_of(viewer: &Viewer, node: NodeId, ids: Vec<String>) -> Vec<GroupRo
     let (described, committed) = (describe(viewer, node, &ids).await, committed(viewer, node, &ids).await);
     let (described, committed) = (described.unwrap_or_default(), committed.unwrap_or_default());
     let ends = offsets::find(viewer, &partitions(committed.values()), Spot::Newest).await;
+    let ends = offsets::records_ends(viewer, ends).await;
     let row = |id: String| {
         let group = described.iter().find(|group| group.group_id.as_str() == id);
         let offsets = committed.get(&id);
@@ -200,10 +204,10 @@ pub(super) async fn show(viewer: &Viewer, question: GroupQuestion) -> Result<Gro
         return Err(Refusal::unknown(format!("there is no group {id}")));
     }
     let partitions = partitions([&committed].into_iter());
-    let ends = offsets::find(viewer, &partitions, Spot::Newest).await;
+    let newest = offsets::find(viewer, &partitions, Spot::Newest).await;
+    let ends = offsets::records_ends(viewer, newest.clone()).await;
     let rows = committed.iter().map(|(key, offset)| {
-        let newest = ends.get(key).copied();
-        let lag = newest.map(|newest| (newest - offset).max(0));
+        let (newest, lag) = (newest.get(key).copied(), ends.get(key).map(|end| (end - offset).max(0)));
         OffsetRow { topic: key.0.clone(), partition: key.1, committed: *offset, newest, lag }
     });
     let members = described.members.into_iter().map(|member| Member {
@@ -213,11 +217,18 @@ pub(super) async fn show(viewer: &Viewer, question: GroupQuestion) -> Result<Gro
         host: member.client_host.trim_start_matches('/').to_owned(),
         assignment: members::assignment(&member.member_assignment),
     });
+    let members: Vec<Member> = members.collect();
+    let is_read = |topic: &str| {
+        let mut assignments = members.iter().flat_map(|member| &member.assignment);
+        partitions.contains_key(topic) || assignments.any(|assigned| assigned.contains_key(topic))
+    };
+    let alarms = transactions::alarms(viewer, is_read).await;
     Ok(Group {
+        alarms,
         state: described.group_state.to_string(),
         coordinator: node,
         lag: total_lag(&committed, &ends),
-        members: members.collect(),
+        members,
         offsets: Page::of(rows.collect(), question.page),
         topics: partitions.into_keys().collect(),
         group: id,

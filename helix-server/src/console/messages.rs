@@ -20,7 +20,7 @@ use super::shown::{self, Shown};
 use super::viewer::Viewer;
 use crate::controller::image::TopicImage;
 use crate::ids::NodeId;
-use crate::partition::batch::codec::{Record, read_records};
+use crate::partition::batch::codec::{Record, read_committed};
 use crate::security::acl::Operation;
 
 const FETCH_VERSION: i16 = 12;
@@ -37,6 +37,9 @@ const MAX_READ_TIME: Duration = Duration::from_secs(2);
 const MAX_MESSAGES: usize = 200;
 /// A search among the newest messages begins this many before the end.
 const NEWEST_SEARCHED: usize = 10_000;
+/// Markers and aborted messages have offsets too. If the newest offsets have too few messages, this many
+/// times as many are read.
+const NEWEST_FACTORS: [i64; 2] = [4, 100];
 /// The most of one value that an answer holds.
 const WHOLE_BYTES: usize = 1 << 20;
 
@@ -71,6 +74,9 @@ pub(super) struct MessagesQuestion {
     /// Show whole values.
     #[serde(default)]
     whole: bool,
+    /// Also show the messages of aborted and open transactions.
+    #[serde(default)]
+    uncommitted: bool,
 }
 
 const fn default_limit() -> usize {
@@ -85,6 +91,8 @@ pub(super) struct Messages {
     positions: BTreeMap<i32, i64>,
     /// All partitions were read to their end.
     is_end: bool,
+    /// Offsets that were left out because an open transaction precedes them, or has them.
+    held_back: i64,
     /// Messages read, also those without the text.
     searched: usize,
     /// Batches that can't be shown.
@@ -103,11 +111,22 @@ struct Message {
     headers: Vec<(Shown, Shown)>,
 }
 
+/// The batches of a partition.
+struct Fetched {
+    batches: Bytes,
+    /// The first offsets and the producers of their aborted transactions.
+    aborted: Vec<(i64, i64)>,
+}
+
 /// What was read so far.
 struct Reading<'a> {
     viewer: &'a Viewer,
     topic: &'a TopicImage,
     search: String,
+    is_committed_only: bool,
+    held_back: i64,
+    /// The offsets that were to be read at the beginning, if older ones exist.
+    offsets_after_older: Option<i64>,
     /// Next offsets.
     positions: BTreeMap<i32, i64>,
     /// Where to stop: the ends at the beginning. Later messages come with the next answer.
@@ -124,7 +143,7 @@ pub(super) async fn show(viewer: &Viewer, question: &MessagesQuestion) -> Result
     let numbers = partitions(&topic, question.partition)?;
     let limit = question.limit.clamp(1, MAX_MESSAGES);
     let is_newest = question.positions.is_none() && matches!(question.start, Start::Newest);
-    let mut reading = Reading::begin(viewer, &topic, question, &numbers, limit).await;
+    let mut reading = Reading::begin(viewer, &topic, question, &numbers, limit, 1).await;
     if reading.positions.is_empty() {
         let reason = reading.missing.into_values().next();
         return Err(Refusal::unavailable(
@@ -133,6 +152,12 @@ pub(super) async fn show(viewer: &Viewer, question: &MessagesQuestion) -> Result
     }
     // Of the newest messages the last ones count, so all have to be read first.
     reading.run(if is_newest { usize::MAX } else { limit }).await?;
+    for factor in NEWEST_FACTORS {
+        if is_newest && reading.has_skipped_too_much(limit) {
+            reading = Reading::begin(viewer, &topic, question, &numbers, limit, factor).await;
+            reading.run(usize::MAX).await?;
+        }
+    }
     let order = |(partition, record): &(i32, Record)| (record.timestamp_ms, *partition, record.offset);
     reading.found.sort_by_key(order);
     let skipped = reading.found.len().saturating_sub(if is_newest { limit } else { usize::MAX });
@@ -143,6 +168,7 @@ pub(super) async fn show(viewer: &Viewer, question: &MessagesQuestion) -> Result
         messages: messages.map(|(partition, record)| Message::of(partition, &record, limit_bytes)).collect(),
         positions: reading.positions,
         is_end,
+        held_back: reading.held_back,
         searched: reading.searched,
         unreadable: reading.unreadable,
         missing: reading
@@ -176,19 +202,23 @@ impl<'a> Reading<'a> {
         question: &MessagesQuestion,
         numbers: &BTreeSet<i32>,
         limit: usize,
+        newest_factor: i64,
     ) -> Self {
         let wanted = Partitions::from([(topic.name.clone(), numbers.clone())]);
         let find = async |spot| {
             let found = offsets::find(viewer, &wanted, spot).await;
             found.into_iter().map(|((_, number), offset)| (number, offset)).collect::<BTreeMap<_, _>>()
         };
-        let (oldest, ends) = (find(Spot::Oldest).await, find(Spot::Newest).await);
+        let (oldest, all_ends) = (find(Spot::Oldest).await, find(Spot::Newest).await);
+        let ends = if question.uncommitted { all_ends.clone() } else { find(Spot::Stable).await };
+        let held_back =
+            ends.iter().filter_map(|(number, end)| Some((all_ends.get(number)? - end).max(0))).sum();
         let since = match question.start {
             Start::Time(time_ms) => find(Spot::Time(time_ms)).await,
             _ => BTreeMap::new(),
         };
         let newest = if question.search.is_empty() { limit } else { NEWEST_SEARCHED };
-        let newest = newest_per_partition(newest, numbers.len());
+        let newest = newest_factor * newest_per_partition(newest, numbers.len());
         let begin = |(number, end): (&i32, &i64)| {
             let first = *oldest.get(number)?;
             let continued = question.positions.as_ref().and_then(|known| known.get(number).copied());
@@ -201,6 +231,9 @@ impl<'a> Reading<'a> {
             Some((*number, begin.clamp(first, (*end).max(first))))
         };
         let positions: BTreeMap<i32, i64> = ends.iter().filter_map(begin).collect();
+        let has_older = positions.iter().any(|(number, begin)| oldest[number] < *begin);
+        let offsets_after_older =
+            has_older.then(|| positions.iter().map(|(number, begin)| ends[number] - begin).sum());
         let missing = numbers.iter().filter(|number| !positions.contains_key(number));
         let why = |number: &i32| {
             let group = topic.partitions[*number as usize].group;
@@ -214,6 +247,9 @@ impl<'a> Reading<'a> {
             viewer,
             topic,
             search,
+            is_committed_only: !question.uncommitted,
+            held_back,
+            offsets_after_older,
             positions,
             ends,
             found: Vec::new(),
@@ -234,6 +270,12 @@ impl<'a> Reading<'a> {
 
     fn is_end(&self) -> bool {
         self.unread().next().is_none()
+    }
+
+    /// Whether offsets without a message have left fewer than `limit`, and older offsets may have more.
+    fn has_skipped_too_much(&self, limit: usize) -> bool {
+        let has_skipped = self.offsets_after_older.is_some_and(|offsets| (self.searched as i64) < offsets);
+        has_skipped && self.searched < limit && self.is_end()
     }
 
     /// Reads until there are `limit` messages, until the end, or for as long as an answer may take.
@@ -274,7 +316,7 @@ impl<'a> Reading<'a> {
         &self,
         node: NodeId,
         partitions: Vec<(i32, i64)>,
-    ) -> Result<Vec<(i32, Result<Bytes, String>)>, Refusal> {
+    ) -> Result<Vec<(i32, Result<Fetched, String>)>, Refusal> {
         let each = (FETCH_BYTES / partitions.len()).max(64 << 10);
         let partition = |(number, next): &(i32, i64)| {
             FetchPartition::default()
@@ -288,6 +330,7 @@ impl<'a> Reading<'a> {
             .with_partitions(partitions.iter().map(partition).collect());
         let request = FetchRequest::default()
             .with_max_bytes(FETCH_BYTES as i32)
+            .with_isolation_level(self.is_committed_only.into())
             .with_session_epoch(-1)
             .with_rack_id(StrBytes::from_static_str(if node == self.viewer.node() { RACK } else { "" }))
             .with_topics(vec![topic]);
@@ -295,8 +338,10 @@ impl<'a> Reading<'a> {
         Refusal::check(response.error_code, None)?;
         let answered = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let fetched = answered.map(|partition| {
+            let aborted = partition.aborted_transactions.iter().flatten();
+            let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
             let batches = match Refusal::check(partition.error_code, None) {
-                Ok(()) => Ok(partition.records.unwrap_or_default()),
+                Ok(()) => Ok(Fetched { batches: partition.records.unwrap_or_default(), aborted }),
                 Err(refusal) => Err(refusal.reason),
             };
             (partition.partition_index, batches)
@@ -308,12 +353,12 @@ impl<'a> Reading<'a> {
     async fn take(
         &mut self,
         number: i32,
-        batches: Result<Bytes, String>,
+        batches: Result<Fetched, String>,
         share: usize,
         limit: usize,
     ) -> Result<(), Refusal> {
-        let batches = match batches {
-            Ok(batches) => batches,
+        let Fetched { batches, aborted } = match batches {
+            Ok(fetched) => fetched,
             Err(reason) => {
                 self.missing.insert(number, reason);
                 return Ok(());
@@ -324,7 +369,7 @@ impl<'a> Reading<'a> {
         let (from, search) = (*next, self.search.clone());
         // Decompression and search take long.
         let read = self.viewer.broker().env().spawn_blocking(move || {
-            let mut read = read_records(batches, from, MAX_BATCH_BYTES);
+            let mut read = read_committed(batches, from, MAX_BATCH_BYTES, aborted);
             let matches: Vec<bool> = read.records.iter().map(|record| holds(record, &search)).collect();
             (std::mem::take(&mut read.records).into_iter().zip(matches).collect::<Vec<_>>(), read)
         });

@@ -27,6 +27,7 @@ mod routes;
 mod sessions;
 mod shown;
 mod topics;
+mod transactions;
 mod viewer;
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::broker::lookup;
+use crate::coordinator::lag;
 use crate::ids::NodeId;
 use crate::partition::view::PartitionView;
 
@@ -26,6 +27,8 @@ pub(super) enum Spot {
     Oldest,
     /// After the last committed record.
     Newest,
+    /// Before the first open transaction, or else the same.
+    Stable,
     /// The first record with at least this timestamp, in milliseconds since 1970.
     Time(i64),
 }
@@ -59,10 +62,8 @@ pub(super) async fn find(viewer: &Viewer, wanted: &Partitions, spot: Spot) -> Of
     let mut found = Offsets::new();
     let mut elsewhere: BTreeMap<NodeId, Partitions> = BTreeMap::new();
     for (name, numbers) in wanted {
-        let Some(topic) = viewer.image.topic_named(name) else { continue };
         for number in numbers {
-            let partition = usize::try_from(*number).ok().and_then(|number| topic.partitions.get(number));
-            let Some(group) = partition.map(|partition| partition.group) else { continue };
+            let Some(group) = group_of(viewer, name, *number) else { continue };
             if let Some(view) = local(viewer, group) {
                 if let Some(offset) = look_up(viewer, &view, spot).await {
                     found.insert((name.clone(), *number), offset);
@@ -77,10 +78,26 @@ pub(super) async fn find(viewer: &Viewer, wanted: &Partitions, spot: Spot) -> Of
     found
 }
 
+/// The Raft group of a partition.
+pub(super) fn group_of(viewer: &Viewer, topic: &str, number: i32) -> Option<GroupId> {
+    Some(viewer.image.topic_named(topic)?.partitions.get(usize::try_from(number).ok()?)?.group)
+}
+
+/// Moves the ends of partitions back to their last records, up to which lag counts.
+pub(super) async fn records_ends(viewer: &Viewer, mut ends: Offsets) -> Offsets {
+    let group = |(topic, number): &(String, i32)| group_of(viewer, topic, *number);
+    let empty = lag::empty_ends(viewer.broker(), ends.keys().filter_map(group).collect()).await;
+    for (key, end) in &mut ends {
+        *end = group(key).and_then(|group| empty.get(&group)).map_or(*end, |empty| empty.start.min(*end));
+    }
+    ends
+}
+
 async fn look_up(viewer: &Viewer, view: &Arc<PartitionView>, spot: Spot) -> Option<i64> {
     match spot {
         Spot::Oldest => Some(view.log_start()),
         Spot::Newest => Some(view.high_watermark()),
+        Spot::Stable => Some(view.last_stable()),
         Spot::Time(target_ms) => {
             let found = lookup::first_at_or_after(viewer.broker(), view, target_ms).await.ok()?;
             Some(found.map_or_else(|| view.high_watermark(), |found| found.offset))
@@ -90,18 +107,13 @@ async fn look_up(viewer: &Viewer, view: &Arc<PartitionView>, spot: Spot) -> Opti
 
 /// Asks the leader of these partitions.
 async fn ask(viewer: &Viewer, node: NodeId, partitions: Partitions, spot: Spot) -> Offsets {
-    let timestamp = match spot {
-        Spot::Oldest => EARLIEST,
-        Spot::Newest => LATEST,
-        Spot::Time(target_ms) => target_ms.max(0),
-    };
-    let mut found = request(viewer, node, &partitions, timestamp).await;
+    let mut found = request(viewer, node, &partitions, spot).await;
     if matches!(spot, Spot::Time(_)) {
         // Nothing is that new.
         let missing = found.iter().filter(|(_, offset)| **offset < 0).map(|(key, _)| key.clone());
         let missing: Vec<(String, i32)> = missing.collect();
         if !missing.is_empty() {
-            let ends = request(viewer, node, &partitions, LATEST).await;
+            let ends = request(viewer, node, &partitions, Spot::Newest).await;
             found.extend(missing.into_iter().filter_map(|key| ends.get(&key).map(|end| (key, *end))));
         }
     }
@@ -109,7 +121,12 @@ async fn ask(viewer: &Viewer, node: NodeId, partitions: Partitions, spot: Spot) 
     found
 }
 
-async fn request(viewer: &Viewer, node: NodeId, partitions: &Partitions, timestamp: i64) -> Offsets {
+async fn request(viewer: &Viewer, node: NodeId, partitions: &Partitions, spot: Spot) -> Offsets {
+    let timestamp = match spot {
+        Spot::Oldest => EARLIEST,
+        Spot::Newest | Spot::Stable => LATEST,
+        Spot::Time(target_ms) => target_ms.max(0),
+    };
     let partition = |number: &i32| {
         ListOffsetsPartition::default().with_partition_index(*number).with_timestamp(timestamp)
     };
@@ -118,7 +135,10 @@ async fn request(viewer: &Viewer, node: NodeId, partitions: &Partitions, timesta
             .with_name(TopicName(StrBytes::from_string(name.clone())))
             .with_partitions(numbers.iter().map(partition).collect())
     });
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level((spot == Spot::Stable).into())
+        .with_topics(topics.collect());
     let Ok(response) = viewer.call_on(node, LIST_OFFSETS_VERSION, &request).await else {
         return Offsets::new();
     };

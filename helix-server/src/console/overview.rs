@@ -10,12 +10,13 @@ use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::Console;
 use super::alarms::{Alarm, Findings};
 use super::health::Nodes;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
+use super::{Console, offsets, transactions};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics};
+use crate::coordinator::lag;
 use crate::ids::NodeId;
 use crate::ops::metrics::Traffic;
 use crate::security::acl::{Operation, ResourceKind};
@@ -91,7 +92,9 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     let survey = broker.env().spawn_blocking(move || survey(&surveyed)).await;
     let mut survey = survey.map_err(|error| Refusal::unavailable(error.to_string()))?;
     let sees_cluster = viewer.sees_cluster();
-    let nodes = nodes(viewer, &survey.places, sees_cluster).await;
+    let (nodes, blocking) =
+        tokio::join!(nodes(viewer, &survey.places, sees_cluster), transactions::alarms(viewer, |_| true));
+    survey.findings.transactions = blocking;
     let down = nodes.iter().filter(|row| !row.is_alive);
     survey.findings.down = down.map(|row| (row.node, row.host.clone())).collect();
     let sample = if sees_cluster {
@@ -207,28 +210,30 @@ async fn sample(viewer: &Viewer, traffic: Traffic) -> Sample {
     let wal = viewer.broker().wal().stats();
     let deadline = Instant::now() + RESPONSE_TIMEOUT;
     let groups = viewer.services.groups.call_serving(deadline, GroupCall::Survey).await;
+    let lag = total_lag(viewer, &Vec::from_iter(groups.into_iter().flatten())).await;
     Sample {
         now_ms: viewer.broker().env().unix_ms(),
         records_in: traffic.records_in,
         bytes_in: traffic.bytes_in,
         bytes_out: traffic.bytes_out,
         produce_us: viewer.broker().metrics().request_latency_us(ApiKey::Produce),
-        lag: groups.iter().flatten().map(|group| lag(viewer, group)).sum(),
+        lag,
         memory_bytes: resident_bytes(),
         log_bytes: wal.disk_bytes,
     }
 }
 
-/// The lag of a group in the partitions that have a replica on this node.
-fn lag(viewer: &Viewer, group: &GroupMetrics) -> i64 {
-    if !viewer.sees(Operation::Describe, ResourceKind::Group, &group.id) {
-        return 0;
-    }
-    let lags = group.offsets.iter().filter_map(|committed| {
-        let topic = viewer.image.topic_named(&committed.key.topic)?;
-        let partition = topic.partitions.get(usize::try_from(committed.key.partition).ok()?)?;
-        let view = viewer.broker().partition(partition.group)?;
-        Some((view.high_watermark() - committed.offset).max(0))
+/// The lag of these groups in the partitions that have a replica on this node.
+async fn total_lag(viewer: &Viewer, groups: &[GroupMetrics]) -> i64 {
+    let seen = groups.iter().filter(|group| viewer.sees(Operation::Describe, ResourceKind::Group, &group.id));
+    let local = seen.flat_map(|group| &group.offsets).filter_map(|committed| {
+        let group = offsets::group_of(viewer, &committed.key.topic, committed.key.partition)?;
+        Some((viewer.broker().partition(group)?, committed.offset))
+    });
+    let local: Vec<_> = local.collect();
+    let empty = lag::empty_ends(viewer.broker(), local.iter().map(|(view, _)| view.group).collect()).await;
+    let lags = local.iter().map(|(view, offset)| {
+        (empty.get(&view.group).map_or_else(|| view.high_watermark(), |empty| empty.start) - offset).max(0)
     });
     lags.sum()
 }

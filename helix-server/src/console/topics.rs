@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::alarms::Alarm;
 use super::configs::{self, Config};
 use super::health::Nodes;
 use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
+use super::transactions;
 use super::viewer::Viewer;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
@@ -25,7 +27,7 @@ pub(super) struct TopicRow {
     replicas: usize,
     /// Records and bytes of the partitions that have a replica on this node.
     records: i64,
-    /// Compaction has removed records, so `records` counts offsets without one too.
+    /// `records` also counts offsets without one, because of compaction or transactions.
     has_gaps: bool,
     /// `None` if the user may not see the state of the nodes.
     bytes: Option<u64>,
@@ -61,7 +63,7 @@ fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: boo
             row.elsewhere += 1;
             continue;
         };
-        row.has_gaps |= view.head().exists();
+        row.has_gaps |= view.head().exists() || !view.transactions().producers().is_empty();
         row.records += (view.high_watermark() - view.log_start()).max(0);
         if let Some(bytes) = &mut row.bytes {
             *bytes += stored_bytes(viewer.broker().wal(), &view).unwrap_or(0);
@@ -86,6 +88,8 @@ pub(super) struct Topic {
     list: Page<PartitionRow>,
     /// Empty if the user may not see them.
     configs: Vec<Config>,
+    /// Transactions that hold up its consumers.
+    alarms: Vec<Alarm>,
 }
 
 #[derive(Debug, Serialize)]
@@ -106,6 +110,7 @@ struct PartitionRow {
 pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<Topic, Refusal> {
     let topic = viewer.topic(Operation::Describe, &question.topic)?;
     let configs = configs::of_topic(viewer, &topic.name).await.unwrap_or_default();
+    let alarms = transactions::alarms(viewer, |name| name == topic.name).await;
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
     let level = viewer.broker().image().levels().helix();
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);
@@ -127,5 +132,5 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
                 .and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
         }
     });
-    Ok(Topic { summary: row(viewer, &nodes, &topic, sees_cluster), list, configs })
+    Ok(Topic { summary: row(viewer, &nodes, &topic, sees_cluster), list, configs, alarms })
 }

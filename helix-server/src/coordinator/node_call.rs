@@ -1,7 +1,9 @@
 //! What nodes ask each other about transactions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +29,12 @@ pub(crate) enum NodeCall {
     /// To the leader of this partition of `__transaction_state`. The response says whether this producer id
     /// may have an open transaction there.
     MayBeOpen(Member, i64),
+    /// For the transactions that hold up consumers of the partitions that the node leads.
+    Blocking,
+    /// For the transactional ids of these producer ids.
+    Ids(BTreeSet<i64>),
+    /// For the offsets without a record at the ends of these partitions.
+    EmptyEnds(Vec<GroupId>),
 }
 
 impl NodeCall {

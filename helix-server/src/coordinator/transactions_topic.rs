@@ -37,13 +37,15 @@ impl TransactionCoordinators {
             let connections = Connections::starting_at(machine_broker.next_connection());
             Transactions::new(retention(&machine_broker), epoch, connections)
         };
-        let deliver: Deliver<Transactions> = Arc::new(move |Markers { id, marker, members }| {
-            let groups = Arc::clone(&groups);
-            Box::pin(async move {
-                markers::deliver(&groups, marker, members).await;
-                TransactionCall::MarkersWritten(id)
-            })
-        });
+        let deliver: Deliver<Transactions> =
+            Arc::new(move |Markers { id, marker, members, has_timed_out }| {
+                let groups = Arc::clone(&groups);
+                Box::pin(async move {
+                    markers::deliver(&groups, marker, members).await;
+                    groups.broker().metrics().transaction_ended(marker.is_commit, has_timed_out);
+                    TransactionCall::MarkersWritten(id)
+                })
+            });
         Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver)
     }
 

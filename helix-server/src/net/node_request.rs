@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::api::Services;
 use crate::broker::user_calls::Caller;
-use crate::coordinator::markers;
 use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::{lag, markers, open_transactions};
 use crate::ids::NodeId;
 use crate::versioned;
 
@@ -38,6 +38,11 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         }
         NodeCall::End(marker, members) => {
             versioned::encode(&markers::write_here(&services.groups, marker, &members).await)
+        }
+        NodeCall::Blocking => versioned::encode(&open_transactions::led_here(&services.broker).blocking),
+        NodeCall::Ids(producer_ids) => versioned::encode(&services.transactions.ids_here(producer_ids).await),
+        NodeCall::EmptyEnds(groups) => {
+            versioned::encode(&lag::empty_ends_here(&services.broker, &groups).await)
         }
     };
     Some(response.into())

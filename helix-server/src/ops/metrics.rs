@@ -28,7 +28,8 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 
 pub use cluster::{
-    ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
+    ClusterSample, CompactedSample, GroupSample, OffsetSample, OpenTransactions, PartitionSample,
+    TopicSample, Traffic,
 };
 use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
 pub use pauses::watch_pauses;
@@ -118,6 +119,9 @@ struct NodeMetrics {
     damaged_places: Gauge,
     entries_repaired: Counter,
     panics_caught: Counter,
+    transactions_committed: Counter,
+    transactions_aborted: Counter,
+    transactions_timed_out: Counter,
 }
 
 /// An open connection; counted until it is dropped.
@@ -397,6 +401,12 @@ impl Metrics {
         self.node.entries_repaired.inc_by(count);
     }
 
+    /// A coordinator of this node has delivered all markers of a transaction.
+    pub fn transaction_ended(&self, is_commit: bool, has_timed_out: bool) {
+        if is_commit { &self.node.transactions_committed } else { &self.node.transactions_aborted }.inc();
+        self.node.transactions_timed_out.inc_by(has_timed_out.into());
+    }
+
     /// A panic was caught. It is a bug, but the node continues.
     pub fn panic_caught(&self) {
         self.node.panics_caught.inc();
@@ -465,7 +475,7 @@ impl NodeMetrics {
         registry.register("groups_changing", help, node.groups_changing.clone());
         let help = "Damaged places of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
-        let counters: [(&str, &str, &Counter); 14] = [
+        let counters: [(&str, &str, &Counter); 17] = [
             ("connections_opened", "Client connections accepted", &node.connections_opened),
             (
                 "connections_rejected",
@@ -509,6 +519,21 @@ impl NodeMetrics {
                 &node.entries_repaired,
             ),
             ("panics_caught", "Panics caught, each of them a bug", &node.panics_caught),
+            (
+                "transactions_committed",
+                "Transactions that this node has committed as coordinator",
+                &node.transactions_committed,
+            ),
+            (
+                "transactions_aborted",
+                "Transactions that this node has aborted as coordinator, for any reason",
+                &node.transactions_aborted,
+            ),
+            (
+                "transactions_timed_out",
+                "Those that it has aborted because of their timeout",
+                &node.transactions_timed_out,
+            ),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());

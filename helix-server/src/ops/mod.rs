@@ -12,3 +12,4 @@ pub mod logging;
 pub mod metrics;
 pub mod missing_acls;
 pub mod readiness;
+pub mod transaction_report;

@@ -14,6 +14,7 @@ pub(crate) mod compaction_status;
 pub(crate) mod consumers;
 pub mod epochs;
 pub(crate) mod head;
+pub(crate) mod last_record;
 pub mod log_start_request;
 pub(crate) mod partitioner;
 pub mod producers;

@@ -1,6 +1,7 @@
 //! The published state of a partition. Its shard writes it; every connection reads it without waiting.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
@@ -77,6 +78,7 @@ pub struct PartitionView {
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
     transactions: Mutex<Transactions>,
+    empty_end: Mutex<Range<i64>>,
     traffic: TrafficCounters,
     waiters: Waiters,
     pending_waiters: Waiters,
@@ -129,6 +131,7 @@ impl PartitionView {
             refusals: Mutex::default(),
             consumers: Mutex::default(),
             transactions: Mutex::default(),
+            empty_end: Mutex::default(),
             traffic: TrafficCounters::default(),
             waiters: Waiters::default(),
             pending_waiters: Waiters::default(),
@@ -165,6 +168,11 @@ impl PartitionView {
     /// The transactions. Only the shard changes them. Hold the lock only briefly.
     pub(crate) fn transactions(&self) -> MutexGuard<'_, Transactions> {
         self.transactions.lock()
+    }
+
+    /// The result of the last search for lag: the offsets from the last record to the high watermark.
+    pub(crate) fn empty_end(&self) -> MutexGuard<'_, Range<i64>> {
+        self.empty_end.lock()
     }
 
     /// The index of the last applied entry.
@@ -369,6 +377,7 @@ impl PartitionView {
     pub(crate) fn reset(&self, log_start: i64, high_watermark: i64) {
         let mut tail = self.tail.write();
         tail.clear();
+        *self.empty_end() = Range::default();
         self.log_start.store(log_start, Ordering::Release);
         self.high_watermark.store(high_watermark, Ordering::Release);
         drop(tail);

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use crate::support::authority::{Authority, write_certificate};
 use crate::support::node::free_address;
+use crate::support::writer::{ALL_HANG, leave_open};
 
 /// Labels that Prometheus adds to each metric.
 const ADDED_LABELS: [&str; 2] = ["job", "instance"];
@@ -93,14 +94,16 @@ fn queries(part: &Value) -> Vec<Query> {
     own.into_iter().chain(parts.into_iter().flat_map(queries)).collect()
 }
 
-/// A node that exports every metric: it has a listener with a certificate, a topic, a group, and an error.
+/// A node that exports every metric: it has a listener with a certificate, a topic, a group, a hanging
+/// transaction, and an error.
 async fn metrics_of_a_node() -> String {
     let (files, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     write_certificate(files.path(), &Authority::new().sign("node"));
     let (open, ssl, http) = (free_address(), free_address(), free_address());
     let listeners = format!("listeners=PLAINTEXT://{open},SSL://{ssl}");
     let certificate = format!("ssl.keystore.location={}", files.path().display());
-    let settings = ["--set", &listeners, "--set", &certificate];
+    leave_open(data.path(), "held-up", "id").await;
+    let settings = ["--set", &listeners, "--set", &certificate, "--set", ALL_HANG];
     let nodes = [Node::start(data.path(), [&open, &http], &settings)];
     let mut connection = nodes[0].connect_to(TOPIC).await;
     produce(&nodes, 0, 3).await;
@@ -112,6 +115,10 @@ async fn metrics_of_a_node() -> String {
     let _refused: ProduceResponse = call(&mut connection, ApiKey::Produce, 11, &request).await;
     until("the group's lag", async || nodes[0].metric(&of_group("kafka_consumergroup_lag_seconds", 0)).await)
         .await;
+    until("the transaction", async || {
+        nodes[0].metric("helix_transactions_hanging").await.filter(|it| *it > 0.0)
+    })
+    .await;
     let mut connection = TcpStream::connect(&http).await.unwrap();
     connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
     let mut response = String::new();

@@ -16,3 +16,4 @@ pub(crate) mod group_requests;
 pub(crate) mod security_requests;
 pub(crate) mod transaction_requests;
 pub(crate) mod transactional;
+pub(crate) mod writer;

@@ -138,10 +138,11 @@ function viewOf(parts) {
   return [overview, "Cluster"];
 }
 
-/** The parts of the address after `#/`. */
+/** The parts of the address between `#/` and `?`. */
 function address() {
   try {
-    return location.hash.replace(/^#\/?/, "").split("/").filter(Boolean).map(decodeURIComponent);
+    const [path] = location.hash.split("?");
+    return path.replace(/^#\/?/, "").split("/").filter(Boolean).map(decodeURIComponent);
   } catch {
     return [];
   }

@@ -1,5 +1,6 @@
 // Consumer groups: members, offsets and lag.
 
+import { alarms } from "./alarms.js";
 import { choices, dialog, field, h, pager, show, table } from "./dom.js";
 import { count, plural } from "./format.js";
 import { tile } from "./graph.js";
@@ -95,6 +96,7 @@ export function group(main, page, name) {
   let number = 0;
   let topics = [];
   let lags = [];
+  const [warnings, warn] = alarms();
   const [members, offsets] = [h("div", { class: "card" }), h("div", { class: "card", id: "offsets" })];
   const [summary, graph] = [h("p", { class: "soft" }), h("div", { class: "tiles" })];
   const refresh = page.every(SECONDS, async () => {
@@ -106,6 +108,7 @@ export function group(main, page, name) {
     [topics, lags] = [now.topics, [...lags, now.lag].slice(-MAX_POINTS)];
     const size = plural(now.members.length, "member");
     summary.textContent = `${now.state}, ${size}, coordinated by node ${now.coordinator}`;
+    warn(now.alarms);
     show(graph, tile("Lag", count, [lags], "messages not read yet"));
     show(members, table("Members", MEMBERS, now.members, "The group has no members."));
     show(
@@ -126,6 +129,7 @@ export function group(main, page, name) {
     h("p", { class: "path" }, h("a", { href: "#/groups" }, "Consumer groups")),
     h("h1", null, name),
     summary,
+    warnings,
     graph,
     h("h2", null, "Members"),
     members,

@@ -100,6 +100,7 @@ function questionOf(topic, form) {
     topic,
     start,
     search: values.search,
+    uncommitted: "uncommitted" in values,
     partition: values.partition === "" ? null : Number(values.partition),
   };
 }
@@ -109,6 +110,15 @@ export function messages(main, page, topic) {
   const status = h("p", { class: "soft", role: "status" });
   const next = h("button", { type: "button", name: "next", hidden: true, click: () => more() }, "Read on");
   const follow = h("input", { type: "checkbox", name: "follow" });
+  const uncommitted = h("input", {
+    type: "checkbox",
+    name: "uncommitted",
+    checked: new URLSearchParams(location.hash.split("?")[1]).get("uncommitted") === "true",
+    change: () => {
+      history.replaceState(null, "", link(topic, "messages") + (uncommitted.checked ? "?uncommitted=true" : ""));
+      restart();
+    },
+  });
   const offset = field("Offset", h("input", { name: "offset", type: "number", min: 0, value: 0 }));
   const since = field("Time", h("input", { name: "time", type: "datetime-local", step: 1 }));
   const start = choices({ name: "start", change: () => arrange() }, STARTS);
@@ -126,6 +136,7 @@ export function messages(main, page, topic) {
       start: { offset: message.offset },
       limit: 1,
       whole: true,
+      uncommitted: question.uncommitted,
     };
     let found = null;
     await page.attempt(async () => {
@@ -158,6 +169,7 @@ export function messages(main, page, topic) {
     const notes = [
       asked.search && `${plural(searched, "message")} searched`,
       answer.is_end && "this is the end",
+      answer.held_back > 0 && `an open transaction holds back ${plural(answer.held_back, "more offset")}`,
       answer.unreadable > 0 && `${count(answer.unreadable)} batches can't be shown`,
       ...answer.missing,
     ];
@@ -186,6 +198,7 @@ export function messages(main, page, topic) {
     field("Only with this text", h("input", { name: "search", type: "search" })),
     h("button", { class: "main" }, "Show"),
     h("label", { class: "check" }, follow, "Follow new messages"),
+    h("label", { class: "check" }, uncommitted, "Include aborted and open transactions"),
   );
   const add =
     page.welcome.may_change &&

@@ -1,5 +1,6 @@
 // The cluster: alarms, nodes, and what this node is doing.
 
+import { alarms } from "./alarms.js";
 import { h, show, table } from "./dom.js";
 import { about, bytes, count, duration, plural } from "./format.js";
 import { tile } from "./graph.js";
@@ -54,22 +55,6 @@ function graphs(sample) {
   ];
 }
 
-function alarms(all) {
-  if (all.length === 0) return h("p", { class: "good" }, "No alarms.");
-  return h(
-    "ul",
-    { class: "alarms" },
-    all.map((alarm) =>
-      h(
-        "li",
-        { class: alarm.level },
-        h("strong", null, `${alarm.level === "error" ? "Error" : "Warning"}: ${alarm.title}`),
-        h("p", null, alarm.advice),
-      ),
-    ),
-  );
-}
-
 function disk(node) {
   if (!node.disk) return h("span", { class: "soft" }, "unknown");
   const { free_bytes: free, total_bytes: total } = node.disk;
@@ -93,19 +78,16 @@ const COLUMNS = [
 
 export function overview(main, page) {
   const summary = h("p", { class: "soft" });
-  const warnings = h("section", { "aria-label": "Alarms", "aria-live": "polite", id: "alarms" });
+  const [warnings, warn] = alarms(h("p", { class: "good" }, "No alarms."));
   const [nodes, load] = [h("div", { class: "card", id: "nodes" }), h("div")];
   show(main, h("h1", null, "Cluster"), summary, warnings, load, h("h2", null, "Nodes"), nodes);
-  let said = null;
   page.every(SECONDS, async () => {
     const now = await page.ask("overview");
     if (now.sample) samples = [...samples, now.sample].slice(-MAX_POINTS);
     summary.textContent =
       `${plural(now.nodes.length, "node")}, ${plural(now.topics, "topic")}, ` +
       `${plural(now.partitions, "partition")}. Cluster ${now.cluster}.`;
-    // A screen reader reads alarms aloud only when they change.
-    if (JSON.stringify(now.alarms) !== said) show(warnings, alarms(now.alarms));
-    said = JSON.stringify(now.alarms);
+    warn(now.alarms);
     show(nodes, table("Nodes", COLUMNS, now.nodes));
     show(load, graphs(now.sample));
   });

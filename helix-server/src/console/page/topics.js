@@ -1,5 +1,6 @@
 // Topics with partitions and configurations.
 
+import { alarms } from "./alarms.js";
 import { choices, dialog, field, h, pager, show, table } from "./dom.js";
 import { bytes, count, plural, time } from "./format.js";
 
@@ -17,7 +18,7 @@ function state(row) {
 /** What this node knows of a topic whose other partitions are on other nodes. */
 const known = (row, text) => (row.elsewhere > 0 ? `at least ${text}` : text);
 
-/** The same for messages, which are counted by offsets: compaction leaves some of those empty. */
+/** The same for messages, which are counted by offsets: compaction and markers leave some empty. */
 const counted = (row, text) =>
   row.has_gaps ? `${row.elsewhere > 0 ? "here " : ""}at most ${text}` : known(row, text);
 
@@ -161,6 +162,7 @@ function remove(name, page) {
 
 export function topic(main, page, name) {
   let number = 0;
+  const [warnings, warn] = alarms();
   const compacted = h("div", { id: "compaction" });
   const [partitions, configs, summary] = [
     h("div", { class: "card" }),
@@ -182,6 +184,7 @@ export function topic(main, page, name) {
       state(now),
       `, ${plural(now.partitions, "partition")}, ${counted(now, plural(now.records, "message"))}`,
     );
+    warn(now.alarms);
     show(partitions, table("Partitions", PARTITIONS, now.list.rows), pager(now.list, turn));
     show(compacted, compaction(now.list.rows));
     const shown = now.configs.filter((config) => config.is_own || only.value === "all");
@@ -195,6 +198,7 @@ export function topic(main, page, name) {
     h("p", { class: "path" }, h("a", { href: "#/topics" }, "Topics")),
     h("h1", null, name),
     summary,
+    warnings,
     h("div", { class: "tools" }, h("a", { class: "button", href: link(name, "messages") }, "Messages"), drop),
     h("h2", null, "Partitions"),
     partitions,

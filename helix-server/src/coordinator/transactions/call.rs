@@ -23,6 +23,8 @@ pub(crate) enum TransactionCall {
     MarkersWritten(Arc<str>),
     Describe(String, Reply<Option<Transaction>>),
     List(Filter, Reply<Vec<Listed>>),
+    /// The number of ids, and of those with an open transaction.
+    Count(Reply<(usize, usize)>),
 }
 
 /// A request that may change a transactional id.
@@ -110,6 +112,7 @@ pub(crate) struct Markers {
     pub(crate) id: Arc<str>,
     pub(crate) marker: Marker,
     pub(crate) members: Vec<Member>,
+    pub(crate) has_timed_out: bool,
 }
 
 /// Selects transactional ids. `None` selects all.

@@ -223,7 +223,13 @@ impl Transactions {
             number: state.number,
             first_offset: None,
         };
-        Markers { id: Arc::clone(id), marker, members: state.members.iter().cloned().collect() }
+        let has_timed_out = matches!(state.previous, Some((_, RaisedBy::Timeout)));
+        Markers {
+            id: Arc::clone(id),
+            marker,
+            members: state.members.iter().cloned().collect(),
+            has_timed_out,
+        }
     }
 
     fn write(
@@ -338,6 +344,7 @@ impl StateMachine for Transactions {
                 });
             }
             TransactionCall::MarkersWritten(id) => self.markers_written(&id, now, effects),
+            TransactionCall::Count(reply) => reply.send(self.table.count()),
             TransactionCall::Describe(id, reply) => reply.send(self.table.get(&id).cloned()),
             TransactionCall::List(filter, reply) => {
                 let selected = self.table.iter().filter(|(id, state)| filter.selects(id, state));

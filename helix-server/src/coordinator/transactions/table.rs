@@ -21,6 +21,11 @@ impl Table {
         self.states.iter()
     }
 
+    /// The number of ids, and of those with an open transaction.
+    pub(super) fn count(&self) -> (usize, usize) {
+        (self.states.len(), self.states.len() - self.idle.len())
+    }
+
     /// `None` removes the id.
     pub(super) fn set(&mut self, id: Arc<str>, state: Option<Transaction>) {
         if let Some((id, before)) = self.states.remove_entry(&id) {

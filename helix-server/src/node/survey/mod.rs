@@ -4,7 +4,7 @@
 
 mod remote;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,9 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
+use crate::coordinator::lag::{self, EmptyEnds};
+use crate::coordinator::open_transactions;
+use crate::coordinator::transactions::call::TransactionCall;
 use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
 };
@@ -28,6 +31,9 @@ use remote::Growth;
 
 /// How long coordinators and other nodes may take to respond. Prometheus gives up after 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The transactions that a node names. Each has a series of its own.
+const MAX_NAMED_TRANSACTIONS: usize = 10;
 
 /// Takes surveys for the metrics, and remembers the last one.
 pub(crate) struct Surveyor {
@@ -46,6 +52,8 @@ struct Memory {
     /// When the first records after committed offsets were written. This saves reading the log's index again
     /// for groups that don't move.
     written_ms: HashMap<(GroupId, i64), i64>,
+    /// By committed offset, where the next record is at the earliest. A marker in between may be much older.
+    next_records: HashMap<(GroupId, i64), i64>,
     /// Partitions without a replica on this node.
     growth: HashMap<GroupId, Growth>,
 }
@@ -62,19 +70,35 @@ impl Surveyor {
         let broker = Arc::clone(&services.broker);
         let groups = services.groups.call_serving(deadline, GroupCall::Survey).await;
         let groups: Vec<GroupMetrics> = groups.into_iter().flatten().collect();
-        let remote_high_watermarks = remote::high_watermarks(&broker, &groups, deadline).await;
+        let (remote_high_watermarks, empty_ends, counts) = tokio::join!(
+            remote::high_watermarks(&broker, &groups, deadline),
+            lag::empty_ends(&broker, partitions_of(&broker.image(), &groups)),
+            services.transactions.call_serving(deadline, TransactionCall::Count),
+        );
         let memory = Arc::clone(&self.memory);
         let env = broker.env().clone();
         let collect = move || {
             // The thread continues even if the caller is gone, so it holds the turn.
             let _turn = turn;
             let before = std::mem::take(&mut *memory.lock());
-            let (sample, now) = Survey::new(&broker, before, remote_high_watermarks).collect(groups);
+            let (sample, now) =
+                Survey::new(&broker, before, remote_high_watermarks, empty_ends).collect(groups);
             *memory.lock() = now;
             sample
         };
-        env.spawn_blocking(collect).await.ok()
+        let mut sample = env.spawn_blocking(collect).await.ok()?;
+        sample.transactional_ids = counts.iter().map(|(ids, _)| *ids as u64).sum();
+        sample.open_transactional_ids = counts.iter().map(|(_, open)| *open as u64).sum();
+        sample.transactions.blocking.truncate(MAX_NAMED_TRANSACTIONS);
+        services.transactions.add_ids(&mut sample.transactions.blocking).await;
+        Some(sample)
     }
+}
+
+/// The partitions for which these groups have offsets.
+fn partitions_of(image: &ClusterImage, groups: &[GroupMetrics]) -> BTreeSet<GroupId> {
+    let keys = groups.iter().flat_map(|group| &group.offsets).map(|committed| &committed.key);
+    keys.filter_map(|key| remote::group_of(image, &key.topic, key.partition)).collect()
 }
 
 /// One survey.
@@ -84,6 +108,7 @@ struct Survey<'a> {
     max_series: usize,
     /// High watermarks of partitions without a replica on this node.
     remote_high_watermarks: HashMap<GroupId, Option<i64>>,
+    empty_ends: EmptyEnds,
     before: Memory,
     now: Memory,
 }
@@ -93,6 +118,7 @@ impl<'a> Survey<'a> {
         broker: &'a Broker,
         mut before: Memory,
         remote_high_watermarks: HashMap<GroupId, Option<i64>>,
+        empty_ends: EmptyEnds,
     ) -> Self {
         let max_series = broker.config().metrics_max_series;
         let now_ms = broker.env().unix_ms();
@@ -104,12 +130,13 @@ impl<'a> Survey<'a> {
             (*group, growth)
         });
         let now = Memory { growth: grown.collect(), ..Memory::default() };
-        Self { broker, image: broker.image(), max_series, remote_high_watermarks, before, now }
+        Self { broker, image: broker.image(), max_series, remote_high_watermarks, empty_ends, before, now }
     }
 
     fn collect(mut self, groups: Vec<GroupMetrics>) -> (ClusterSample, Memory) {
         let mut sample = ClusterSample {
             is_controller: self.broker.leader_node(METADATA_GROUP) == Some(self.broker.node()),
+            transactions: open_transactions::led_here(self.broker),
             max_series: self.max_series,
             ..ClusterSample::default()
         };
@@ -199,15 +226,25 @@ impl<'a> Survey<'a> {
             Some(view) => Some(view.high_watermark()),
             None => self.remote_high_watermarks.get(&group).copied().flatten(),
         };
-        let lag = high_watermark.map(|high_watermark| u64::try_from(high_watermark - offset).unwrap_or(0));
+        let records_end = self.empty_ends.get(&group).map(|offsets| offsets.start).or(high_watermark);
+        let lag = records_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
+        let next = self.next_record(group, offset);
         let written_ms = match (lag, &view) {
             (None | Some(0), _) => None,
-            (Some(_), Some(view)) => self.written_ms(view, offset),
-            (Some(_), None) => self.now.growth.get(&group).and_then(|growth| growth.written_ms(offset)),
+            (Some(_), Some(view)) => self.written_ms(view, next),
+            (Some(_), None) => self.now.growth.get(&group).and_then(|growth| growth.written_ms(next)),
         };
         let age = |written_ms: i64| (self.broker.env().unix_ms() - written_ms).max(0) as f64 / 1000.0;
         let lag_seconds = if lag == Some(0) { Some(0.0) } else { written_ms.map(age) };
         Some(OffsetSample { topic: key.topic, partition: key.partition, offset, lag, lag_seconds })
+    }
+
+    /// Skips the markers that followed a committed offset when its group had no lag.
+    fn next_record(&mut self, group: GroupId, offset: i64) -> i64 {
+        let empty = self.empty_ends.get(&group).filter(|empty| empty.contains(&offset));
+        let next = empty.map(|empty| empty.end).or(self.before.next_records.get(&(group, offset)).copied());
+        self.now.next_records.extend(next.map(|next| ((group, offset), next)));
+        next.unwrap_or(offset)
     }
 
     /// When the first remaining record at or after `offset` was written.

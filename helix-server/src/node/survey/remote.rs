@@ -44,7 +44,7 @@ pub(super) async fn high_watermarks(
     found
 }
 
-fn group_of(image: &ClusterImage, topic: &str, partition: i32) -> Option<GroupId> {
+pub(super) fn group_of(image: &ClusterImage, topic: &str, partition: i32) -> Option<GroupId> {
     let topic = image.topic_named(topic)?;
     Some(topic.partitions.get(usize::try_from(partition).ok()?)?.group)
 }

@@ -15,6 +15,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::ops::compaction_report::CompactionReport;
+use crate::ops::transaction_report::BlockingTransaction;
 
 /// The name of a metric, its help, and the function that reads its value from a sample.
 type Metric<Sample, Value> = (&'static str, &'static str, fn(&Sample) -> Value);
@@ -38,8 +39,27 @@ pub struct ClusterSample {
     pub compacted: Vec<CompactedSample>,
     /// The time for which the most overdue of them has needed a pass.
     pub compaction_delay_seconds: u64,
+    /// Transactional ids whose coordinator is on this node.
+    pub transactional_ids: u64,
+    /// Those of them that have an open transaction.
+    pub open_transactional_ids: u64,
+    /// What is open in the partitions led here.
+    pub transactions: OpenTransactions,
     /// Most series of each metric with labels for topics or groups.
     pub max_series: usize,
+}
+
+/// The open transactions of the partitions that a node leads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OpenTransactions {
+    /// The age of the oldest.
+    pub oldest_ms: i64,
+    /// Offsets between the last stable offsets and the high watermarks.
+    pub held_back_records: u64,
+    /// Those that are older than `transaction.max.timeout.ms`, once for each of their partitions.
+    pub hanging: u64,
+    /// Those that have been open for long, the oldest first.
+    pub blocking: Vec<BlockingTransaction>,
 }
 
 /// What a node knows of a topic.
@@ -136,7 +156,7 @@ pub struct OffsetSample {
     pub partition: i32,
     /// The committed offset.
     pub offset: i64,
-    /// Records between it and the high watermark, if known.
+    /// Offsets from it up to the partition's last record, if known.
     pub lag: Option<u64>,
     /// The age of the first of these records, if known.
     pub lag_seconds: Option<f64>,
@@ -189,6 +209,7 @@ impl Collector for ClusterSample {
         self.partitions(&mut series)?;
         self.groups(&mut series)?;
         self.compaction(&mut series)?;
+        self.transactions(&mut series)?;
         let help = "Series that this node omits because of helix.metrics.max.series, by metric";
         let left_out = std::mem::take(&mut series.left_out);
         series.max_series = usize::MAX;
@@ -342,6 +363,52 @@ impl ClusterSample {
         )
     }
 
+    fn transactions(&self, series: &mut Series<'_, '_>) -> fmt::Result {
+        let OpenTransactions { oldest_ms, held_back_records, hanging, blocking } = &self.transactions;
+        let seconds = |ms: i64| ms.max(0).unsigned_abs() / 1000;
+        let gauges = [
+            (
+                "helix_transactional_ids",
+                "Transactional ids that this node coordinates",
+                self.transactional_ids,
+            ),
+            (
+                "helix_transactions_open",
+                "Open transactions that this node coordinates",
+                self.open_transactional_ids,
+            ),
+            (
+                "helix_transactions_oldest_seconds",
+                "Age of the oldest open transaction in the partitions led by this node; 0 if there is none",
+                seconds(*oldest_ms),
+            ),
+            (
+                "helix_transactions_held_back_records",
+                "Records behind the last stable offset in the partitions led by this node",
+                *held_back_records,
+            ),
+            (
+                "helix_transactions_hanging",
+                "Transactions open for longer than transaction.max.timeout.ms, once for each partition led by \
+                 this node",
+                *hanging,
+            ),
+        ];
+        for (name, help, value) in gauges {
+            series.gauge(name, help, value)?;
+        }
+        let named = blocking.iter().map(|one| {
+            let place = [("partition", one.partition.into()), ("start_offset", one.start_offset)];
+            let place = ([("topic", one.topic.as_str())], (place, [("producer_id", one.producer_id)]));
+            let id = ("transactional_id", one.transactional_id.as_deref().unwrap_or_default());
+            let labels = (place, [id, ("hanging", if one.is_hanging { "yes" } else { "no" })]);
+            (labels, gauge(seconds(one.age_ms)))
+        });
+        let help = "Age of a transaction that hangs, or has been open for 30 s, in a partition led by this node; \
+                    only the ten oldest";
+        series.family("helix_transaction_blocking_seconds", help, named)
+    }
+
     fn groups(&self, series: &mut Series<'_, '_>) -> fmt::Result {
         let members =
             self.groups.iter().map(|group| ([("consumergroup", group.id.as_str())], gauge(group.members)));
@@ -354,8 +421,8 @@ impl ClusterSample {
         let help = "Committed offset of a group, reported by its coordinator";
         series.family("kafka_consumergroup_current_offset", help, committed)?;
         let lags = offsets().filter_map(|(group, one)| Some((labels(group, one), gauge(one.lag?))));
-        let help =
-            "Records between a group's committed offset and the high watermark, reported by its coordinator";
+        let help = "Offsets from a group's committed offset up to the partition's last record, reported by its \
+                    coordinator";
         series.family("kafka_consumergroup_lag", help, lags)?;
         let seconds = offsets()
             .filter_map(|(group, one)| Some((labels(group, one), ConstGauge::new(one.lag_seconds?))));
@@ -438,6 +505,10 @@ pub(super) mod tests {
                     ..CompactionReport::default()
                 },
             }],
+            transactions: OpenTransactions {
+                blocking: vec![BlockingTransaction::default()],
+                ..OpenTransactions::default()
+            },
             max_series: 1,
             ..ClusterSample::default()
         }
@@ -498,7 +569,7 @@ pub(super) mod tests {
                 "helix_metrics_series_left_out{metric=\"kafka_consumergroup_lag\"} 17",
             ],
         );
-        assert!(text.lines().count() < 140, "{text}");
+        assert!(text.lines().count() < 160, "{text}");
         let none = self::text(ClusterSample { max_series: 0, ..sample(10) });
         assert!(!none.contains("topic-") && none.contains("current_offset\"} 10\n"), "{none}");
     }

@@ -18,8 +18,17 @@ const WHAT_TO_DO: &[(&str, &str)] = &[
         "The limit of `HelixConsumersLate` depends on your application. Missing if no record's age is known.",
     ),
     ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
-    ("kafka_consumergroup_lag", "The same, in records. It includes deleted records, as Kafka's tools do."),
+    ("kafka_consumergroup_lag", "The same, in records. See [Lag](#lag)."),
     ("kafka_consumergroup_lag_sum", "The same, for dashboards with many partitions."),
+    (
+        "helix_transaction_blocking_seconds",
+        "Names what holds up consumers. See [Transactions](#transactions).",
+    ),
+    ("helix_transactions_hanging", "Should be 0. `HelixTransactionHangs` names them."),
+    ("helix_transactions_oldest_seconds", "Consumers with `read_committed` are at least this late."),
+    ("helix_transactions_held_back_records", "They get these records when the transactions end."),
+    ("helix_transactions_timed_out_total", "If it rises, producers die or stall: the log names their ids."),
+    ("helix_transactional_ids", "Compare the sum with `helix.transactional.ids.max`."),
     ("helix_damaged_places", ""),
     ("helix_unclean_recoveries_total", ""),
     ("helix_disk_free_bytes", ""),
@@ -203,10 +212,19 @@ impl Alert {
     }
 }
 
+/// Writes `TOPIC` for `{{ $labels.topic }}`.
+fn without_templates(text: &str) -> String {
+    let parts = text.split("{{ $labels.").map(|part| match part.split_once(" }}") {
+        Some((label, rest)) => label.to_uppercase() + rest,
+        None => part.to_owned(),
+    });
+    parts.collect()
+}
+
 fn alerts() -> String {
     let rows = Alert::all().map(|alert| {
         let [severity, summary, description] =
-            ["severity: ", "summary: ", "description: "].map(|name| alert.field(name));
+            ["severity: ", "summary: ", "description: "].map(|name| without_templates(alert.field(name)));
         format!("| `{}` | {severity} | {summary} | {description} |\n", alert.name())
     });
     "| alert | severity | meaning | what to do |\n|--|--|--|--|\n".to_owned() + &rows.collect::<String>()

@@ -122,13 +122,15 @@ pub(crate) struct ReadRecords {
     pub(crate) errors: Vec<BatchError>,
 }
 
-/// Decodes whole batches, of which the last one may be cut off. Each may have `limit_bytes` without
-/// compression. A batch may begin before `from`.
+/// [`read_committed`] where nothing is aborted.
+#[cfg(test)]
 pub(crate) fn read_records(batches: Bytes, from: i64, limit_bytes: u64) -> ReadRecords {
     read_committed(batches, from, limit_bytes, Vec::new())
 }
 
-/// The same without the records of aborted transactions, each given by its first offset and its producer id.
+/// Decodes whole batches, of which the last one may be cut off. Each may have `limit_bytes` without
+/// compression. A batch may begin before `from`. Leaves out the records of aborted transactions, each given by
+/// its first offset and its producer id.
 pub(crate) fn read_committed(
     mut batches: Bytes,
     from: i64,

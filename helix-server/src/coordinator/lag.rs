@@ -1,0 +1,83 @@
+//! Finds the offsets at the end of partitions that hold only markers and aborted records. They are no lag.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::GroupId;
+use tokio::time::{Instant, timeout};
+
+use super::node_call::NodeCall;
+use crate::broker::{Broker, fetch};
+use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::ids::NodeId;
+use crate::partition::batch::BatchHeader;
+use crate::partition::last_record::{Batches, Search};
+use crate::partition::view::PartitionView;
+
+/// A node begins no search after this time. It keeps what it has found, so the next call gets further.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+
+/// By partition, the offsets from its last record to its high watermark.
+pub(crate) type EmptyEnds = HashMap<GroupId, Range<i64>>;
+
+/// Asks this node's replicas, or else the leaders. Partitions are missing if they end with a record, have an
+/// open transaction, or give no answer in time.
+pub(crate) async fn empty_ends(broker: &Broker, groups: BTreeSet<GroupId>) -> EmptyEnds {
+    if !broker.has_transactions() || broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
+        return EmptyEnds::new();
+    }
+    let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    for group in groups {
+        if let Some(node) = broker.partition(group).map(|_| broker.node()).or(broker.live_leader(group)) {
+            by_node.entry(node).or_default().push(group);
+        }
+    }
+    let ask = async |(node, groups): (NodeId, Vec<GroupId>)| match node == broker.node() {
+        true => Some(empty_ends_here(broker, &groups).await),
+        false => timeout(2 * SEARCH_TIME, NodeCall::EmptyEnds(groups).send(broker, node)).await.ok()?,
+    };
+    join_all(by_node.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
+}
+
+/// The same of the replicas on this node.
+pub(crate) async fn empty_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<(GroupId, Range<i64>)> {
+    let (mut found, until) = (Vec::new(), Instant::now() + SEARCH_TIME);
+    for view in groups.iter().filter_map(|group| broker.partition(*group)) {
+        if Instant::now() > until {
+            break;
+        }
+        let offsets = empty_end(broker, &view).await;
+        found.extend(offsets.filter(|offsets| !offsets.is_empty()).map(|offsets| (view.group, offsets)));
+        tokio::task::consume_budget().await;
+    }
+    found
+}
+
+/// Reads only what the partition has got since the last search.
+async fn empty_end(broker: &Broker, view: &Arc<PartitionView>) -> Option<Range<i64>> {
+    let end = view.high_watermark();
+    if view.last_stable() < end {
+        return None;
+    }
+    let log_start = view.log_start();
+    let known = Some(view.empty_end().clone()).filter(|known| (log_start..=end).contains(&known.end));
+    let known = known.unwrap_or(log_start..log_start);
+    let mut search = Search::new(known.end..end);
+    while let Some((offset, max_bytes)) = search.wanted() {
+        let slice = fetch::read(broker, view, offset, max_bytes, !search.is_probing()).await.ok()?;
+        let Some(last) = slice.headers().last() else { break };
+        let records = slice.headers().filter(|header| header.base_offset < end && has_records(view, header));
+        let record_end = records.last().map(|header| header.next_offset());
+        search.take(Batches { record_end, next_offset: last.next_offset(), bytes: slice.bytes });
+    }
+    let start = Some(search.records_end()).filter(|start| *start > known.end).unwrap_or(known.start);
+    *view.empty_end() = start..end;
+    Some(start..end)
+}
+
+fn has_records(view: &PartitionView, header: &BatchHeader) -> bool {
+    !header.is_control() && header.record_count > 0 && view.transactions().is_aborted(header) != Some(true)
+}
