@@ -4,6 +4,7 @@ import argparse
 import json
 import random
 import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
 
+from confluent_kafka import Producer
 from PIL import Image
 from playwright.sync_api import Browser, Locator, Page, Playwright, expect, sync_playwright
 
@@ -24,6 +26,7 @@ DEADLINE_S = 60
 COLOURS = 48
 NODES = 3
 GRAPHS_S = 90
+TRANSACTIONAL_ID = "till <b>7; exit 1"
 
 
 class Cluster:
@@ -38,6 +41,9 @@ class Cluster:
 
     def url(self, node: int) -> str:
         return f"http://127.0.0.1:{self.http[node - 1]}"
+
+    def bootstrap(self) -> str:
+        return f"127.0.0.1:{self.kafka[0]}"
 
     def start(self, node: int) -> None:
         peers = ",".join(f"{other}@127.0.0.1:{port}" for other, port in enumerate(self.peers, 1))
@@ -199,6 +205,46 @@ class Tour:
         self.page.get_by_role("link", name="shop").click()
         expect(self.page.locator("#offsets tbody tr")).to_have_count(3)
 
+    def begin_transactions(self) -> None:
+        """Commits one, aborts one, and leaves one open. That needs time to raise an alarm."""
+        self.cluster.ask(1, "create-topic", {"topic": "payments", "partitions": 1})
+        settings = {"transactional.id": TRANSACTIONAL_ID, "transaction.timeout.ms": "600000"}
+        producer = Producer(settings | {"bootstrap.servers": self.cluster.bootstrap(), "log_level": "0"})
+        producer.init_transactions(DEADLINE_S)
+        ends = {"paid": producer.commit_transaction, "cancelled": producer.abort_transaction, "pending": None}
+        for value, end in ends.items():
+            producer.begin_transaction()
+            producer.produce("payments", value.encode())
+            producer.flush(DEADLINE_S)
+            if end:
+                end(DEADLINE_S)
+        self.cluster.ask(1, "reset-offsets", {"group": "bank", "topic": "payments", "to": {"offset": 1}})
+
+    def see_uncommitted(self) -> None:
+        self.go("#/topics/payments/messages")
+        values = self.page.locator("#messages summary")
+        expect(values).to_have_text(["paid"])
+        expect(self.page.get_by_text("an open transaction holds back 1 more offset")).to_be_visible()
+        self.page.get_by_label("Include aborted and open transactions").check()
+        expect(values).to_have_text(["paid", "cancelled", "pending"])
+        expect(self.page).to_have_url(re.compile(r"messages\?uncommitted=true$"))
+        self.page.reload()
+        expect(values).to_have_text(["paid", "cancelled", "pending"])
+
+    def abort_transaction(self) -> None:
+        """Each page names it, and its command works in a shell."""
+        title = re.compile(f"Transaction '{TRANSACTIONAL_ID}' of producer \\d+ holds up consumers of payments-0")
+        for place, heading in [("", "Cluster"), ("#/topics/payments", "payments"), ("#/groups/bank", "bank")]:
+            self.go(place)
+            expect(self.page.get_by_role("heading", name=heading, exact=True)).to_be_visible()
+            expect(self.alarms()).to_contain_text(title)
+        command = self.alarms().locator("pre").inner_text().removeprefix("helix-server")
+        line = f"{shlex.quote(self.cluster.server)}{command} --bootstrap {self.cluster.bootstrap()}"
+        subprocess.run(["bash", "-c", line], check=True, stdout=subprocess.DEVNULL)
+        expect(self.alarms()).to_be_empty()
+        # Only aborted records and markers follow the group's offset.
+        expect(self.page.locator("#offsets tbody td")).to_have_text(["0", "1", "6", "0"])
+
     def lose_a_node(self) -> None:
         self.page.get_by_role("link", name="Cluster").click()
         self.see_no_trouble()
@@ -212,10 +258,13 @@ class Tour:
 
     def take(self) -> None:
         self.create_topic()
+        self.begin_transactions()
         self.write()
         self.find_message()
         self.follow_messages()
         self.see_lag()
+        self.see_uncommitted()
+        self.abort_transaction()
         self.lose_a_node()
 
 

@@ -1,8 +1,11 @@
 //! A cluster: its nodes, and which of them answers a request.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
@@ -15,6 +18,26 @@ use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::settings::Settings;
 use crate::config::HostPort;
+use crate::ops::transaction_report::shell_word;
+
+/// How long [`Cluster::each`] waits for a node.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What has a coordinator.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Key<'a> {
+    Group(&'a str),
+    Transaction(&'a str),
+}
+
+impl fmt::Display for Key<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Group(group) => write!(f, "group {group}"),
+            Self::Transaction(id) => write!(f, "transaction {}", shell_word(id)),
+        }
+    }
+}
 
 /// Connections to a cluster, and its nodes as of the last metadata.
 pub(crate) struct Cluster {
@@ -24,6 +47,8 @@ pub(crate) struct Cluster {
     /// A connection to one of the addresses that the user gave.
     first: Option<Connection>,
     open: HashMap<i32, Connection>,
+    /// Nodes that have let [`Self::each`] wait in vain.
+    silent: BTreeSet<i32>,
 }
 
 /// Converts a text for a request.
@@ -40,7 +65,8 @@ impl Cluster {
     /// Connects to the first address that answers, and asks for the nodes.
     pub(crate) async fn connect(settings: Settings) -> Result<Self, ClientError> {
         let (nodes, controller) = (BTreeMap::new(), -1);
-        let mut cluster = Self { settings, nodes, controller, first: None, open: HashMap::new() };
+        let mut cluster =
+            Self { settings, nodes, controller, first: None, open: HashMap::new(), silent: BTreeSet::new() };
         cluster.metadata(Some(&[])).await?;
         Ok(cluster)
     }
@@ -96,11 +122,51 @@ impl Cluster {
         Ok(response)
     }
 
+    /// Sends these nodes a request each, all at once. It waits only briefly, and only once, for a silent node.
+    pub(super) async fn each<R: Request>(
+        &mut self,
+        requests: Vec<(i32, R)>,
+        versions: RangeInclusive<i16>,
+    ) -> Vec<(i32, Result<R::Response, ClientError>)> {
+        let open: Vec<_> = requests.iter().map(|(node, _)| self.open.remove(node)).collect();
+        let ask = async |((node, request), open): (&(i32, R), Option<Connection>)| {
+            let call = async {
+                let mut connection = match open {
+                    Some(connection) => connection,
+                    None => self.connect_to(*node).await?,
+                };
+                connection.call(request, versions.clone()).await.map(|response| (connection, response))
+            };
+            match self.silent.contains(node) {
+                true => (*node, None),
+                false => (*node, tokio::time::timeout(BRIEF_TIMEOUT, call).await.ok()),
+            }
+        };
+        let outcomes = join_all(requests.iter().zip(open).map(ask)).await;
+        let responses = outcomes.into_iter().map(|(node, outcome)| {
+            let outcome = outcome.unwrap_or_else(|| {
+                self.silent.insert(node);
+                let message = format!("node {node} has not responded in {} seconds", BRIEF_TIMEOUT.as_secs());
+                Err(ClientError::Refused { error: ResponseError::RequestTimedOut, message })
+            });
+            let response = outcome.map(|(connection, response)| {
+                self.give_back(node, connection);
+                response
+            });
+            (node, response)
+        });
+        responses.collect()
+    }
+
     /// The connection to a node, which the caller gives back with [`Self::give_back`] unless it fails.
     pub(super) async fn take(&mut self, node: i32) -> Result<Connection, ClientError> {
-        if let Some(connection) = self.open.remove(&node) {
-            return Ok(connection);
+        match self.open.remove(&node) {
+            Some(connection) => Ok(connection),
+            None => self.connect_to(node).await,
         }
+    }
+
+    async fn connect_to(&self, node: i32) -> Result<Connection, ClientError> {
         let address = self.nodes.get(&node).ok_or_else(|| ClientError::Refused {
             error: ResponseError::LeaderNotAvailable,
             message: format!("node {node} is not available"),
@@ -179,14 +245,18 @@ impl Cluster {
         Ok(response)
     }
 
-    /// The node that coordinates a group.
-    pub(crate) async fn coordinator(&mut self, group: &str) -> Result<i32, ClientError> {
-        let request = FindCoordinatorRequest::default().with_key(text(group));
+    /// The node that coordinates a key.
+    async fn coordinator(&mut self, key: Key<'_>) -> Result<i32, ClientError> {
+        let (name, key_type, oldest_version) = match key {
+            Key::Group(group) => (group, 0, 0),
+            Key::Transaction(id) => (id, 1, 1),
+        };
+        let request = FindCoordinatorRequest::default().with_key(text(name)).with_key_type(key_type);
         let mut retry = Retry::new();
         loop {
-            let response = self.any(&request, 0..=3).await?;
-            let what = format!("group {group}");
-            let Err(error) = check(&what, response.error_code, response.error_message.as_ref()) else {
+            let response = self.any(&request, oldest_version..=3).await?;
+            let Err(error) = check(&key.to_string(), response.error_code, response.error_message.as_ref())
+            else {
                 let port = u16::try_from(response.port).unwrap_or_default();
                 self.nodes.insert(response.node_id.0, HostPort::new(response.host.as_str(), port));
                 return Ok(response.node_id.0);
@@ -204,17 +274,31 @@ impl Cluster {
         versions: RangeInclusive<i16>,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
+        Ok(self.coordinated(Key::Group(group), request, versions, code).await?.1)
+    }
+
+    /// The same for any key, with the node that has responded.
+    pub(super) async fn coordinated<R: Request>(
+        &mut self,
+        key: Key<'_>,
+        request: &R,
+        versions: RangeInclusive<i16>,
+        code: impl Fn(&R::Response) -> i16,
+    ) -> Result<(i32, R::Response), ClientError> {
+        let is_temporary = |error: &ClientError| {
+            error.is_retriable() || error.kafka_error() == Some(ResponseError::ConcurrentTransactions)
+        };
         let mut retry = Retry::new();
         loop {
-            let node = self.coordinator(group).await?;
+            let node = self.coordinator(key).await?;
             let error = match self.node(node, request, versions.clone()).await {
-                Ok(response) => match check(&format!("group {group}"), code(&response), None) {
-                    Err(error) if error.is_retriable() => error,
-                    _ => return Ok(response),
+                Ok(response) => match check(&key.to_string(), code(&response), None) {
+                    Err(error) if is_temporary(&error) => error,
+                    _ => return Ok((node, response)),
                 },
                 Err(error) => error,
             };
-            let is_retriable = error.is_retriable();
+            let is_retriable = is_temporary(&error);
             retry.after(error, is_retriable).await?;
         }
     }

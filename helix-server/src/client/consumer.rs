@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::cluster::{Cluster, topic_name};
@@ -13,13 +14,13 @@ use super::offsets::{Isolation, Offsets};
 use super::retry::Retry;
 use super::topics::TopicPartition;
 use crate::partition::batch::MAX_DECOMPRESSED_BYTES;
-use crate::partition::batch::codec::{Record, read_committed};
+use crate::partition::batch::codec::{ReadRecords, Record, read_committed};
 
 /// How long brokers wait for new records.
 const MAX_WAIT_MS: i32 = 250;
 /// The most bytes of a response, unless a single batch is larger.
 const MAX_BYTES: i32 = 16 << 20;
-const MAX_PARTITION_BYTES: i32 = 1 << 20;
+const MAX_PARTITION_BYTES: usize = 1 << 20;
 
 /// Reads from these positions on.
 pub(crate) struct Consumer {
@@ -101,23 +102,10 @@ impl Consumer {
     }
 
     fn request(&self, partitions: &[TopicPartition]) -> FetchRequest {
-        let mut by_topic: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
-        for partition in partitions {
-            let wanted = FetchPartition::default()
-                .with_partition(partition.1)
-                .with_fetch_offset(self.positions.get(partition).copied().unwrap_or_default())
-                .with_partition_max_bytes(MAX_PARTITION_BYTES);
-            by_topic.entry(&partition.0).or_default().push(wanted);
-        }
-        let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions)
-        });
-        FetchRequest::default()
-            .with_max_wait_ms(MAX_WAIT_MS)
-            .with_min_bytes(1)
-            .with_isolation_level(self.isolation as i8)
-            .with_max_bytes(MAX_BYTES)
-            .with_topics(topics.collect())
+        let position = |partition| self.positions.get(partition).copied().unwrap_or_default();
+        let reads =
+            partitions.iter().map(|partition| (partition, (position(partition), MAX_PARTITION_BYTES)));
+        fetch_request(reads, self.isolation).with_max_wait_ms(MAX_WAIT_MS).with_min_bytes(1)
     }
 
     fn take_records(
@@ -139,10 +127,7 @@ impl Consumer {
                     result = Err(error);
                     continue;
                 }
-                let batches = partition.records.unwrap_or_default();
-                let aborted = partition.aborted_transactions.iter().flatten();
-                let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
-                let read = read_committed(batches, *position, MAX_DECOMPRESSED_BYTES, aborted);
+                let read = records_of(partition, *position);
                 if let Some(error) = read.errors.first() {
                     return Err(ClientError::Usage(format!("{what} at offset {position}: {error}")));
                 }
@@ -154,6 +139,35 @@ impl Consumer {
         }
         result
     }
+}
+
+/// A request that does not wait, with an offset and the most bytes for each partition.
+pub(super) fn fetch_request<'a>(
+    reads: impl Iterator<Item = (&'a TopicPartition, (i64, usize))>,
+    isolation: Isolation,
+) -> FetchRequest {
+    let mut by_topic: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
+    for ((topic, number), (offset, max_bytes)) in reads {
+        let wanted = FetchPartition::default()
+            .with_partition(*number)
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(i32::try_from(max_bytes).unwrap_or(MAX_BYTES));
+        by_topic.entry(topic).or_default().push(wanted);
+    }
+    let topics = by_topic.into_iter().map(|(topic, partitions)| {
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions)
+    });
+    FetchRequest::default()
+        .with_isolation_level(isolation as i8)
+        .with_max_bytes(MAX_BYTES)
+        .with_topics(topics.collect())
+}
+
+/// The records of a response from an offset on, without those that it lists as aborted.
+pub(super) fn records_of(data: PartitionData, from: i64) -> ReadRecords {
+    let aborted = data.aborted_transactions.iter().flatten();
+    let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
+    read_committed(data.records.unwrap_or_default(), from, MAX_DECOMPRESSED_BYTES, aborted)
 }
 
 fn out_of_range(what: &str, offset: i64) -> ClientError {

@@ -45,6 +45,14 @@ impl ClientError {
         Self::Refused { error, message: format!("{what}: {reason}") }
     }
 
+    /// Kafka's error, if the cluster has refused.
+    pub(crate) const fn kafka_error(&self) -> Option<ResponseError> {
+        match self {
+            Self::Refused { error, .. } => Some(*error),
+            _ => None,
+        }
+    }
+
     /// Whether the same request can succeed soon, and has certainly had no effect yet.
     pub(crate) fn is_retriable(&self) -> bool {
         use ResponseError::{
@@ -99,6 +107,15 @@ fn reason(error: ResponseError) -> String {
         ResponseError::TopicAuthorizationFailed => "you lack the right to do this with the topic",
         ResponseError::GroupAuthorizationFailed => "you lack the right to do this with the group",
         ResponseError::ClusterAuthorizationFailed => "you lack the right to do this with the cluster",
+        ResponseError::TransactionalIdAuthorizationFailed => {
+            "you lack the right to do this with the transactional id"
+        }
+        ResponseError::CoordinatorNotAvailable => {
+            "its coordinator is not available: start the nodes that are down"
+        }
+        ResponseError::ConcurrentTransactions => {
+            "it is ending, but a partition lacks its marker: start the nodes that are down"
+        }
         ResponseError::UnknownTopicOrPartition => "there is no such topic or partition",
         ResponseError::TopicAlreadyExists => "the topic exists already",
         ResponseError::InvalidReplicationFactor => "there are not as many nodes as replicas",

@@ -20,6 +20,7 @@ mod record_format;
 mod table;
 mod time;
 mod topics;
+mod transactions;
 mod users;
 pub mod workload;
 
@@ -39,6 +40,8 @@ pub enum ClusterCommand {
     Consume(consume::ConsumeArgs),
     /// List, describe, move and delete consumer groups
     Groups(groups::GroupsArgs),
+    /// List, describe and abort transactions
+    Transactions(transactions::TransactionsArgs),
     /// Show, set and unset the configurations of topics and brokers
     Configs(configs::ConfigsArgs),
     /// Show nodes, features, and partitions that lack replicas
@@ -84,6 +87,7 @@ impl ClusterCommand {
             Self::Produce(args) => args.run().await,
             Self::Consume(args) => args.run().await,
             Self::Groups(args) => args.run().await,
+            Self::Transactions(args) => args.run().await,
             Self::Configs(args) => args.run().await,
             Self::Cluster(args) => args.run().await,
             Self::Users(args) => args.run().await,

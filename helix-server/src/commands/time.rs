@@ -42,7 +42,7 @@ pub(super) fn parse(text: &str, now_ms: i64) -> Option<i64> {
 }
 
 /// Reads `90m` and the like, in milliseconds.
-fn parse_duration(text: &str) -> Option<i64> {
+pub(super) fn parse_duration(text: &str) -> Option<i64> {
     let unit = text.chars().next_back()?;
     let seconds = match unit {
         's' => 1,

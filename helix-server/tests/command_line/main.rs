@@ -11,3 +11,4 @@ mod program;
 mod records;
 mod terminal;
 mod topics;
+mod transactions;

@@ -76,7 +76,8 @@ impl Described {
         partitions.dedup();
         let existing = existing(topics, partitions.clone());
         let next = cluster.offsets_at(&existing, LATEST).await?;
-        let offsets = offsets(&partitions, &committed, &next, &state);
+        let records_ends = cluster.records_ends(&committed, &next).await?;
+        let offsets = offsets(&partitions, [&committed, &next, &records_ends], &state);
         Ok(Self { name: group.to_owned(), state, offsets })
     }
 
@@ -107,11 +108,15 @@ fn existing(topics: &[Topic], mut partitions: Vec<TopicPartition>) -> Vec<TopicP
     partitions
 }
 
-fn offsets(partitions: &[TopicPartition], committed: &Offsets, next: &Offsets, state: &GroupState) -> Table {
+fn offsets(
+    partitions: &[TopicPartition],
+    [committed, next, records_ends]: [&Offsets; 3],
+    state: &GroupState,
+) -> Table {
     let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host", "member"]);
     for key in partitions {
         let (committed, next) = (committed.get(key).copied(), next.get(key).copied());
-        let lag = committed.zip(next).map(|(committed, next)| (next - committed).max(0));
+        let lag = committed.zip(records_ends.get(key)).map(|(committed, end)| (end - committed).max(0));
         let member = state.readers.get(key).and_then(|at| state.members.get(*at));
         table.row([
             key.0.clone().into(),

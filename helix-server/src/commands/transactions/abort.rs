@@ -1,0 +1,130 @@
+//! `transactions abort`.
+
+use clap::{ArgGroup, Args};
+use kafka_protocol::ResponseError;
+
+use crate::client::cluster::Cluster;
+use crate::client::open_transactions::Open;
+use crate::client::topics::TopicPartition;
+use crate::client::transactions::OPEN_STATES;
+use crate::commands::failure::Failure;
+use crate::commands::output::{Change, Output};
+use crate::ops::transaction_report::{abort_by_id, shell_word};
+
+#[derive(Debug, PartialEq, Eq, Args)]
+#[command(group = ArgGroup::new("transaction").args(["id", "topic"]).required(true))]
+pub(super) struct AbortArgs {
+    /// The transactional id. Its producer is fenced, and must be started again
+    #[arg(conflicts_with_all = ["partition", "start_offset", "force"])]
+    id: Option<String>,
+    /// The topic in which a transaction hangs, as `transactions list` shows it
+    #[arg(long, requires_all = ["partition", "start_offset"])]
+    topic: Option<String>,
+    /// Its partition
+    #[arg(long, short, value_name = "N")]
+    partition: Option<i32>,
+    /// The offset of its first record
+    #[arg(long, value_name = "N")]
+    start_offset: Option<i64>,
+    /// Go on although coordinators are missing. If one has committed the transaction, other partitions keep
+    /// their part of it
+    #[arg(long)]
+    force: bool,
+}
+
+impl AbortArgs {
+    pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        let change = match (&self.id, self.topic.clone().zip(self.partition).zip(self.start_offset)) {
+            (Some(id), _) => by_id(cluster, id, output.is_json()).await?,
+            (None, Some((partition, start_offset))) => {
+                self.in_partition(cluster, &partition, start_offset).await?
+            }
+            (None, None) => {
+                return Err(Failure::new("give an id, or --topic, --partition and --start-offset"));
+            }
+        };
+        Ok(output.changes(&[change])?)
+    }
+
+    async fn in_partition(
+        &self,
+        cluster: &mut Cluster,
+        partition: &TopicPartition,
+        start_offset: i64,
+    ) -> Result<Change, Failure> {
+        let name = format!("partition {} of {}", partition.1, partition.0);
+        cluster.partitions(&partition.0, &[partition.1]).await?;
+        let all = open_in(cluster, partition).await?;
+        let Some(open) = all.iter().find(|open| open.start_offset == start_offset) else {
+            let offsets: Vec<String> = all.iter().map(|open| open.start_offset.to_string()).collect();
+            let others = match offsets.is_empty() {
+                true => "none is open there".to_owned(),
+                false => format!("open ones start at {}", offsets.join(", ")),
+            };
+            return Err(Failure::new(format!(
+                "no transaction starts at offset {start_offset} of {name}; {others}"
+            )));
+        };
+        self.check_coordinators(cluster, open).await?;
+        cluster.write_abort_marker(open).await.map_err(|error| match error.kafka_error() {
+            Some(ResponseError::InvalidTxnState) => Failure::new(format!(
+                "{name}: the transaction has just ended, or is younger than transaction.max.timeout.ms, so a \
+                 coordinator may still end it. Find producer {} with `helix-server transactions list`, and \
+                 abort it by its id. If it has none, try again after that time",
+                open.producer_id
+            )),
+            _ => error.into(),
+        })?;
+        if open_in(cluster, partition).await?.iter().any(|still| still.is(open)) {
+            return Err(Failure::new(format!("{name}: the transaction is still open; try again")));
+        }
+        Ok(Change { name, text: format!("transaction of producer {} aborted", open.producer_id) })
+    }
+
+    /// A marker in one partition would tear a transaction apart that its coordinator still commits.
+    async fn check_coordinators(&self, cluster: &mut Cluster, open: &Open) -> Result<(), Failure> {
+        let topics = cluster.all_topics().await?;
+        let (known, errors) = cluster.transactions(&OPEN_STATES, &topics).await;
+        if let Some(owner) = known.iter().find(|one| one.will_end(open.producer_id, &open.partition)) {
+            return Err(Failure::new(format!(
+                "the transaction does not hang: its coordinator has it as {}. To abort it in all partitions: {}",
+                owner.state,
+                abort_by_id(&owner.id)
+            )));
+        }
+        match errors.first().filter(|_| !self.force) {
+            None => Ok(()),
+            Some(error) => Err(Failure::new(format!(
+                "a missing coordinator may still commit the transaction ({error}). Start the nodes that are \
+                 down; if they are lost, add --force"
+            ))),
+        }
+    }
+}
+
+async fn open_in(cluster: &mut Cluster, (topic, number): &TopicPartition) -> Result<Vec<Open>, Failure> {
+    let topics = cluster.topics(std::slice::from_ref(topic)).await?;
+    let search = cluster.open_transactions(&topics, |_, other| other == *number).await;
+    Failure::of_all(&search.errors).map(|()| search.open)
+}
+
+async fn by_id(cluster: &mut Cluster, id: &str, is_json: bool) -> Result<Change, Failure> {
+    let (found, shown) = (cluster.transaction(id).await?, shell_word(id));
+    // Fencing would only stop a producer that does no harm.
+    if !found.is_open() {
+        return Err(Failure::new(format!(
+            "{shown} has no open transaction (it is {}). `helix-server transactions list` shows hanging ones",
+            found.state
+        )));
+    }
+    if found.state == "PrepareCommit" {
+        return Err(Failure::new(format!(
+            "the transaction of {shown} is committed, and can't be aborted. It ends once all its partitions \
+             have a leader"
+        )));
+    }
+    cluster.fence(id).await?;
+    // The protocol does not tell whether the producer has committed in the last moment.
+    let text = "producer fenced; what it had not committed is aborted".to_owned();
+    Ok(Change { name: if is_json { found.id } else { shown }, text })
+}

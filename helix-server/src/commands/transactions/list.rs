@@ -1,0 +1,166 @@
+//! `transactions list`.
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use kafka_protocol::ResponseError;
+use serde_json::{Value, json};
+
+use crate::client::cluster::Cluster;
+use crate::client::error::ClientError;
+use crate::client::open_transactions::{Open, Search};
+use crate::client::topics::Topic;
+use crate::client::transactions::{OPEN_STATES, Transaction};
+use crate::commands::failure::Failure;
+use crate::commands::output::Output;
+use crate::commands::table::Table;
+use crate::commands::time::{now_ms, parse_duration};
+use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::ops::transaction_report::{abort_in_partition, shell_word};
+
+/// The state of a transaction that is open in a partition, but not at its coordinator.
+const HANGING: &str = "Hanging";
+/// The same while coordinators are missing, of which one may have it.
+const UNKNOWN: &str = "Unknown";
+const STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "PrepareEpochFence",
+    "CompleteCommit",
+    "CompleteAbort",
+    HANGING,
+];
+const COLUMNS: &[&str] =
+    &["transactional_id", "state", "coordinator", "producer_id", "age_seconds", "open_in"];
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct ListArgs {
+    /// Only these states. A hanging transaction is open in a partition, and its coordinator does not know it
+    #[arg(long, value_name = "STATE,...", value_delimiter = ',', ignore_case = true)]
+    #[arg(value_parser = PossibleValuesParser::new(STATES))]
+    state: Vec<String>,
+    /// Only transactions that have been open for this long, such as 30s, 5m or 2h
+    #[arg(long = "older-than", value_name = "TIME", value_parser = duration_ms)]
+    older_than_ms: Option<i64>,
+}
+
+fn duration_ms(text: &str) -> Result<i64, &'static str> {
+    parse_duration(text).ok_or("write a number and s, m, h or d, such as 5m")
+}
+
+impl ListArgs {
+    pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        let topics = cluster.all_topics().await?;
+        // Partitions come first: a coordinator knows a transaction from before its first record.
+        let is_searched = |topic: &str, _| self.wants(HANGING) && topic != TRANSACTIONS_TOPIC;
+        let mut search = cluster.open_transactions(&topics, is_searched).await;
+        let (known, errors) = cluster.transactions(&self.states_to_ask(), &topics).await;
+        keep_hanging(cluster, &topics, &known, &mut search).await;
+
+        let (mut table, now_ms) = (Table::new(COLUMNS), now_ms());
+        let name = |one: &Transaction| if output.is_json() { one.id.clone() } else { shell_word(&one.id) };
+        let mut add =
+            |of: Option<&Transaction>, state: &str, producer_id: i64, age_ms: Option<i64>, place| {
+                let (id, coordinator) = (of.map(name), of.map(|one| one.coordinator));
+                let age_seconds = age_ms.map(|age_ms| age_ms / 1000);
+                table.row([
+                    id.into(),
+                    state.into(),
+                    coordinator.into(),
+                    producer_id.into(),
+                    age_seconds.into(),
+                    place,
+                ]);
+            };
+        for one in known.iter().filter(|one| self.selects(one, now_ms)) {
+            add(Some(one), &one.state, one.producer_id, one.age_ms(now_ms), Value::Null);
+        }
+        let age_ms = |open: &Open| open.last_written_ms.map(|time_ms| now_ms.saturating_sub(time_ms).max(0));
+        search.open.retain(|open| self.is_old_enough(age_ms(open)));
+        for open in &search.open {
+            let of = known.iter().find(|one| one.producer_id == open.producer_id);
+            let state = if errors.is_empty() { HANGING } else { UNKNOWN };
+            add(of, state, open.producer_id, age_ms(open), place(open, output.is_json()));
+        }
+        if !output.is_json() {
+            table.drop_last_column_if_empty();
+        }
+        output.table(&table)?;
+        if errors.is_empty() {
+            search.open.iter().for_each(advise);
+        }
+        fail_if_partial(errors.into_iter().chain(search.errors))
+    }
+
+    fn wants(&self, state: &str) -> bool {
+        self.state.is_empty() || self.state.iter().any(|wanted| wanted.eq_ignore_ascii_case(state))
+    }
+
+    /// None stands for all. The search for hanging transactions needs the open ones.
+    fn states_to_ask(&self) -> Vec<&'static str> {
+        if self.state.is_empty() && self.older_than_ms.is_none() {
+            return Vec::new();
+        }
+        let is_shown = |state: &str| state != HANGING && self.older_than_ms.is_none() && self.wants(state);
+        STATES.into_iter().filter(|state| OPEN_STATES.contains(state) || is_shown(state)).collect()
+    }
+
+    fn selects(&self, one: &Transaction, now_ms: i64) -> bool {
+        let may_be_old = one.is_open() && self.is_old_enough(one.age_ms(now_ms));
+        self.wants(&one.state) && (self.older_than_ms.is_none() || may_be_old)
+    }
+
+    /// An unknown age may be any.
+    fn is_old_enough(&self, age_ms: Option<i64>) -> bool {
+        age_ms.zip(self.older_than_ms).is_none_or(|(age_ms, least_ms)| age_ms >= least_ms)
+    }
+}
+
+/// Keeps what no coordinator will end. It may just have ended, so its leader is asked again.
+async fn keep_hanging(cluster: &mut Cluster, topics: &[Topic], known: &[Transaction], search: &mut Search) {
+    let mut ending: Vec<&Transaction> = known.iter().filter(|one| one.is_open()).collect();
+    ending.sort_by_key(|one| one.producer_id);
+    search.open.retain(|open| {
+        let at = ending.binary_search_by_key(&open.producer_id, |one| one.producer_id);
+        !at.is_ok_and(|at| ending[at].will_end(open.producer_id, &open.partition))
+    });
+    let is_suspect = |topic: &str, number| {
+        search.open.iter().any(|open| open.partition.1 == number && open.partition.0 == topic)
+    };
+    let again = cluster.open_transactions(topics, is_suspect).await;
+    search.open.retain(|open| again.open.iter().any(|still| still.is(open)));
+    search.errors.extend(again.errors);
+}
+
+fn place(open: &Open, is_json: bool) -> Value {
+    let ((topic, partition), start_offset) = (&open.partition, open.start_offset);
+    match is_json {
+        true => json!({ "topic": topic, "partition": partition, "start_offset": start_offset }),
+        false => format!("{topic}-{partition} from offset {start_offset}").into(),
+    }
+}
+
+fn advise(open: &Open) {
+    let command = abort_in_partition(&open.partition.0, open.partition.1, open.start_offset);
+    eprintln!("to end the hanging transaction of producer {}: {command}", open.producer_id);
+}
+
+/// What the user may not see is no failure, as in every list.
+fn fail_if_partial(errors: impl Iterator<Item = ClientError>) -> Result<(), Failure> {
+    let (denied, errors): (Vec<_>, Vec<_>) =
+        errors.partition(|error| error.kafka_error() == Some(ResponseError::TopicAuthorizationFailed));
+    if !denied.is_empty() {
+        eprintln!("topics that you may not read were not searched for hanging transactions");
+    }
+    let mut reasons: Vec<String> = errors.iter().map(|error| format!("\n  {error}")).collect();
+    reasons.sort_unstable();
+    reasons.dedup();
+    match reasons.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(format!(
+            "the list is partial; start the nodes that are down, or try again:{}",
+            reasons.concat()
+        ))),
+    }
+}

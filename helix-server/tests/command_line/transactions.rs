@@ -1,0 +1,351 @@
+//! Transactions and lag: the commands, and that metrics and the console say the same.
+
+use std::path::Path;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
+use helix_server::security::users;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::{ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use crate::program::{Cluster, Ran};
+use crate::support::node::{Node, call, free_address, until};
+use crate::support::writer::{ALL_HANG, FEW_COORDINATORS, Writer, coordinator, leave_open};
+
+const TOPIC: &str = "orders";
+const LONG_MS: i32 = 600_000;
+const SETTINGS: [&str; 3] = [FEW_COORDINATORS, "offsets.topic.num.partitions=3", "log.retention.ms=-1"];
+
+fn flags<'a>(more: &[&'a str]) -> Vec<&'a str> {
+    SETTINGS.iter().chain(more).flat_map(|setting| ["--set", *setting]).collect()
+}
+
+/// The console's answer. Only a node with an authorizer looks at the login.
+async fn console(node: &Node, call: &str, question: Value) -> Value {
+    let (body, login) = (question.to_string(), BASE64.encode("alice:alice"));
+    let request = format!(
+        "POST /console/api/{call} HTTP/1.0\r\nHost: {}\r\nAuthorization: Basic {login}\r\n\
+         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        node.http,
+        body.len()
+    );
+    until(call, async || {
+        let (mut connection, mut answer) = (TcpStream::connect(&node.http).await.ok()?, String::new());
+        connection.write_all(request.as_bytes()).await.unwrap();
+        connection.read_to_string(&mut answer).await.unwrap();
+        serde_json::from_str(answer.split_once("\r\n\r\n").filter(|_| &answer[9..12] == "200")?.1).ok()
+    })
+    .await
+}
+
+/// A field of each object.
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row.pointer(&format!("/{name}")).unwrap().clone()).collect()
+}
+
+async fn await_metric(node: &Node, name: &str, value: f64) {
+    until(name, async || (node.metric(name).await == Some(value)).then_some(())).await;
+}
+
+async fn await_end(leader: &Node, end: f64) {
+    await_metric(leader, "kafka_topic_partition_current_offset{topic=\"orders\",partition=\"0\"}", end).await;
+}
+
+#[tokio::test]
+async fn an_open_transaction_is_listed_described_and_aborted() {
+    let cluster = Cluster::start(&SETTINGS).await;
+    assert!(cluster.run("transactions abort shop").error().contains("no transaction `shop`"));
+    assert!(cluster.run("topics describe __transaction_state").error().contains("no topic"));
+    let mut idle = Writer::new(&cluster.node, TOPIC, "a\x1b[2J", LONG_MS).await;
+    let mut shop = Writer::new(&cluster.node, TOPIC, "shop", LONG_MS).await;
+    shop.write("open", 2).await.unwrap();
+    cluster.run_with("produce orders", "plain\n").ok();
+
+    assert!(cluster.run("transactions abort shpo").error().contains("did you mean `shop`?"));
+    let list = |flags: &str| cluster.run(&format!("transactions list --json {flags}")).json();
+    assert_eq!(column(&list(""), "transactional_id"), json!(["a\x1b[2J", "shop"]));
+    assert_eq!(column(&list(""), "state"), json!(["Empty", "Ongoing"]));
+    for (flags, states) in [
+        ("--state empty", json!(["Empty"])),
+        ("--state hanging", json!([])),
+        ("--older-than 0s", json!(["Ongoing"])),
+        ("--older-than 1h", json!([])),
+    ] {
+        assert_eq!(column(&list(flags), "state"), states, "{flags}");
+    }
+    assert!(cluster.run("transactions list").ok().contains(r"$'a\x1b[2J'"));
+    let described = cluster.run("transactions describe shop --json").json();
+    assert_eq!(described["partitions"], json!([{ "topic": TOPIC, "partition": 0 }]));
+    assert_eq!(
+        (&described["producer_id"], &described["timeout_ms"]),
+        (&json!(shop.sender.producer.id), &json!(LONG_MS))
+    );
+    for (name, value) in [("al_ids", 2.0), ("s_open", 1.0), ("s_held_back_records", 3.0), ("s_hanging", 0.0)]
+    {
+        assert_eq!(cluster.node.metric(&format!("helix_transaction{name}")).await, Some(value), "{name}");
+    }
+
+    let by_offset =
+        |offset| cluster.run(&format!("transactions abort --topic orders -p 0 --start-offset {offset}"));
+    assert!(by_offset(1).error().contains("open ones start at 0"));
+    assert!(by_offset(0).error().contains("helix-server transactions abort shop"));
+    assert!(
+        cluster.run("transactions abort a\x1b[2J").error().contains(r"$'a\x1b[2J' has no open transaction")
+    );
+    assert_eq!(cluster.run("consume orders").ok(), "");
+    cluster.run("transactions abort shop").ok();
+    assert_eq!(cluster.run("consume orders").ok(), "plain\n");
+    assert_eq!(shop.end(true).await, Err(ResponseError::ProducerFenced));
+
+    idle.write("not fenced", 1).await.unwrap();
+    idle.end(true).await.unwrap();
+    // The timeout may come before the record.
+    let _written = Writer::new(&cluster.node, TOPIC, "slow", 1).await.write("late", 1).await;
+    for (name, value) in [("committed", 1.0), ("aborted", 2.0), ("timed_out", 1.0)] {
+        await_metric(&cluster.node, &format!("helix_transactions_{name}_total"), value).await;
+    }
+}
+
+#[tokio::test]
+async fn the_console_shows_aborted_and_open_messages_only_on_request() {
+    let cluster = Cluster::start(&SETTINGS).await;
+    let mut writer = Writer::new(&cluster.node, TOPIC, "shop", LONG_MS).await;
+    for (value, count, is_commit) in [("committed", 1, true), ("aborted", 20, false)] {
+        writer.write(value, count).await.unwrap();
+        writer.end(is_commit).await.unwrap();
+    }
+    writer.write("open", 1).await.unwrap();
+    for start in ["oldest", "newest"] {
+        let shown =
+            console(&cluster.node, "messages", json!({ "topic": TOPIC, "start": start, "limit": 2 })).await;
+        assert_eq!(column(&shown["messages"], "value/text"), json!(["committed"]), "{start}");
+        assert_eq!((&shown["held_back"], &shown["is_end"]), (&json!(1), &json!(true)));
+    }
+    let all = console(&cluster.node, "messages", json!({ "topic": TOPIC, "uncommitted": true })).await;
+    let without_markers: Value = (0..24).filter(|offset| ![1, 22].contains(offset)).collect();
+    assert_eq!(column(&all["messages"], "offset"), without_markers);
+}
+
+/// A node that wants logins. Returns the flags for the super user and for alice.
+fn secured(data: &Path, files: &Path) -> (Cluster, [String; 2]) {
+    let mut lines = Vec::new();
+    let logins = ["root", "alice"].map(|user| {
+        lines.push(users::line(user, &ScramCredential::new(ScramHash::Sha256, user, MIN_ITERATIONS)));
+        let login = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.username={user}\n\
+             sasl.password={user}"
+        );
+        std::fs::write(files.join(user), login).unwrap();
+        format!("--command-config {}", files.join(user).display())
+    });
+    std::fs::write(files.join("users"), lines.join("\n")).unwrap();
+    let address = free_address();
+    let settings = [
+        ALL_HANG,
+        &format!("listeners=SASL_PLAINTEXT://{address}"),
+        &format!("helix.users.file={}", files.join("users").display()),
+        "sasl.enabled.mechanisms=SCRAM-SHA-256",
+        "authorizer.class.name=StandardAuthorizer",
+        "super.users=User:root",
+    ];
+    (Cluster { node: Node::start(data, [&address, &free_address()], &flags(&settings)) }, logins)
+}
+
+#[tokio::test]
+async fn users_learn_only_what_they_may_see() {
+    let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    leave_open(data.path(), TOPIC, "shop").await;
+    let (cluster, [root, alice]) = secured(data.path(), files.path());
+    await_metric(&cluster.node, "helix_transactions_hanging", 1.0).await;
+    await_metric(&cluster.node, "helix_transactional_ids", 1.0).await;
+    cluster.node.connect().await;
+    let grant = |right| {
+        cluster.run(&format!("acls add {root} --allow-principal User:alice --operation {right}")).ok()
+    };
+    let titles =
+        async || column(&console(&cluster.node, "overview", json!({})).await["alarms"], "title").to_string();
+    assert!(!titles().await.contains(TOPIC));
+    grant("Describe --topic orders");
+    assert!(titles().await.contains("A transaction holds up consumers of orders-0"));
+
+    grant("Describe --group a");
+    cluster.run(&format!("groups reset-offsets a {root} --topic orders --to 0 --execute")).ok();
+    assert_eq!(cluster.run(&format!("groups describe a {alice} --json")).json()["offsets"][0]["lag"], 1);
+    assert_eq!(cluster.node.metric("helix_access_denied_total").await, Some(0.0), "lag needs no Read");
+    let list = cluster.run(&format!("transactions list {alice} --json"));
+    assert!(list.errors.contains("were not searched"), "{list:?}");
+    assert_eq!(list.json(), json!([]));
+
+    grant("Read --topic orders");
+    assert!(titles().await.contains("A transaction of producer"));
+    grant("Describe --transactional-id shop");
+    assert!(titles().await.contains("Transaction shop of producer"));
+    assert!(cluster.run(&format!("transactions abort shop {alice}")).error().contains("you lack the right"));
+}
+
+/// Three nodes. Only the first has the topic, and only the last has the writer's coordinator.
+struct Apart {
+    nodes: Vec<Cluster>,
+    writer: Writer,
+    _directories: [TempDir; 3],
+}
+
+impl Apart {
+    /// The first node also gets these settings.
+    async fn start(of_leader: &[&str]) -> Self {
+        let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let peers = [1, 2, 3].map(|node| format!("{node}@{}", free_address())).join(",");
+        let start = |(node, directory): (&str, &TempDir)| {
+            let mut arguments = flags(if node == "1" { of_leader } else { &[] });
+            arguments.extend(["--node-id", node, "--peers", &peers]);
+            arguments.extend(["--set", "transaction.state.log.replication.factor=1"]);
+            Cluster { node: Node::single(directory.path(), &arguments) }
+        };
+        let nodes: Vec<Cluster> = ["1", "2", "3"].into_iter().zip(&directories).map(start).collect();
+        nodes[0].node.connect().await;
+        until("all nodes", async || {
+            let ran = nodes[0].run("topics create everywhere -r 3");
+            (ran.succeeded || ran.errors.contains("exists")).then_some(())
+        })
+        .await;
+        let first = CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(1)]);
+        let topic =
+            CreatableTopic::default().with_name(TopicName(TOPIC.into())).with_assignments(vec![first]);
+        let topic = topic.with_num_partitions(-1).with_replication_factor(-1);
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+        let created: CreateTopicsResponse =
+            call(&mut nodes[0].node.connect().await, ApiKey::CreateTopics, 5, &request).await;
+        assert_eq!(created.topics[0].error_code, 0);
+        for id in ["shop-a", "shop-b", "shop-c"] {
+            if coordinator(&nodes[0].node, id).await == nodes[2].node.kafka {
+                let writer = Writer::new(&nodes[0].node, TOPIC, id, LONG_MS).await;
+                return Self { nodes, writer, _directories: directories };
+            }
+        }
+        panic!("these ids belong to different partitions, of which each node leads one");
+    }
+
+    /// Each node coordinates one of these groups.
+    const GROUPS: [&str; 3] = ["a", "b", "c"];
+
+    fn commit(&self, offset: i64) {
+        for group in Self::GROUPS {
+            self.nodes[1]
+                .run(&format!("groups reset-offsets {group} --topic orders --to {offset} --execute"))
+                .ok();
+        }
+    }
+
+    async fn assert_lag(&self, lag: i32) {
+        assert_eq!(self.nodes[1].run("groups describe a --json").json()["offsets"][0]["lag"], lag);
+        for Cluster { node } in &self.nodes {
+            assert_eq!(console(node, "group", json!({ "group": "a" })).await["lag"], lag);
+            assert_eq!(
+                column(&console(node, "groups", json!({})).await["rows"], "lag"),
+                json!([lag, lag, lag])
+            );
+        }
+        for group in Self::GROUPS {
+            let name = format!("kafka_consumergroup_lag_sum{{consumergroup=\"{group}\",topic=\"orders\"}}");
+            let lags =
+                futures_util::future::join_all(self.nodes.iter().map(|it| it.node.metric(&name))).await;
+            assert_eq!(Vec::from_iter(lags.into_iter().flatten()), [f64::from(lag)], "{group}");
+        }
+    }
+
+    /// Stops the coordinator, and waits until the others have noticed.
+    async fn lose_coordinator(&mut self) -> Ran {
+        self.nodes.pop().unwrap().node.end().await;
+        until("a list without the node", async || {
+            Some(self.nodes[0].run("transactions list --json"))
+                .filter(|ran| ran.errors.contains("no node runs"))
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn markers_and_aborted_records_at_the_end_are_no_lag() {
+    let mut apart = Apart::start(&[]).await;
+    apart.writer.write("committed", 3).await.unwrap();
+    apart.writer.end(true).await.unwrap();
+    await_end(&apart.nodes[0].node, 4.0).await;
+    apart.commit(2);
+    apart.assert_lag(1).await;
+    apart.commit(3);
+    apart.assert_lag(0).await;
+    for _ in 0..3 {
+        apart.writer.write(&"aborted".repeat(500), 2).await.unwrap();
+    }
+    apart.assert_lag(7).await;
+    apart.writer.end(false).await.unwrap();
+    await_end(&apart.nodes[0].node, 11.0).await;
+    apart.assert_lag(0).await;
+    // A plain record in the middle of an aborted transaction.
+    apart.writer.write("aborted", 1).await.unwrap();
+    apart.nodes[1].run_with("produce orders", "plain\n").ok();
+    apart.writer.write("aborted", 1).await.unwrap();
+    apart.writer.end(false).await.unwrap();
+    await_end(&apart.nodes[0].node, 15.0).await;
+    apart.commit(12);
+    apart.assert_lag(1).await;
+    apart.nodes[1].run_with("produce orders", &"large".repeat(1000)).ok();
+    apart.assert_lag(4).await;
+}
+
+#[tokio::test]
+async fn a_transaction_without_its_coordinator_is_named_and_aborted() {
+    const ABORT: &str = "transactions abort --topic orders --partition 0 --start-offset 0";
+    let mut apart = Apart::start(&[ALL_HANG]).await;
+    apart.writer.write("open", 1).await.unwrap();
+    apart.nodes[0].run_with("produce orders", "plain\n").ok();
+    apart.commit(0);
+    let (id, producer_id) = (apart.writer.sender.id.clone(), apart.writer.sender.producer.id);
+    let series = format!(
+        "helix_transaction_blocking_seconds{{topic=\"orders\",partition=\"0\",start_offset=\"0\",\
+         producer_id=\"{producer_id}\",transactional_id=\"{id}\",hanging=\"yes\"}}"
+    );
+    until("the series", async || apart.nodes[0].node.metric(&series).await).await;
+    let title = format!("Transaction {id} of producer {producer_id} holds up consumers of orders-0");
+    for (page, question) in
+        [("overview", json!({})), ("topic", json!({ "topic": TOPIC })), ("group", json!({ "group": "a" }))]
+    {
+        let alarm = &console(&apart.nodes[1].node, page, question).await["alarms"][0];
+        assert_eq!(
+            (&alarm["title"], &alarm["command"]),
+            (&json!(title), &json!(format!("helix-server {ABORT}")))
+        );
+    }
+    assert_eq!(
+        console(&apart.nodes[1].node, "topic", json!({ "topic": "everywhere" })).await["alarms"],
+        json!([])
+    );
+
+    let partial = apart.lose_coordinator().await;
+    let rows: Value = serde_json::from_str(&partial.out).unwrap();
+    assert_eq!(rows[0]["open_in"], json!({ "topic": TOPIC, "partition": 0, "start_offset": 0 }));
+    assert_eq!(rows[0]["state"], "Unknown");
+    assert!(partial.error().contains("the list is partial"));
+    assert!(apart.nodes[0].run(ABORT).error().contains("--force"));
+    apart.nodes[0].run(&format!("{ABORT} --force")).ok();
+    assert_eq!(apart.nodes[0].run("consume orders").ok(), "plain\n");
+    assert_eq!(apart.nodes[0].node.metric("helix_transactions_hanging").await, Some(0.0));
+}
+
+#[tokio::test]
+async fn a_young_transaction_is_not_aborted_in_one_partition() {
+    let mut apart = Apart::start(&[]).await;
+    apart.writer.write("open", 1).await.unwrap();
+    apart.lose_coordinator().await;
+    let error = apart.nodes[0].run("transactions abort --topic orders -p 0 --start-offset 0 --force").error();
+    assert!(
+        error.contains("younger than transaction.max.timeout.ms") && error.contains("by its id"),
+        "{error}"
+    );
+}
