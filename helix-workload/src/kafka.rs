@@ -119,6 +119,16 @@ impl KafkaCluster {
         &self.tls_bootstrap
     }
 
+    /// The release, from the name of the broker's jar file: `kafka_SCALA-RELEASE.jar`.
+    pub(crate) fn version(&self) -> Option<String> {
+        fs::read_dir(&self.options.libs).ok()?.flatten().find_map(|entry| {
+            let name = entry.file_name();
+            let (_, release) =
+                name.to_str()?.strip_prefix("kafka_")?.strip_suffix(".jar")?.split_once('-')?;
+            Some(release.to_owned())
+        })
+    }
+
     /// The process ids of all nodes.
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.nodes.iter().map(Child::id).collect()

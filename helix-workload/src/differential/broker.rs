@@ -20,7 +20,7 @@ use crate::connection::BlockingConnection;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to repeat a request until its conditions hold.
 const CONDITION_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of a case.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,8 +110,8 @@ impl Broker {
         self.requests += 1;
         let bytes = case.request(&self.vars, self.requests)?;
         let connection = match self.connections.remove(&case.connection) {
-            Some(open) => open,
-            None => connect(&self.address, self.source)?,
+            Some(open) if case.source.is_none() => open,
+            _ => connect(&self.address, case.source.or(self.source))?,
         };
         let connection = self.connections.entry(case.connection.clone()).or_insert(connection);
         // A broker that closes the connection may do so before it has read the whole request, so only the
@@ -156,17 +156,18 @@ impl Broker {
 
 /// Describes the first condition that a response does not meet.
 fn unmet(case: &Case, response: &Value) -> Option<String> {
-    case.until.iter().find_map(|(path, wanted)| {
-        let found = response.at(path);
-        let is = match found {
-            Some(Value::Text(text)) => text == wanted,
-            Some(other) => other.to_string() == *wanted,
-            None => false,
-        };
-        (!is).then(|| match found {
-            Some(found) => format!("{path} is {found} instead of {wanted}"),
-            None => format!("{path} is missing"),
-        })
+    let has = |path: &str, value: &str| match response.at(path) {
+        Some(Value::Text(text)) => text == value,
+        Some(other) => other.to_string() == value,
+        None => false,
+    };
+    if let Some((path, value)) = case.passing.iter().find(|(path, value)| has(path, value)) {
+        return Some(format!("{path} is still {value}"));
+    }
+    let (path, wanted) = case.until.iter().find(|(path, wanted)| !has(path, wanted))?;
+    Some(match response.at(path) {
+        Some(found) => format!("{path} is {found} instead of {wanted}"),
+        None => format!("{path} is missing"),
     })
 }
 
@@ -200,5 +201,13 @@ mod tests {
             "a.state is \"Dead\" instead of Stable"
         );
         assert_eq!(unmet(&case, &response("{a: {state: \"Stable\"}}")).unwrap(), "b is missing");
+    }
+
+    #[test]
+    fn a_passing_value_is_an_unmet_condition() {
+        let case = call("case", 0, HeartbeatRequest::default()).repeat_while("error_code", "51");
+        let response = |text| Value::from_debug(text).unwrap();
+        assert_eq!(unmet(&case, &response("{error_code: 51}")).unwrap(), "error_code is still 51");
+        assert_eq!(unmet(&case, &response("{error_code: 48}")), None);
     }
 }

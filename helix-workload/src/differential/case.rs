@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
@@ -53,6 +54,10 @@ pub(super) struct Case {
     pub(super) saved: Vec<(String, String)>,
     /// The request is repeated until the response has these values at these paths.
     pub(super) until: Vec<(String, String)>,
+    /// The request is repeated while the response has one of these values at its path.
+    pub(super) passing: Vec<(String, String)>,
+    /// The address of this machine from which a new connection sends only this request.
+    pub(super) source: Option<IpAddr>,
     encode: Encode,
     decode: fn(Bytes, ApiKey, i16) -> Result<Value, String>,
     response_version: i16,
@@ -77,6 +82,8 @@ impl Case {
             connection: MAIN.to_owned(),
             saved: Vec::new(),
             until: Vec::new(),
+            passing: Vec::new(),
+            source: None,
             encode,
             decode: decode::<R::Response>,
             response_version: version,
@@ -99,6 +106,18 @@ impl Case {
     pub(super) fn until(mut self, path: &str, value: &str) -> Self {
         self.until.push((path.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Repeats the request while the response has this value at this path.
+    pub(super) fn repeat_while(mut self, path: &str, value: &str) -> Self {
+        self.passing.push((path.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Sends the request on a new connection from this address, and so with its rights.
+    pub(super) fn sent_from(mut self, source: IpAddr) -> Self {
+        self.source = Some(source);
+        self.on("from another address")
     }
 
     /// Only sends the request: a later [`receive`] on the same connection takes the response.

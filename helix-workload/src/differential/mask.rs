@@ -21,7 +21,8 @@ const NODES: &[&str] = &[
     "replica_id",
 ];
 /// Epochs: both brokers count them up, but from different values.
-const EPOCHS: &[&str] = &["leader_epoch", "partition_leader_epoch", "epoch", "finalized_features_epoch"];
+const EPOCHS: &[&str] =
+    &["leader_epoch", "partition_leader_epoch", "epoch", "coordinator_epoch", "finalized_features_epoch"];
 const PRODUCERS: &[&str] = &["producer_id"];
 const TIMES: &[&str] = &[
     "timestamp",
@@ -31,6 +32,7 @@ const TIMES: &[&str] = &[
     "last_timestamp",
     "last_fetch_timestamp",
     "last_caught_up_timestamp",
+    "transaction_start_time_ms",
 ];
 /// Sizes on disk.
 const SIZES: &[&str] = &["partition_size", "total_bytes", "usable_bytes"];
@@ -43,6 +45,8 @@ const MESSAGES: &[&str] = &["error_message", "batch_index_error_message", "docum
 const BATCH_HEADER_BYTES: usize = 61;
 /// The part of a batch that its length field does not count.
 const LENGTH_OVERHEAD_BYTES: usize = 12;
+/// The attribute of a batch with the marker of a transaction.
+const CONTROL: i64 = 0x20;
 const UUID_CHARACTERS: usize = 36;
 
 /// Makes a response comparable with the other broker's. `sent_ms` is the range of the timestamps that the
@@ -189,12 +193,31 @@ fn first_batch(bytes: &[u8]) -> Option<(Value, &[u8])> {
         ("base_sequence", 53, 4),
         ("records_count", 57, 4),
     ];
-    let mut out = Vec::new();
-    for (name, at, width) in fields {
-        out.push((name.to_owned(), Value::Plain(number(batch, at, width)?.to_string())));
-    }
-    out.push(("records".to_owned(), Value::List(vec![Value::Bytes(records.to_vec())])));
+    let mut out = numbers(batch, &fields)?;
+    out.push(if number(batch, 21, 2)? & CONTROL == 0 {
+        ("records".to_owned(), Value::List(vec![Value::Bytes(records.to_vec())]))
+    } else {
+        ("marker".to_owned(), marker(records)?)
+    });
     Some((Value::Fields(out), rest))
+}
+
+/// Decodes the record of a control batch. It is so short that each of its varints takes one byte.
+fn marker(record: &[u8]) -> Option<Value> {
+    let fields =
+        [("key_version", 5, 2), ("type", 7, 2), ("value_version", 10, 2), ("coordinator_epoch", 12, 4)];
+    let mut out = numbers(record, &fields)?;
+    // A varint holds twice its value.
+    out.push(("headers".to_owned(), Value::Plain((number(record, 16, 1)? / 2).to_string())));
+    Some(Value::Fields(out))
+}
+
+/// Decodes fields by their names, positions and widths.
+fn numbers(bytes: &[u8], fields: &[(&str, usize, usize)]) -> Option<Vec<(String, Value)>> {
+    let field = |&(name, at, width): &(&str, usize, usize)| {
+        Some((name.to_owned(), Value::Plain(number(bytes, at, width)?.to_string())))
+    };
+    fields.iter().map(field).collect()
 }
 
 /// Decodes a signed big-endian number.
@@ -281,6 +304,16 @@ mod tests {
             masked("{high_watermark: -1, current_voters: []}"),
             "{high_watermark: -1, current_voters: []}"
         );
+    }
+
+    #[test]
+    fn markers_are_decoded() {
+        let commit = [32, 0, 0, 0, 8, 0, 0, 0, 1, 12, 0, 0, 0, 0, 0, 7, 0];
+        assert_eq!(
+            marker(&commit).unwrap().to_string(),
+            "{key_version: 0, type: 1, value_version: 0, coordinator_epoch: 7, headers: 0}"
+        );
+        assert_eq!(marker(&commit[..16]), None);
     }
 
     #[test]

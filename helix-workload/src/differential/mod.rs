@@ -40,6 +40,10 @@ const SETTINGS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "2"),
     ("num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "2"),
+    ("transaction.state.log.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "50"),
 ];
 /// Settings of Helix that `KafkaCluster` always gives to Apache Kafka.
 const HELIX_SETTINGS: &[(&str, &str)] = &[
@@ -47,10 +51,6 @@ const HELIX_SETTINGS: &[(&str, &str)] = &[
     ("min.insync.replicas", "1"),
     ("offsets.topic.replication.factor", "1"),
 ];
-/// Kafka's internal topics have three replicas by default.
-const KAFKA_SETTINGS: &[(&str, &str)] =
-    &[("transaction.state.log.replication.factor", "1"), ("transaction.state.log.min.isr", "1")];
-
 /// Settings of brokers that enforce ACLs. The first ones can be created by anyone.
 const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -70,7 +70,7 @@ pub struct DifferentialOptions {
     pub directory: PathBuf,
     /// The names of the APIs to test; all if empty.
     pub apis: Vec<String>,
-    /// Whether the client has no rights, on brokers with an authorizer.
+    /// Whether the clients lack rights, on brokers with an authorizer.
     pub without_rights: bool,
 }
 
@@ -100,7 +100,7 @@ pub enum DifferentialError {
 /// If one of the brokers can't be run. Differences are not errors; they are in the report.
 pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, DifferentialError> {
     let explanations = explain::explanations(options.without_rights)?;
-    let chosen = chosen(&options.apis)?;
+    check_names(&options.apis)?;
     progress.note("starting Helix and Apache Kafka");
     let helix = Cluster::start(helix_options(options))?;
     let kafka = KafkaCluster::start(&kafka_options(options))?;
@@ -115,38 +115,40 @@ pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, 
     let supported = pair.supported()?;
     pair.run(&script::before_all(&times));
     if options.without_rights {
-        pair.run(&script::only_this_address());
+        pair.run(&script::grant_rights());
+        pair.run_apis(&chosen(script::SINGLE_RIGHTS, &options.apis), &supported, &times);
         pair.helix.connect_from(WITHOUT_RIGHTS);
         pair.kafka.connect_from(WITHOUT_RIGHTS);
     }
-    for api in &chosen {
-        let Some((min, max)) = supported.get(&api.name()) else { continue };
-        progress.note(&format!("{} v{min} to v{max}", api.name()));
-        for version in (*min).max(api.first)..=*max {
-            pair.run(&(api.cases)(version, &times));
-        }
+    pair.run_apis(&chosen(script::APIS, &options.apis), &supported, &times);
+    if !options.without_rights {
+        // These come last, because they leave many topics and groups.
+        pair.run_apis(&chosen(script::TRANSACTIONS, &options.apis), &supported, &times);
     }
     let mut report = Report::new(pair.differences, explanations);
+    report.kafka_version = kafka.version();
     report.responses = pair.responses;
     report.without_rights = options.without_rights;
     // A client without rights does not get as far as most differences.
     report.whole = options.apis.is_empty() && !options.without_rights;
-    let has_cases = |name: &String| script::APIS.iter().any(|api| api.name() == *name);
-    report.without_cases = supported.into_keys().filter(|name| !has_cases(name)).collect();
+    let with_cases = script::names();
+    report.without_cases = supported.into_keys().filter(|name| !with_cases.contains(name)).collect();
     Ok(report)
 }
 
-fn chosen(names: &[String]) -> Result<Vec<&'static Api>, DifferentialError> {
-    if names.is_empty() {
-        return Ok(script::APIS.iter().collect());
+/// Fails if one of the names is not that of an API in the script.
+fn check_names(names: &[String]) -> Result<(), DifferentialError> {
+    let all = script::names();
+    match names.iter().find(|name| !all.iter().any(|api| api.eq_ignore_ascii_case(name))) {
+        Some(name) => Err(DifferentialError::UnknownApi(name.clone(), Vec::from_iter(all).join(", "))),
+        None => Ok(()),
     }
-    let find = |name: &String| {
-        script::APIS.iter().find(|api| api.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
-            let all: Vec<String> = script::APIS.iter().map(Api::name).collect();
-            DifferentialError::UnknownApi(name.clone(), all.join(", "))
-        })
-    };
-    names.iter().map(find).collect()
+}
+
+/// Those of the APIs that have one of the names; all if there are none.
+fn chosen(apis: &'static [Api], names: &[String]) -> Vec<&'static Api> {
+    let is_named = |api: &&Api| names.iter().any(|name| api.name().eq_ignore_ascii_case(name));
+    apis.iter().filter(|api| names.is_empty() || is_named(api)).collect()
 }
 
 fn helix_options(options: &DifferentialOptions) -> ClusterOptions {
@@ -173,7 +175,6 @@ fn kafka_options(options: &DifferentialOptions) -> KafkaOptions {
         heap: "512m",
         settings: SETTINGS
             .iter()
-            .chain(KAFKA_SETTINGS)
             .chain(authorizer(options))
             .map(|(name, value)| (*name, (*value).to_owned()))
             .collect(),
@@ -198,12 +199,25 @@ struct BrokerPair {
     progress: Progress,
 }
 
+/// The first and the last version, by the name of the API.
+type Versions = BTreeMap<String, (i16, i16)>;
+
 impl BrokerPair {
+    fn run_apis(&mut self, apis: &[&Api], supported: &Versions, times: &Timestamps) {
+        for api in apis {
+            let Some((min, max)) = supported.get(&api.name()) else { continue };
+            self.progress.note(&format!("{} v{min} to v{max}", api.name()));
+            for version in (*min).max(api.first)..=*max {
+                self.run(&(api.cases)(version, times));
+            }
+        }
+    }
+
     fn run(&mut self, cases: &[Case]) {
         for case in cases {
             let helix = self.helix.run(case);
             let kafka = self.kafka.run(case);
-            self.responses += 1;
+            self.responses += usize::from(helix != Outcome::NotSent);
             for (who, outcome) in [("Helix", &helix), ("Apache Kafka", &kafka)] {
                 if let Outcome::Failed(reason) = outcome {
                     self.progress.note(&format!("    {case:?}: {who}: {reason}"));
@@ -220,7 +234,7 @@ impl BrokerPair {
     }
 
     /// The versions of each API that Helix supports.
-    fn supported(&mut self) -> Result<BTreeMap<String, (i16, i16)>, DifferentialError> {
+    fn supported(&mut self) -> Result<Versions, DifferentialError> {
         match self.helix.run(&script::supported_versions()) {
             Outcome::Response(response) => Ok(script::parse_supported_versions(&response)),
             other => Err(DifferentialError::UnknownVersions(describe(&other))),
@@ -274,7 +288,9 @@ mod tests {
 
     #[test]
     fn apis_are_selected_by_name() {
-        assert_eq!(chosen(&["metadata".into()]).unwrap().len(), 1);
-        assert!(chosen(&["Metadatum".into()]).unwrap_err().to_string().contains("DescribeCluster"));
+        assert_eq!(chosen(script::APIS, &["metadata".into()]).len(), 1);
+        assert_eq!(chosen(script::APIS, &[]).len(), script::APIS.len());
+        assert!(check_names(&["metadata".into()]).is_ok());
+        assert!(check_names(&["Metadatum".into()]).unwrap_err().to_string().contains("DescribeCluster"));
     }
 }

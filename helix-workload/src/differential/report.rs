@@ -23,11 +23,13 @@ const NAME_CHARACTERS: usize = 40;
 pub struct Report {
     /// The number of responses compared.
     pub(super) responses: usize,
+    /// The release of Apache Kafka, if it is known.
+    pub(super) kafka_version: Option<String>,
     /// APIs that Helix supports but the script does not test.
     pub(super) without_cases: Vec<String>,
     /// Whether the whole script was run, with all rights. Only then are unused explanations reported.
     pub(super) whole: bool,
-    /// Whether the client had no rights.
+    /// Whether the clients lacked rights.
     pub(super) without_rights: bool,
     explained: Vec<(Explanation, Vec<Difference>)>,
     unexplained: Vec<Difference>,
@@ -45,6 +47,7 @@ impl Report {
         }
         Self {
             responses: 0,
+            kafka_version: None,
             without_cases: Vec::new(),
             whole: true,
             without_rights: false,
@@ -74,10 +77,12 @@ impl Report {
     }
 
     fn introduction(&self) -> String {
+        let version = self.kafka_version.as_deref().unwrap_or("(unknown version)");
         if self.without_rights {
             return format!(
                 "## Differences for a client without rights\n\n\
-                 This section is written by `scripts/differential --without-rights`. Both nodes enforce ACLs, and the client has no right. \
+                 This section is written by `scripts/differential --without-rights`. Helix and Apache Kafka {version} enforce ACLs. \
+                 One client has no right at all. For transactions, further clients lack one right each. \
                  {} responses were compared, and {} fields differ without an explanation.\n",
                 self.responses,
                 self.unexplained.len()
@@ -85,8 +90,8 @@ impl Report {
         }
         format!(
             "## Differences from Apache Kafka\n\n\
-             This section is written by `scripts/differential`, which sends the same requests to a Helix node and an Apache Kafka 4.1 node and \
-             compares the responses field by field: {} responses, every version of every API below. It ignores addresses, times, random ids, \
+             This section is written by `scripts/differential`, which sends the same requests to a Helix node and an Apache Kafka {version} \
+             node and compares the responses field by field: {} responses, every version of every API below. It ignores addresses, times, random ids, \
              the wording of messages and the order of lists.\n",
             self.responses
         )

@@ -18,6 +18,8 @@ const KEYS: &[&str] = &[
     "partition_id",
     "index",
     "group_id",
+    "transactional_id",
+    "first_offset",
     "resource_name",
     "user",
     "api_key",

@@ -10,9 +10,9 @@ use super::membership::join_and_sync;
 use super::offsets::commit_offsets;
 
 /// The first version of FindCoordinator with several keys.
-const FIND_BATCHED_FROM: i16 = 4;
+pub(super) const FIND_BATCHED_FROM: i16 = 4;
 /// The types of keys.
-const TRANSACTION: i8 = 1;
+pub(super) const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 pub(super) fn find_coordinator(version: i16, _: &Timestamps) -> Vec<Case> {
@@ -39,6 +39,11 @@ pub(super) fn find_coordinator(version: i16, _: &Timestamps) -> Vec<Case> {
         cases.push(call("several", version, request(&["one", "two"])));
         cases.push(call("the same twice", version, request(&["one", "one"])));
         cases.push(call("none", version, request(&[])));
+        cases.push(call(
+            "several transactions",
+            version,
+            request(&["a", "b", "a"]).with_key_type(TRANSACTION),
+        ));
     }
     cases
 }

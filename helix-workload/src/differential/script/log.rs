@@ -15,7 +15,7 @@ use super::common::{Timestamps, text, topic, unknown_id};
 const FAR_EPOCH: i32 = 1_000_000;
 
 /// The first version of ListOffsets with an isolation level.
-const LIST_ISOLATION_FROM: i16 = 2;
+pub(super) const LIST_ISOLATION_FROM: i16 = 2;
 /// The first version of ListOffsets with the leader's epoch.
 const LIST_EPOCH_FROM: i16 = 4;
 
@@ -164,12 +164,12 @@ const REPLICA_STATE_FROM: i16 = 15;
 const PLENTY: i32 = 1 << 20;
 
 #[derive(Clone, Copy)]
-struct FetchCases {
-    version: i16,
+pub(super) struct FetchCases {
+    pub(super) version: i16,
 }
 
 impl FetchCases {
-    fn partition(number: i32, offset: i64) -> FetchPartition {
+    pub(super) fn partition(number: i32, offset: i64) -> FetchPartition {
         FetchPartition::default()
             .with_partition(number)
             .with_fetch_offset(offset)
@@ -192,15 +192,16 @@ impl FetchCases {
         self.call_modified(what, name, partitions, |request| request)
     }
 
-    fn call_modified(
+    pub(super) fn call_modified(
         self,
         what: &str,
-        name: &'static str,
+        name: &str,
         partitions: Vec<FetchPartition>,
         change: impl Fn(FetchRequest) -> FetchRequest + 'static,
     ) -> Case {
+        let name = name.to_owned();
         call_with(what, self.version, move |vars| {
-            let topic = self.of(name, vars.id(&format!("id of {name}"))?, partitions.clone());
+            let topic = self.of(&name, vars.id(&format!("id of {name}"))?, partitions.clone());
             Ok(change(self.request(vec![topic])))
         })
     }

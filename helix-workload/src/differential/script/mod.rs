@@ -17,12 +17,15 @@ mod produce;
 mod records;
 mod security;
 mod topics;
+mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FindCoordinatorRequest};
 
 pub(super) use common::Timestamps;
+pub(super) use transactions::APIS as TRANSACTIONS;
+pub(super) use transactions::rights::APIS as SINGLE_RIGHTS;
 
 use super::case::{Case, call};
 use super::value::Value;
@@ -48,7 +51,7 @@ const fn api(key: ApiKey, cases: fn(i16, &Timestamps) -> Vec<Case>) -> Api {
     Api { key, first: 0, cases }
 }
 
-/// All APIs, in the order in which they are tested.
+/// The APIs outside transactions, in the order in which they are tested.
 pub(super) const APIS: &[Api] = &[
     api(ApiKey::ApiVersions, cluster::api_versions),
     api(ApiKey::Metadata, cluster::metadata),
@@ -83,8 +86,6 @@ pub(super) const APIS: &[Api] = &[
     api(ApiKey::SaslHandshake, security::sasl_handshake),
     api(ApiKey::SaslAuthenticate, security::sasl_authenticate),
     api(ApiKey::ListPartitionReassignments, security::list_partition_reassignments),
-    api(ApiKey::ListTransactions, security::list_transactions),
-    api(ApiKey::DescribeTransactions, security::describe_transactions),
     api(ApiKey::JoinGroup, membership::join_group),
     api(ApiKey::SyncGroup, membership::sync_group),
     api(ApiKey::Heartbeat, membership::heartbeat),
@@ -95,9 +96,13 @@ pub(super) const APIS: &[Api] = &[
     api(ApiKey::DescribeGroups, groups::describe_groups),
     api(ApiKey::ListGroups, groups::list_groups),
     api(ApiKey::DeleteGroups, groups::delete_groups),
-    // This comes last, because finding coordinators of transactions creates a topic in Apache Kafka.
     api(ApiKey::FindCoordinator, groups::find_coordinator),
 ];
+
+/// The names of all APIs that have cases.
+pub(super) fn names() -> BTreeSet<String> {
+    APIS.iter().chain(TRANSACTIONS).map(Api::name).collect()
+}
 
 /// The name of an API.
 pub(super) fn name(key: ApiKey) -> String {
@@ -120,12 +125,15 @@ pub(super) fn parse_supported_versions(response: &Value) -> BTreeMap<String, (i1
     keys.iter().filter_map(read).collect()
 }
 
-/// Allows everything to clients from 127.0.0.1, and so nothing to others.
-pub(super) fn only_this_address() -> Vec<Case> {
-    vec![security::allow_all_from("127.0.0.1")]
+/// Allows everything to clients from 127.0.0.1, nearly everything to those of [`SINGLE_RIGHTS`], and so
+/// nothing to others.
+pub(super) fn grant_rights() -> Vec<Case> {
+    let mut cases = vec![security::allow_all_from("127.0.0.1")];
+    cases.extend(transactions::rights::grant());
+    cases
 }
 
-/// Creates topics with records, and the topic of the consumer groups.
+/// Creates topics with records, and the topics of the consumer groups and the transactions.
 pub(super) fn before_all(times: &Timestamps) -> Vec<Case> {
     let mut cases = vec![alterations::before_all()];
     cases.extend(create_topic("orders", 3, &[]));
@@ -137,6 +145,7 @@ pub(super) fn before_all(times: &Timestamps) -> Vec<Case> {
             .until("error_code", "0"),
     );
     cases.push(await_leaders("__consumer_offsets", 1));
+    cases.extend(transactions::before_all());
     cases
 }
 
@@ -148,7 +157,7 @@ mod tests {
     #[test]
     fn every_api_has_cases_with_distinct_names() {
         let times = Timestamps::beginning(2 * AGE_MS);
-        for api in APIS {
+        for api in APIS.iter().chain(TRANSACTIONS).chain(SINGLE_RIGHTS) {
             let versions = api.key.valid_versions();
             for version in versions.min.max(api.first)..=versions.max {
                 let names: Vec<String> = (api.cases)(version, &times)

@@ -19,7 +19,7 @@ use super::membership::{join_alone, join_and_sync};
 /// The version of OffsetCommit that cases of other APIs use.
 const COMMIT: i16 = 9;
 /// One byte more than the metadata of an offset may have.
-const TOO_MUCH_METADATA: usize = 4_097;
+pub(super) const TOO_MUCH_METADATA: usize = 4_097;
 
 fn commit(of: &str, topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitRequest {
     OffsetCommitRequest::default()
@@ -44,6 +44,11 @@ pub(super) fn commit_offsets(of: &str, at: i64) -> Case {
     let topics =
         vec![offsets("orders", vec![offset(0, at), offset(1, at + 1)]), offsets("empty", vec![offset(0, 0)])];
     call(&format!("{of} commits"), COMMIT, commit(of, topics))
+}
+
+/// The same for one partition.
+pub(super) fn commit_offset(of: &str, name: &str, partition: i32, at: i64) -> Case {
+    call(&format!("commit offset {at}"), COMMIT, commit(of, vec![offsets(name, vec![offset(partition, at)])]))
 }
 
 /// The first version of OffsetCommit with the leader's epoch.
@@ -169,7 +174,9 @@ fn commit_as_member(version: i16) -> Vec<Case> {
 /// The first version of OffsetFetch with several groups.
 const FETCH_BATCHED_FROM: i16 = 8;
 /// The first version of OffsetFetch that can request all topics.
-const ALL_FROM: i16 = 2;
+pub(super) const ALL_FROM: i16 = 2;
+/// The first version of OffsetFetch that can refuse offsets while a transaction has newer ones.
+pub(super) const STABLE_FROM: i16 = 7;
 
 type RequestedTopics<'a> = Option<&'a [(&'a str, &'a [i32])]>;
 
@@ -201,7 +208,7 @@ pub(super) fn offset_fetch(version: i16, _: &Timestamps) -> Vec<Case> {
         ));
         cases.push(call("all topics of an empty group id", version, offset_fetch_of(version, &[("", None)])));
     }
-    if version >= 7 {
+    if version >= STABLE_FROM {
         let request = offset_fetch_of(version, &[(&of, None)]).with_require_stable(true);
         cases.push(call("stable offsets", version, request));
     }
@@ -223,7 +230,7 @@ pub(super) fn offset_fetch(version: i16, _: &Timestamps) -> Vec<Case> {
     cases
 }
 
-fn offset_fetch_of(version: i16, groups: &[(&str, RequestedTopics<'_>)]) -> OffsetFetchRequest {
+pub(super) fn offset_fetch_of(version: i16, groups: &[(&str, RequestedTopics<'_>)]) -> OffsetFetchRequest {
     if version < FETCH_BATCHED_FROM {
         let Some((of, topics)) = groups.first() else { return OffsetFetchRequest::default() };
         let one = |(name, partitions): &(&str, &[i32])| {

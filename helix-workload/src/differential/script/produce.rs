@@ -58,12 +58,12 @@ pub(super) fn write_as_producers(name: &str, times: &Timestamps) -> Vec<Case> {
 }
 
 #[derive(Clone, Copy)]
-struct ProduceCases {
-    version: i16,
+pub(super) struct ProduceCases {
+    pub(super) version: i16,
 }
 
 impl ProduceCases {
-    fn of(self, name: &str, id: Uuid, partitions: &[(i32, Option<Bytes>)]) -> TopicProduceData {
+    pub(super) fn of(self, name: &str, id: Uuid, partitions: &[(i32, Option<Bytes>)]) -> TopicProduceData {
         let data = partitions.iter().map(|(number, records)| {
             PartitionProduceData::default().with_index(*number).with_records(records.clone())
         });
@@ -71,7 +71,7 @@ impl ProduceCases {
         if self.version >= IDS_FROM { out.with_topic_id(id) } else { out.with_name(topic(name)) }
     }
 
-    fn request(topics: Vec<TopicProduceData>) -> ProduceRequest {
+    pub(super) fn request(topics: Vec<TopicProduceData>) -> ProduceRequest {
         ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(topics)
     }
 
@@ -231,7 +231,7 @@ fn init_request() -> InitProducerIdRequest {
 }
 
 /// The first version of InitProducerId with the current producer id.
-const PRODUCER_FROM: i16 = 3;
+pub(super) const PRODUCER_FROM: i16 = 3;
 
 pub(super) fn init_producer_id(version: i16, _: &Timestamps) -> Vec<Case> {
     let plain = init_request();

@@ -1,6 +1,6 @@
 //! DescribeAcls, CreateAcls, DeleteAcls, DescribeClientQuotas, AlterClientQuotas,
-//! DescribeUserScramCredentials, AlterUserScramCredentials, SaslHandshake, SaslAuthenticate, and further APIs
-//! whose lists are empty: ListPartitionReassignments, ListTransactions, DescribeTransactions.
+//! DescribeUserScramCredentials, AlterUserScramCredentials, SaslHandshake, SaslAuthenticate,
+//! ListPartitionReassignments.
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -14,9 +14,8 @@ use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest,
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeTransactionsRequest,
-    DescribeUserScramCredentialsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, TransactionalId,
+    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+    ListPartitionReassignmentsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 
 use super::super::case::{Case, call};
@@ -27,34 +26,40 @@ const ANY: i8 = 1;
 
 /// Allows every operation on every resource to clients from this address.
 pub(super) fn allow_all_from(host: &str) -> Case {
-    const ALL: i8 = 2;
-    const ALLOW: i8 = 3;
-    const LITERAL: i8 = 3;
     let resources = [(2, "*"), (3, "*"), (4, "kafka-cluster"), (5, "*")];
-    let acls = resources.map(|(kind, name)| {
-        AclCreation::default()
-            .with_resource_type(kind)
-            .with_resource_name(text(name))
-            .with_resource_pattern_type(LITERAL)
-            .with_principal(text("User:ANONYMOUS"))
-            .with_host(text(host))
-            .with_operation(ALL)
-            .with_permission_type(ALLOW)
-    });
+    let acls = resources.map(|(kind, name)| acl(host, kind, name));
     let request = CreateAclsRequest::default().with_creations(acls.to_vec());
     call("everything for one address", 3, request)
 }
 
-pub(super) fn describe_acls(version: i16, _: &Timestamps) -> Vec<Case> {
-    let all = DescribeAclsRequest::default()
+/// Allows every operation on one resource to clients from this address.
+pub(super) fn acl(host: &str, kind: i8, name: &str) -> AclCreation {
+    const ALL: i8 = 2;
+    const ALLOW: i8 = 3;
+    const LITERAL: i8 = 3;
+    AclCreation::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_resource_pattern_type(LITERAL)
+        .with_principal(text("User:ANONYMOUS"))
+        .with_host(text(host))
+        .with_operation(ALL)
+        .with_permission_type(ALLOW)
+}
+
+pub(super) fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_pattern_type_filter(ANY)
         .with_resource_name_filter(None)
         .with_principal_filter(None)
         .with_host_filter(None)
         .with_operation(ANY)
-        .with_permission_type(ANY);
-    vec![call("all", version, all)]
+        .with_permission_type(ANY)
+}
+
+pub(super) fn describe_acls(version: i16, _: &Timestamps) -> Vec<Case> {
+    vec![call("all", version, all_acls())]
 }
 
 pub(super) fn create_acls(version: i16, _: &Timestamps) -> Vec<Case> {
@@ -230,20 +235,4 @@ pub(super) fn list_partition_reassignments(version: i16, _: &Timestamps) -> Vec<
         some("a topic", Some(vec![of("orders")])),
         some("unknown topic", Some(vec![of("nowhere")])),
     ]
-}
-
-pub(super) fn list_transactions(version: i16, _: &Timestamps) -> Vec<Case> {
-    let some = |what: &str, states: &[&str]| {
-        let states = states.iter().map(|state| text(state)).collect();
-        call(what, version, ListTransactionsRequest::default().with_state_filters(states))
-    };
-    vec![some("all", &[]), some("by state", &["Ongoing"]), some("unknown state", &["Ongoing", "ongoing"])]
-}
-
-pub(super) fn describe_transactions(version: i16, _: &Timestamps) -> Vec<Case> {
-    let some = |what: &str, ids: &[&str]| {
-        let ids = ids.iter().map(|id| TransactionalId(text(id))).collect();
-        call(what, version, DescribeTransactionsRequest::default().with_transactional_ids(ids))
-    };
-    vec![some("none", &[]), some("unknown id", &["payments"]), some("empty id", &[""])]
 }
