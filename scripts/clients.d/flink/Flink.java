@@ -57,9 +57,15 @@ public final class Flink extends Crashes {
         }
     }
 
-    /** The sink only logs a refused commit, and if that was a repeated one, the output does not show it. */
+    /**
+     * The sink only logs a refused commit, and if that was a repeated one, the output does not show it. Kafka refuses
+     * repeated commits as fenced (FLINK-40689), so this is asked only of Helix.
+     */
     @Override
-    void verify(List<ConsumerRecord<String, String>> records) throws IOException {
+    void verify(List<ConsumerRecord<String, String>> records) throws Exception {
+        if (!Compaction.isOwnHelix()) {
+            return;
+        }
         var errors = Files.readAllLines(log).stream().filter(line -> line.matches(".* ERROR \\S*KafkaCommitter .*"));
         Harness.expectEqual(errors.toList(), List.of(), "errors of the sink");
     }

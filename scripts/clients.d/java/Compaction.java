@@ -12,9 +12,13 @@ final class Compaction {
         });
     }
 
+    static boolean isOwnHelix() throws Exception {
+        return !System.getenv().getOrDefault("HELIX_CLIENTS_CONTROL", "").isEmpty() && control("may-renew").waitFor() != CANNOT_RENEW;
+    }
+
     /** Skips the check unless the cluster is Helix, and was started for it. */
     static void needOwnCluster() throws Exception {
-        if (System.getenv().getOrDefault("HELIX_CLIENTS_CONTROL", "").isEmpty() || control("may-renew").waitFor() == CANNOT_RENEW) {
+        if (!isOwnHelix()) {
             throw new UnsupportedOperationException("no cluster of Helix whose disks may be replaced");
         }
     }
