@@ -10,6 +10,8 @@
 
 #[path = "stored_data/contents.rs"]
 mod contents;
+#[path = "stored_data/ledger.rs"]
+mod ledger;
 mod support;
 
 use std::fs;
@@ -53,10 +55,13 @@ fn data_of_every_earlier_version_can_be_opened() {
         if version >= contents::COMPACTION_FROM {
             contents::update_table(&cluster);
         }
+        if version >= ledger::FROM {
+            ledger::continue_and_check(&cluster);
+        }
         write_and_open_again(&mut cluster);
         opened += 1;
     }
-    assert!(opened >= 12, "only {opened} archives in {:?}", archives());
+    assert!(opened >= 14, "only {opened} archives in {:?}", archives());
 }
 
 #[test]
@@ -69,12 +74,14 @@ fn data_of_this_version_can_be_opened() {
         contents::found(&cluster);
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
+        ledger::write(&cluster);
         end(&mut cluster);
         if let Ok(version) = std::env::var("HELIX_KEEP_STORED") {
             keep(&cluster, &archives().join(format!("{version}-{nodes}.tar.gz")));
         }
         cluster.start_all().or_panic();
         contents::check(&cluster, 1);
+        ledger::continue_and_check(&cluster);
         write_and_open_again(&mut cluster);
     }
 }
