@@ -107,7 +107,7 @@ fn write_to_leader(leader: &str, topic: &str, partitions: &[i32], records: &Byte
     Ok(outcomes)
 }
 
-fn fetch_leaders(address: &str, topic: &str) -> io::Result<Vec<LeaderAddress>> {
+pub(super) fn fetch_leaders(address: &str, topic: &str) -> io::Result<Vec<LeaderAddress>> {
     let mut connection = BlockingConnection::open(address, CONNECT_TIMEOUT, RESPONSE_TIMEOUT)?;
     wire::leaders(connection.call(&wire::metadata_request(topic)?)?)
 }

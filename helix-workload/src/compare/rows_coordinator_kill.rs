@@ -13,9 +13,10 @@ use kafka_protocol::messages::{ApiKey, BrokerId, CreateTopicsRequest, CreateTopi
 use super::clusters::{Clusters, PARTITIONS};
 use super::error::CompareError;
 use super::figures::{COMMITTING, ENDED_S, FIRST_ELECTION_S, Figures, LAST_ELECTION_S};
+use super::probe;
 use super::system::System;
 use super::transaction_load::{
-    TRANSACTION_TIMEOUT, TransactionLoad, all, await_coordinators, coordinators, run,
+    STATE_TOPIC, TRANSACTION_TIMEOUT, TransactionLoad, all, await_coordinators, run,
 };
 use crate::client::ClusterClient;
 use crate::cluster::{Cluster, DEADLINE};
@@ -51,7 +52,7 @@ pub(super) fn coordinator_kill(clusters: &mut Clusters, _: System) -> Result<Fig
     cluster.kill(VICTIM)?;
     cluster.start_node(LEADER)?;
     let (elections, ended) = std::thread::scope(|scope| {
-        let elections = scope.spawn(|| await_elections(&client, &on_victim));
+        let elections = scope.spawn(|| await_elections(&cluster, &on_victim));
         let ended = await_end(&cluster, count);
         (elections.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), ended)
     });
@@ -150,11 +151,13 @@ async fn commit(load: Arc<TransactionLoad>, (mut brokers, producers): Client) ->
 }
 
 /// When the first and the last of these partitions of the coordinators had a new leader.
-fn await_elections(client: &ClusterClient, partitions: &[i32]) -> Result<(Instant, Instant), CompareError> {
-    let mut first = None;
+fn await_elections(cluster: &Cluster, partitions: &[i32]) -> Result<(Instant, Instant), CompareError> {
+    let (survivors, mut first) = ([FOLLOWER, LEADER].map(|node| cluster.kafka_address(node)), None);
     let elections = wait::until("the election of new coordinators", DEADLINE, || {
-        let all = coordinators(client).map_err(|error| error.to_string())?;
-        let moved = all.iter().filter(|one| [LEADER, FOLLOWER].map(u32::cast_signed).contains(&one.leader));
+        // A client library might try the dead node first, and see the election late.
+        let all = probe::fetch_leaders(&survivors[0], STATE_TOPIC).map_err(|error| error.to_string())?;
+        let moved =
+            all.iter().filter(|one| one.leader.as_ref().is_some_and(|leader| survivors.contains(leader)));
         let (elected, now) =
             (moved.filter(|one| partitions.contains(&one.partition)).count(), Instant::now());
         first = first.or((elected > 0).then_some(now));

@@ -20,7 +20,7 @@ pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(600);
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// How long after the last commit a transaction may still be open.
 const END_DEADLINE: Duration = Duration::from_secs(120);
-const STATE_TOPIC: &str = "__transaction_state";
+pub(super) const STATE_TOPIC: &str = "__transaction_state";
 
 /// Transactions on one topic.
 pub(super) struct TransactionLoad {
@@ -113,11 +113,6 @@ pub(super) fn await_coordinators(client: &ClusterClient) -> Result<ClusterView, 
     let mut brokers = Brokers::new(client.bootstrap());
     run(async move { Ok(Producer::init(&mut brokers, "first", Protocol::V1, TRANSACTION_TIMEOUT).await?) })?;
     Ok(client.await_in_sync(STATE_TOPIC, DEADLINE)?)
-}
-
-/// The partitions of the coordinators as they are now.
-pub(super) fn coordinators(client: &ClusterClient) -> Result<Vec<PartitionLeader>, CompareError> {
-    Ok(client.view(STATE_TOPIC)?.partitions)
 }
 
 /// Runs `work` and its tasks on this thread.
