@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, ConsumerGroupMetadata, Rebalance};
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 
 use super::shared::{Failure, STEP_TIMEOUT};
@@ -20,6 +20,9 @@ use crate::wait;
 const BATCH_TIME: Duration = Duration::from_millis(150);
 /// Enough to catch up quickly after a fault.
 const MAX_BATCH_INPUTS: usize = 1000;
+/// librdkafka recovers from most errors, but never starts a partition whose offset it has failed to fetch. A
+/// consumer that gets no input for so long after an error is replaced.
+const RECOVERY_TIME: Duration = Duration::from_secs(8);
 
 /// The inputs of one transaction.
 #[derive(Default)]
@@ -63,6 +66,8 @@ impl ConsumerContext for Context {
 pub(super) struct Source {
     consumer: BaseConsumer<Context>,
     topic: &'static str,
+    /// The first error since the last input.
+    failed: Option<(Instant, KafkaError)>,
 }
 
 /// The group of an input topic has the topic's name.
@@ -99,11 +104,12 @@ impl Source {
     }
 
     fn new(bootstrap: &str, topic: &'static str) -> KafkaResult<Self> {
-        Ok(Self { consumer: config(bootstrap, topic).create_with_context(Context::default())?, topic })
+        let consumer = config(bootstrap, topic).create_with_context(Context::default())?;
+        Ok(Self { consumer, topic, failed: None })
     }
 
     /// The next inputs, if there are any.
-    pub(super) fn next_batch(&self) -> Result<Batch, Failure> {
+    pub(super) fn next_batch(&mut self) -> Result<Batch, Failure> {
         let (until, context) = (Instant::now() + BATCH_TIME, self.consumer.context());
         let mut batch = Batch::default();
         while batch.inputs.len() < MAX_BATCH_INPUTS
@@ -114,10 +120,18 @@ impl Source {
             if context.has_rebalanced.swap(false, Ordering::Relaxed) {
                 batch = Batch::default();
             }
-            if let Some(Ok(record)) = polled {
-                batch.inputs.push(topics::number(record.payload()).ok_or("an input is not a number")?);
-                batch.next_offsets.insert(record.partition(), record.offset() + 1);
+            match polled {
+                None => {}
+                Some(Err(error)) => _ = self.failed.get_or_insert((Instant::now(), error)),
+                Some(Ok(record)) => {
+                    self.failed = None;
+                    batch.inputs.push(topics::number(record.payload()).ok_or("an input is not a number")?);
+                    batch.next_offsets.insert(record.partition(), record.offset() + 1);
+                }
             }
+        }
+        if let Some((_, error)) = self.failed.take_if(|(since, _)| since.elapsed() > RECOVERY_TIME) {
+            return Err(format!("the consumer has got no input since this error: {error}").into());
         }
         batch.membership.clone_from(&context.membership.lock());
         Ok(batch)
