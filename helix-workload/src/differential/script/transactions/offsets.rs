@@ -97,7 +97,7 @@ fn odd_offsets(producer: &Transactor, version: i16) -> Vec<Case> {
         with("null metadata", 0, |one| one.committed_metadata = None),
         with("metadata", 1, |one| one.committed_metadata = Some(text("metadata"))),
         with("too much metadata", 1, |one| {
-            one.committed_metadata = Some(text(&"m".repeat(TOO_MUCH_METADATA)))
+            one.committed_metadata = Some(text(&"m".repeat(TOO_MUCH_METADATA)));
         }),
     ];
     if version >= EPOCH_FROM {
