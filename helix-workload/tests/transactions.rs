@@ -8,11 +8,13 @@ mod transactions {
 }
 
 use std::pin::pin;
+use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
 use helix_workload::client::{ClusterClient, TopicSpec};
 use helix_workload::cluster::{Cluster, DEADLINE};
+use helix_workload::server_binary::server_binary;
 use helix_workload::transactions::{Brokers, CommittedReader, Coordinator, Producer, Protocol};
 use helix_workload::wait;
 use kafka_protocol::messages::FindCoordinatorRequest;
@@ -29,7 +31,11 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(900);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn start_cluster(name: &str) -> (Cluster, Proxies) {
-    let mut cluster = prepare_cluster(name, NODES, &[("transaction.state.log.num.partitions", "3")]);
+    start_cluster_with(name, &[("transaction.state.log.num.partitions", "3")])
+}
+
+fn start_cluster_with(name: &str, settings: &[(&str, &str)]) -> (Cluster, Proxies) {
+    let mut cluster = prepare_cluster(name, NODES, settings);
     let proxies = Proxies::start(&mut cluster).or_panic();
     cluster.start_all().or_panic();
     await_newest_level(&cluster);
@@ -192,4 +198,37 @@ fn a_rolling_restart_aborts_nothing() {
         assert_eq!([0, 1, 2].map(|partition| client.committed(partition)), expected, "{}", client.topic);
     }
     cluster.check_alive().or_panic();
+}
+
+#[test]
+fn a_transaction_whose_coordinator_has_lost_it_can_be_aborted_at_once() {
+    let settings =
+        [("transaction.state.log.num.partitions", "1"), ("transaction.state.log.replication.factor", "1")];
+    let (mut cluster, proxies) = start_cluster_with("hanging", &settings);
+    let mut client = Client::start(&proxies, "hanging", Protocol::V2, NODES);
+    client.send(&[0], "committed");
+    client.end(true);
+    client.send(&[0], "hanging");
+    let node = client.coordinator();
+    cluster.lose_disk(node).or_panic();
+    cluster.start_node(node).or_panic();
+    let (binary, http, bootstrap) =
+        (server_binary().or_panic(), cluster.http_address(node), cluster.bootstrap());
+    let run = |words: String| {
+        let output = Command::new(&binary).args(words.split(' ')).output().or_panic();
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+        )
+    };
+    let listed = wait::until("a hanging transaction", DEADLINE, || {
+        let (_, recovered) = run(format!("recover --http {http} --force --topic {STATE_TOPIC}"));
+        let (is_whole, listed) = run(format!("transactions list --bootstrap {bootstrap}"));
+        if is_whole && listed.contains("Hanging") { Ok(listed) } else { Err(recovered + &listed) }
+    });
+    let abort = "transactions abort --topic hanging --partition 0 --start-offset 2";
+    assert!(listed.or_panic().contains(abort));
+    let (is_aborted, said) = run(format!("{abort} --bootstrap {bootstrap}"));
+    assert!(is_aborted, "{said}");
+    assert_eq!(client.committed(0), ["committed"]);
 }
