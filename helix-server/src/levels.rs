@@ -31,8 +31,10 @@ impl Level {
     pub const SIXTH: Self = Self(6);
     /// Adds transactions.
     pub const SEVENTH: Self = Self(7);
+    /// Adds groups of the consumer protocol, and configurations of groups.
+    pub const EIGHTH: Self = Self(8);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::SEVENTH;
+    pub const NEWEST: Self = Self::EIGHTH;
 }
 
 impl fmt::Display for Level {

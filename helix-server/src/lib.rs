@@ -40,4 +40,4 @@ pub mod watch;
 pub mod wire;
 
 #[doc(hidden)]
-pub use coordinator::transactions::records::reencode_transaction;
+pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};

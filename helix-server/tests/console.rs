@@ -1,6 +1,8 @@
 //! Tests the console over HTTP, on whole nodes: what it shows, who may ask, and what it refuses.
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
+#[path = "console/consumer_groups.rs"]
+mod consumer_groups;
 mod support;
 
 use std::path::{Path, PathBuf};

@@ -12,29 +12,32 @@ use super::table::{SERVED, ServedApi};
 use crate::broker::Broker;
 use crate::levels::{HELIX_VERSION, Level, Levels};
 
-/// Kafka's feature from which clients learn the protocol of transactions, and its level with KIP-890.
-const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
+/// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
+/// that brings it.
+const KAFKA_FEATURES: [(&str, i16, Level); 2] =
+    [("group.version", 1, Level::EIGHTH), ("transaction.version", 2, Level::SEVENTH)];
 
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {
     let (response, broker) = (answer(&request, context.version), context.broker());
     if response.error_code == errors::NONE && context.version >= 3 {
-        with_transaction_version(with_features(response, broker), broker)
+        with_kafka_features(with_features(response, broker), broker)
     } else {
         response
     }
 }
 
-/// It follows from `helix.version`, and can't be changed by itself.
-fn with_transaction_version(mut response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsResponse {
-    let (name, level) = TRANSACTION_VERSION;
-    let supported = SupportedFeatureKey::default().with_name(name.into());
-    response.supported_features.push(supported.with_min_version(level).with_max_version(level));
-    if broker.has_transactions() {
-        let finalized = FinalizedFeatureKey::default().with_name(name.into());
-        response
-            .finalized_features
-            .push(finalized.with_min_version_level(level).with_max_version_level(level));
+/// They follow from `helix.version`, and can't be changed by themselves.
+fn with_kafka_features(mut response: ApiVersionsResponse, broker: &Broker) -> ApiVersionsResponse {
+    for (name, level, since) in KAFKA_FEATURES {
+        let supported = SupportedFeatureKey::default().with_name(name.into());
+        response.supported_features.push(supported.with_min_version(level).with_max_version(level));
+        if broker.image().levels().helix() >= since {
+            let finalized = FinalizedFeatureKey::default().with_name(name.into());
+            response
+                .finalized_features
+                .push(finalized.with_min_version_level(level).with_max_version_level(level));
+        }
     }
     response
 }

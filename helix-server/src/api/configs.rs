@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
 use super::submit_valid::submit_valid;
-use super::{logger_configs, names};
+use super::{group_configs, logger_configs, names};
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::config::kind::{ConfigKind, list};
@@ -74,10 +74,10 @@ pub(super) fn subject(
             ))),
             Err(_) => Err(invalid_request(format!("Broker id must be an integer, but it is: {name}"))),
         },
-        CLIENT_METRICS | GROUP => Err(invalid_request(
-            "Helix has configurations of topics and brokers alone: nothing would act on this one",
+        CLIENT_METRICS => Err(invalid_request(
+            "Helix has configurations of topics, brokers and groups alone: nothing would act on this one",
         )),
-        // Log levels have no stored configuration; see `logger_configs`.
+        // See `logger_configs` and `group_configs` for those types.
         other => Err(unknown_type(other)),
     }
 }
@@ -155,12 +155,11 @@ pub(super) async fn change<R: AlteredResource>(
             // Checking does not wait for anything, but a request may hold very many changes.
             tokio::task::consume_budget().await;
         }
-        let submit = async |changes: Vec<ConfigChange>| {
+        let submit = async |changes: Vec<MetadataCommand>| {
             if validate_only {
                 return changes.iter().map(|_| Ok(CommandOutcome::Done)).collect();
             }
-            let commands = changes.into_iter().map(MetadataCommand::AlterConfigs);
-            broker.controller().submit_all(commands, Instant::now() + CHANGE_TIMEOUT).await
+            broker.controller().submit_all(changes, Instant::now() + CHANGE_TIMEOUT).await
         };
         outcomes.extend(submit_valid(changes, submit).await.into_iter().map(|outcome| outcome.map(drop)));
     }
@@ -177,12 +176,20 @@ fn change_log_levels(
     logger_configs::change(broker, resource.key().1, requested, validate_only)
 }
 
-fn check(broker: &Broker, resource: &impl AlteredResource, replace: bool) -> Result<ConfigChange, ApiError> {
+fn check(
+    broker: &Broker,
+    resource: &impl AlteredResource,
+    replace: bool,
+) -> Result<MetadataCommand, ApiError> {
     let (kind, name) = resource.key();
     let (image, requested) = (broker.image(), resource.requested()?);
     check_shape(&requested)?;
+    if kind == GROUP {
+        return group_configs::change(broker, name, requested, replace)
+            .map(MetadataCommand::AlterGroupConfigs);
+    }
     let subject = subject(broker, &image, kind, name)?;
-    resolve(broker, &image, &subject, &requested, replace)
+    resolve(broker, &image, &subject, &requested, replace).map(MetadataCommand::AlterConfigs)
 }
 
 fn check_shape(requested: &[RequestedChange]) -> Result<(), ApiError> {

@@ -1,4 +1,4 @@
-//! DescribeConfigs (key 32): the configurations in force for topics, brokers and loggers, with their sources.
+//! DescribeConfigs (key 32): the configurations in force for topics, groups, brokers and loggers.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors::ApiError;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
-use super::{configs, logger_configs};
+use super::{configs, group_configs, logger_configs};
 use crate::broker::Broker;
 use crate::config::describe::ConfigEntry;
 
@@ -99,6 +99,9 @@ fn entries(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Co
         // request.
         let reason = "the empty string is not allowed: name a topic";
         return Err(ApiError::new(ResponseError::InvalidTopicException, reason));
+    }
+    if resource.resource_type == configs::GROUP {
+        return group_configs::entries(broker, &resource.resource_name);
     }
     let image = broker.image();
     let subject = configs::subject(broker, &image, resource.resource_type, &resource.resource_name)?;

@@ -135,7 +135,12 @@ impl From<&GroupError> for ResponseError {
             GroupError::FencedInstanceId => Self::FencedInstanceId,
             GroupError::GroupMaxSizeReached => Self::GroupMaxSizeReached,
             GroupError::NonEmptyGroup => Self::NonEmptyGroup,
-            GroupError::GroupIdNotFound => Self::GroupIdNotFound,
+            GroupError::GroupIdNotFound | GroupError::ClassicGroup | GroupError::NotConverted(_) => {
+                Self::GroupIdNotFound
+            }
+            GroupError::FencedMemberEpoch => Self::FencedMemberEpoch,
+            GroupError::StaleMemberEpoch => Self::StaleMemberEpoch,
+            GroupError::UnreleasedInstanceId => Self::UnreleasedInstanceId,
             GroupError::GroupSubscribedToTopic => Self::GroupSubscribedToTopic,
             GroupError::OffsetMetadataTooLarge => Self::OffsetMetadataTooLarge,
             GroupError::InvalidRequest | GroupError::TooManyProtocols { .. } => Self::InvalidRequest,

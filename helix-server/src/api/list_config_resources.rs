@@ -18,8 +18,7 @@ pub(super) async fn handle(
         return ListConfigResourcesResponse::default()
             .with_error_code(ResponseError::UnsupportedVersion.code());
     }
-    // Version 0 lists only client metrics. Helix has no configurations of client metrics and groups, so none
-    // is listed.
+    // Version 0 lists only client metrics. Helix has no configurations of those.
     let wants = |kind: i8| version >= 1 && (requested.is_empty() || requested.contains(&kind));
     let resource = |kind: i8, name: String| {
         ConfigResource::default().with_resource_type(kind).with_resource_name(StrBytes::from_string(name))
@@ -29,6 +28,9 @@ pub(super) async fn handle(
     for kind in [configs::BROKER_LOGGER, configs::BROKER].into_iter().filter(|kind| wants(*kind)) {
         let alive = image.brokers().filter(|registered| broker.is_alive(registered.node));
         resources.extend(alive.map(|registered| resource(kind, registered.node.to_string())));
+    }
+    if wants(configs::GROUP) {
+        resources.extend(image.group_configs().groups().map(|id| resource(configs::GROUP, id.clone())));
     }
     if wants(configs::TOPIC) {
         resources.extend(image.topics().map(|topic| resource(configs::TOPIC, topic.name.clone())));

@@ -14,8 +14,6 @@ use crate::coordinator::groups::GroupCall;
 const STATE_FROM: i16 = 4;
 /// First version with the group's type (KIP-848).
 const TYPE_FROM: i16 = 5;
-/// The only type of group so far.
-const CLASSIC: &str = "classic";
 
 pub(super) async fn handle(context: &mut Context, request: ListGroupsRequest) -> ListGroupsResponse {
     let (groups, version) = (context.groups(), context.version);
@@ -29,7 +27,7 @@ pub(super) async fn handle(context: &mut Context, request: ListGroupsRequest) ->
     let listed = listed
         .into_iter()
         .flatten()
-        .filter(|group| states.accepts(group.state) && types.accepts(CLASSIC))
+        .filter(|group| states.accepts(group.state) && types.accepts(group.kind))
         .map(|group| {
             let mut out = ListedGroup::default()
                 .with_group_id(GroupId(StrBytes::from_string(group.id)))
@@ -38,7 +36,7 @@ pub(super) async fn handle(context: &mut Context, request: ListGroupsRequest) ->
                 out.group_state = StrBytes::from_static_str(group.state);
             }
             if version >= TYPE_FROM {
-                out.group_type = StrBytes::from_static_str(CLASSIC);
+                out.group_type = StrBytes::from_static_str(group.kind);
             }
             out
         });

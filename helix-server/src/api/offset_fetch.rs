@@ -41,7 +41,7 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
         let topics = request
             .topics
             .map(|topics| by_topic(topics.into_iter().map(|topic| (topic.name, topic.partition_indexes))));
-        let found = fetch(groups, &request.group_id, topics.clone(), requires_stable).await;
+        let found = fetch(groups, &request.group_id, topics.clone(), None, requires_stable).await;
         return single(charged(response_budget, found).await, topics.unwrap_or_default(), version);
     }
     let mut answered = Vec::with_capacity(request.groups.len());
@@ -79,7 +79,11 @@ async fn fetch_one_of_many(
     let topics = group
         .topics
         .map(|topics| by_topic(topics.into_iter().map(|topic| (topic.name, topic.partition_indexes))));
-    let found = fetch(groups, &group.group_id, topics, requires_stable).await;
+    let member = group
+        .member_id
+        .filter(|id| !id.is_empty() || group.member_epoch >= 0)
+        .map(|id| (id.to_string(), group.member_epoch));
+    let found = fetch(groups, &group.group_id, topics, member, requires_stable).await;
     (group.group_id, found)
 }
 
@@ -113,9 +117,10 @@ async fn fetch(
     groups: &GroupCoordinators,
     group: &str,
     partitions: Option<Partitions>,
+    member: Option<(String, i32)>,
     requires_stable: bool,
 ) -> Result<FetchedOffsets, ResponseError> {
-    let call = FetchOffsets { group: group.to_owned(), partitions, requires_stable };
+    let call = FetchOffsets { group: group.to_owned(), partitions, member, requires_stable };
     let answer = groups.call_confirmed(group, |reply| GroupCall::FetchOffsets(call, reply)).await?;
     answer.map_err(|error| ResponseError::from(&error))
 }

@@ -307,6 +307,22 @@ pub static SERVED: &[ServedApi] = &[
     ),
     api(ApiKey::ListTransactions, 0, 2, First(0), &describe::LIST_TRANSACTIONS, answer!(list_transactions)),
     api(
+        ApiKey::ConsumerGroupHeartbeat,
+        0,
+        1,
+        First(0),
+        &groups::CONSUMER_GROUP_HEARTBEAT,
+        answer!(consumer_group_heartbeat),
+    ),
+    api(
+        ApiKey::ConsumerGroupDescribe,
+        0,
+        1,
+        First(0),
+        &groups::CONSUMER_GROUP_DESCRIBE,
+        answer!(consumer_group_describe),
+    ),
+    api(
         ApiKey::ListConfigResources,
         0,
         1,

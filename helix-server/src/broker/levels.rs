@@ -19,6 +19,11 @@ impl Broker {
         self.image().levels().helix() >= Level::SEVENTH
     }
 
+    /// Whether the level in force has groups of the consumer protocol.
+    pub(crate) fn has_consumer_groups(&self) -> bool {
+        self.image().levels().helix() >= Level::EIGHTH
+    }
+
     /// Raises feature levels, or only checks whether that is possible.
     ///
     /// # Errors

@@ -184,6 +184,11 @@ impl Broker {
         Altered { everywhere: image.broker_configs(None), here: image.broker_configs(Some(self.parts.node)) }
     }
 
+    /// The index of the metadata that [`Self::image`] has at least, if it is called afterwards.
+    pub(crate) fn metadata_index(&self) -> u64 {
+        self.metadata_applied().get().0
+    }
+
     /// A number above those of all connections so far.
     pub(crate) fn next_connection(&self) -> u64 {
         self.parts.connections.fetch_add(1, Ordering::Relaxed)

@@ -19,6 +19,8 @@ const DELETE: i8 = 1;
 pub(crate) enum Resource {
     /// A topic.
     Topic(String),
+    /// A group.
+    Group(String),
     /// One broker.
     Broker(i32),
     /// All brokers, unless one has a value of its own.
@@ -33,12 +35,13 @@ impl Resource {
             Self::Topic(_) => 2,
             Self::Broker(_) | Self::AllBrokers => 4,
             Self::Loggers(_) => 8,
+            Self::Group(_) => 32,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Self::Topic(name) => name.clone(),
+            Self::Topic(name) | Self::Group(name) => name.clone(),
             Self::Broker(id) | Self::Loggers(id) => id.to_string(),
             Self::AllBrokers => String::new(),
         }
@@ -49,6 +52,7 @@ impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
+            Self::Group(id) => write!(f, "group {id}"),
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::AllBrokers => write!(f, "all brokers"),
             Self::Loggers(id) => write!(f, "loggers of broker {id}"),
@@ -78,13 +82,14 @@ impl Config {
             4 => "broker's file",
             5 => "default",
             6 => "broker's logger",
+            8 => "group",
             _ => "unknown",
         };
         Self {
             name: result.name.as_str().to_owned(),
             value: result.value.as_ref().map(|value| value.as_str().to_owned()),
             source,
-            is_own: matches!(result.config_source, 1..=3 | 6),
+            is_own: matches!(result.config_source, 1..=3 | 6 | 8),
             is_read_only: result.read_only,
         }
     }

@@ -24,7 +24,7 @@ pub struct ConfigsArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// Show what has been set for a topic or broker, or its log levels
+    /// Show what has been set for a topic, group or broker, or a broker's log levels
     Describe {
         #[command(flatten)]
         of: Of,
@@ -56,6 +56,9 @@ struct Of {
     /// The topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
+    /// The group. Its configurations apply to members with group.protocol=consumer
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
     /// The broker: its id, or `all`
     #[arg(long, value_name = "ID|all")]
     broker: Option<Broker>,
@@ -81,6 +84,9 @@ impl FromStr for Broker {
 
 impl Of {
     fn resource(&self) -> Resource {
+        if let Some(id) = &self.group {
+            return Resource::Group(id.clone());
+        }
         match (&self.topic, self.broker, self.loggers) {
             (Some(topic), ..) => Resource::Topic(topic.clone()),
             (_, _, Some(id)) => Resource::Loggers(id),

@@ -19,9 +19,10 @@ impl Table {
     }
 
     /// Adds a row, with a value for each column.
-    pub(super) fn row<const N: usize>(&mut self, row: [Value; N]) {
-        debug_assert_eq!(N, self.columns.len(), "{:?}", self.columns);
-        self.rows.push(row.into());
+    pub(super) fn row(&mut self, row: impl IntoIterator<Item = Value>) {
+        let row = Vec::from_iter(row);
+        debug_assert_eq!(row.len(), self.columns.len(), "{:?}", self.columns);
+        self.rows.push(row);
     }
 
     /// For a column of warnings, which most tables don't need.

@@ -2,6 +2,7 @@
 //! overrides.
 
 use super::BrokerConfig;
+use super::group::{GROUP_PROPERTIES, GroupProperty};
 use super::kind::ConfigKind;
 use super::live::{Altered, LiveConfig, Overrides, Shown, find, shown};
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfig, TopicProperty};
@@ -20,6 +21,8 @@ pub enum ConfigSource {
     StaticBroker = 4,
     /// Not set anywhere.
     Default = 5,
+    /// Set for the group.
+    DynamicGroup = 8,
 }
 
 /// A configuration as clients see it.
@@ -104,6 +107,29 @@ fn topic_entry(
         doc: property.doc,
         synonyms,
     }
+}
+
+/// The configuration of a group with these overrides.
+pub fn group(live: &LiveConfig, own: &Overrides, altered: Altered<'_>) -> Vec<ConfigEntry> {
+    let config = live.under(altered);
+    let entry = |property: &GroupProperty| {
+        let (name, source) = (property.name, ConfigSource::DynamicGroup);
+        let given = own.get(name).map(|value| ConfigSynonym { name, value: value.clone(), source });
+        let synonyms: Vec<_> =
+            given.into_iter().chain(broker_synonyms(live, property.of_broker, altered)).collect();
+        ConfigEntry {
+            name,
+            value: Some(
+                own.get(name).cloned().unwrap_or_else(|| (property.values_ms)(&config).0.to_string()),
+            ),
+            kind: ConfigKind::Int,
+            source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
+            read_only: false,
+            doc: find(property.of_broker).map_or("", |shown| shown.doc()),
+            synonyms,
+        }
+    };
+    GROUP_PROPERTIES.iter().map(entry).collect()
 }
 
 /// The configuration of this broker.

@@ -16,6 +16,7 @@ mod environment;
 mod error;
 mod file;
 mod given;
+pub mod group;
 mod host_names;
 mod inert;
 pub(crate) mod jaas;

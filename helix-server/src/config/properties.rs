@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
 use super::compaction::ByteRate;
+use super::group::{Assignors, MigrationPolicy};
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::topic;
@@ -251,8 +252,31 @@ properties! {
     "group.min.session.timeout.ms" => group_min_session_timeout_ms: i32 = 6000, "ms", Some(1..=I32_MAX);
     /// Longest session timeout that a member may request.
     "group.max.session.timeout.ms" => group_max_session_timeout_ms: i32 = 1_800_000, "ms", Some(1..=I32_MAX);
-    /// Maximum number of members of a group.
+    /// Maximum number of members of a group of the classic protocol.
     "group.max.size" => group_max_size: usize = 2_147_483_647, "", Some(1..=I32_MAX);
+    /// A member with `group.protocol=consumer` is removed after this time without a heartbeat.
+    "group.consumer.session.timeout.ms" => group_consumer_session_timeout_ms: u32 = 45_000, "ms", Some(1..=I32_MAX);
+    /// How often such a member sends a heartbeat: at least three times in a session, and every second while it
+    /// waits for partitions.
+    "group.consumer.heartbeat.interval.ms" => group_consumer_heartbeat_interval_ms: u32 = 5000, "ms", Some(1..=I32_MAX);
+    /// The least time between two assignments of a group. Members that join meanwhile share the next one.
+    "group.consumer.assignment.interval.ms" => group_consumer_assignment_interval_ms: u32 = 1000, "ms", Some(0..=I32_MAX);
+    /// Shortest `consumer.session.timeout.ms` that can be set for a group.
+    "group.consumer.min.session.timeout.ms" => group_consumer_min_session_timeout_ms: u32 = 45_000, "ms", Some(1..=I32_MAX);
+    /// Longest `consumer.session.timeout.ms` that can be set for a group.
+    "group.consumer.max.session.timeout.ms" => group_consumer_max_session_timeout_ms: u32 = 60_000, "ms", Some(1..=I32_MAX);
+    /// Shortest `consumer.heartbeat.interval.ms` that can be set for a group.
+    "group.consumer.min.heartbeat.interval.ms" => group_consumer_min_heartbeat_interval_ms: u32 = 5000, "ms", Some(1..=I32_MAX);
+    /// Longest `consumer.heartbeat.interval.ms` that can be set for a group.
+    "group.consumer.max.heartbeat.interval.ms" => group_consumer_max_heartbeat_interval_ms: u32 = 15_000, "ms", Some(1..=I32_MAX);
+    /// Maximum number of members of a group of the consumer protocol.
+    "group.consumer.max.size" => group_consumer_max_size: usize = 2_147_483_647, "", Some(1..=I32_MAX);
+    /// The assignors that members may choose with `group.remote.assignor`. The first is the default. Java
+    /// classes other than Kafka's two are skipped.
+    "group.consumer.assignors" => group_consumer_assignors: Assignors = Assignors::default(), "", None;
+    /// Whether a group with members may change from the classic protocol (`upgrade`), and back.
+    "group.consumer.migration.policy" => group_consumer_migration_policy: MigrationPolicy = MigrationPolicy::Bidirectional,
+        "", None;
     /// Longest timeout that a transactional producer may request. An older transaction counts as hanging.
     "transaction.max.timeout.ms" => transaction_max_timeout_ms: i32 = 900_000, "ms", Some(1..=I32_MAX);
     /// A transactional id is forgotten after this time without a transaction.

@@ -3,24 +3,21 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{
-    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
-};
+use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde::{Deserialize, Serialize};
 
 use super::alarms::Alarm;
+use super::described_groups::{Member, describe};
 use super::offsets::{self, Offsets, Partitions, Spot};
 use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
+use super::transactions;
 use super::viewer::Viewer;
-use super::{members, transactions};
 use crate::ids::NodeId;
 
 const LIST_VERSION: i16 = 4;
-const DESCRIBE_VERSION: i16 = 5;
 const OFFSETS_VERSION: i16 = 8;
 const FIND_VERSION: i16 = 3;
 
@@ -37,6 +34,7 @@ pub(super) struct Groups {
 pub(super) struct GroupRow {
     group: String,
     state: String,
+    protocol: &'static str,
     members: usize,
     /// The sum of all partitions; `None` if no end is known, or nothing was committed.
     lag: Option<i64>,
@@ -49,6 +47,7 @@ pub(super) struct GroupRow {
 pub(super) struct Group {
     group: String,
     state: String,
+    protocol: &'static str,
     coordinator: NodeId,
     lag: Option<i64>,
     members: Vec<Member>,
@@ -56,16 +55,6 @@ pub(super) struct Group {
     topics: Vec<String>,
     /// Transactions that hold up the topics that it reads.
     alarms: Vec<Alarm>,
-}
-
-#[derive(Debug, Serialize)]
-struct Member {
-    id: String,
-    instance: Option<String>,
-    client: String,
-    host: String,
-    /// Partitions by topic; `None` if this isn't a consumer.
-    assignment: Option<BTreeMap<String, Vec<i32>>>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -123,10 +112,11 @@ async fn rows_of(viewer: &Viewer, node: NodeId, ids: Vec<String>) -> Vec<GroupRo
     let ends = offsets::find(viewer, &partitions(committed.values()), Spot::Newest).await;
     let ends = offsets::records_ends(viewer, ends).await;
     let row = |id: String| {
-        let group = described.iter().find(|group| group.group_id.as_str() == id);
+        let group = described.get(&id).and_then(|group| group.as_ref().ok());
         let offsets = committed.get(&id);
         GroupRow {
-            state: group.map(|group| group.group_state.to_string()).unwrap_or_default(),
+            state: group.map(|group| group.state.clone()).unwrap_or_default(),
+            protocol: group.map_or("", |group| group.protocol),
             members: group.map_or(0, |group| group.members.len()),
             lag: offsets.and_then(|offsets| total_lag(offsets, &ends)),
             partitions: offsets.map_or(0, Offsets::len),
@@ -135,12 +125,6 @@ async fn rows_of(viewer: &Viewer, node: NodeId, ids: Vec<String>) -> Vec<GroupRo
         }
     };
     ids.into_iter().map(row).collect()
-}
-
-async fn describe(viewer: &Viewer, node: NodeId, ids: &[String]) -> Result<Vec<DescribedGroup>, Refusal> {
-    let ids = ids.iter().map(|id| GroupId(StrBytes::from_string(id.clone())));
-    let request = DescribeGroupsRequest::default().with_groups(ids.collect());
-    Ok(viewer.call_on(node, DESCRIBE_VERSION, &request).await?.groups)
 }
 
 /// The committed offsets of each group.
@@ -196,11 +180,10 @@ pub(super) async fn show(viewer: &Viewer, question: GroupQuestion) -> Result<Gro
     let id = question.group;
     let node = coordinator(viewer, &id).await?;
     let ids = std::slice::from_ref(&id);
-    let described = describe(viewer, node, ids).await?.pop();
-    let described = described.ok_or_else(|| Refusal::unknown(format!("there is no group {id}")))?;
-    Refusal::check(described.error_code, described.error_message.as_deref())?;
+    let described = describe(viewer, node, ids).await?.remove(&id);
+    let described = described.ok_or_else(|| Refusal::unknown(format!("there is no group {id}")))??;
     let committed = committed(viewer, node, ids).await?.remove(&id).unwrap_or_default();
-    if described.group_state.as_str() == "Dead" && committed.is_empty() {
+    if described.is_dead() && committed.is_empty() {
         return Err(Refusal::unknown(format!("there is no group {id}")));
     }
     let partitions = partitions([&committed].into_iter());
@@ -210,14 +193,7 @@ pub(super) async fn show(viewer: &Viewer, question: GroupQuestion) -> Result<Gro
         let (newest, lag) = (newest.get(key).copied(), ends.get(key).map(|end| (end - offset).max(0)));
         OffsetRow { topic: key.0.clone(), partition: key.1, committed: *offset, newest, lag }
     });
-    let members = described.members.into_iter().map(|member| Member {
-        id: member.member_id.to_string(),
-        instance: member.group_instance_id.map(|id| id.to_string()),
-        client: member.client_id.to_string(),
-        host: member.client_host.trim_start_matches('/').to_owned(),
-        assignment: members::assignment(&member.member_assignment),
-    });
-    let members: Vec<Member> = members.collect();
+    let members = described.members;
     let is_read = |topic: &str| {
         let mut assignments = members.iter().flat_map(|member| &member.assignment);
         partitions.contains_key(topic) || assignments.any(|assigned| assigned.contains_key(topic))
@@ -225,7 +201,8 @@ pub(super) async fn show(viewer: &Viewer, question: GroupQuestion) -> Result<Gro
     let alarms = transactions::alarms(viewer, is_read).await;
     Ok(Group {
         alarms,
-        state: described.group_state.to_string(),
+        state: described.state,
+        protocol: described.protocol,
         coordinator: node,
         lag: total_lag(&committed, &ends),
         members,

@@ -12,6 +12,7 @@ mod assets;
 mod changes;
 mod client;
 mod configs;
+mod described_groups;
 mod doorway;
 mod groups;
 mod health;

@@ -13,6 +13,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::access::{AclChange, UserChange};
+use super::group_configs::GroupConfigChange;
 use super::takeovers::ProposedTakeover;
 use crate::config::kind::list;
 use crate::ids::NodeId;
@@ -65,6 +66,8 @@ pub enum MetadataCommand {
     AlterQuotas(QuotaChange),
     /// Let replicas continue their partitions alone. The image shows which of them count.
     TakeOver(Vec<ProposedTakeover>),
+    /// Changes the configurations of a group.
+    AlterGroupConfigs(GroupConfigChange),
 }
 
 /// The version byte of commands that name their level.
@@ -85,6 +88,7 @@ impl MetadataCommand {
             Self::AlterUser(_) | Self::AlterAcls(_) => Level::THIRD,
             Self::AlterQuotas(_) => Level::FOURTH,
             Self::TakeOver(_) => Level::FIFTH,
+            Self::AlterGroupConfigs(_) => Level::EIGHTH,
         }
     }
 

@@ -15,6 +15,7 @@ use super::commands::{
     BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange, ConfigSubject,
     MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
 };
+use super::group_configs::GroupConfigs;
 use super::placement;
 use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
@@ -101,6 +102,7 @@ pub struct ClusterImage {
     pub(super) quotas: Arc<QuotaTable>,
     /// None below level 5.
     pub(super) takeovers: Takeovers,
+    pub(super) group_configs: GroupConfigs,
 }
 
 impl ClusterImage {
@@ -195,6 +197,11 @@ impl ClusterImage {
         &self.takeovers
     }
 
+    /// The configurations of groups.
+    pub fn group_configs(&self) -> &GroupConfigs {
+        &self.group_configs
+    }
+
     /// How the leader epochs of a partition are numbered.
     pub fn epoch_numbering(&self, group: GroupId) -> EpochNumbering {
         match self.epochs_from_zero {
@@ -279,6 +286,10 @@ impl ClusterImage {
             }
             MetadataCommand::AlterQuotas(change) => {
                 Arc::make_mut(&mut self.quotas).alter(change);
+                Ok(CommandOutcome::Done)
+            }
+            MetadataCommand::AlterGroupConfigs(change) => {
+                self.group_configs.alter(change);
                 Ok(CommandOutcome::Done)
             }
             MetadataCommand::TakeOver(proposed) => {

@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod commands;
+pub mod group_configs;
 pub mod image;
 pub(crate) mod internal_topics;
 pub(crate) mod levels;

@@ -46,10 +46,12 @@ enum Part {
     Quotas = 9,
     /// From level 5 on.
     Takeovers = 10,
+    /// From level 8 on.
+    GroupConfigs = 11,
 }
 
 impl Part {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -60,6 +62,7 @@ impl Part {
         Self::Access,
         Self::Quotas,
         Self::Takeovers,
+        Self::GroupConfigs,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -70,6 +73,7 @@ impl Part {
             Level::FIRST | Level::SECOND => &Self::ALL[..7],
             Level::THIRD => &Self::ALL[..8],
             Level::FOURTH => &Self::ALL[..9],
+            Level::FIFTH | Level::SIXTH | Level::SEVENTH => &Self::ALL[..10],
             _ => &Self::ALL,
         }
     }
@@ -193,6 +197,7 @@ impl ClusterImage {
             Part::Access => bytes(&self.access),
             Part::Quotas => bytes(&self.quotas),
             Part::Takeovers => bytes(&self.takeovers),
+            Part::GroupConfigs => bytes(&self.group_configs),
         }
     }
 
@@ -243,6 +248,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let access: Access = decode_later(parts, Part::Access)?;
     let quotas: QuotaTable = decode_later(parts, Part::Quotas)?;
     let takeovers: Takeovers = decode_later(parts, Part::Takeovers)?;
+    let group_configs = decode_later(parts, Part::GroupConfigs)?;
     let is_valid = levels.helix() > Level::FIRST
         && are(Part::at(levels.helix()))
         && access.users.values().all(|credentials| !credentials.is_empty())
@@ -260,6 +266,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         access,
         quotas: quotas.into(),
         takeovers,
+        group_configs,
         ..image
     }))
 }
@@ -281,6 +288,7 @@ mod tests {
     use crate::controller::commands::{
         ConfigChange, ConfigOperation, LevelChange, MetadataCommand, NewTopic,
     };
+    use crate::controller::group_configs::GroupConfigChange;
     use crate::ids::Incarnation;
     use crate::levels::HELIX_VERSION;
     use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
@@ -364,6 +372,12 @@ mod tests {
         }
     }
 
+    fn with_group_configs() -> ClusterImage {
+        let (mut image, values) = (raised(Level::EIGHTH), [("name".into(), Some("1".into()))].into());
+        image.group_configs.alter(GroupConfigChange { group: "group".into(), replace: false, values });
+        image
+    }
+
     #[test]
     fn a_checkpoint_restores_the_same_image() {
         for (image, version) in [
@@ -372,6 +386,7 @@ mod tests {
             (with_access(), IN_PARTS),
             (with_quotas(), IN_PARTS),
             (with_takeover(), IN_PARTS),
+            (with_group_configs(), IN_PARTS),
         ] {
             let bytes = image.encode();
             assert_eq!(bytes[0], version);

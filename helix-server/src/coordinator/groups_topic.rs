@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use super::connections::Connections;
 use super::groups::committed::OffsetKey;
+use super::groups::consumer::call::Cluster;
 use super::groups::{Groups, GroupsConfig};
 use super::registry::Coordinators;
 use crate::broker::Broker;
+use crate::config::group::GroupSettings;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 
 /// The coordinators of consumer groups on this node.
@@ -21,9 +23,22 @@ impl GroupCoordinators {
             let is_deleted = move |key: &OffsetKey, incarnation| {
                 broker.image().was_deleted(&key.topic, key.partition, incarnation)
             };
+            let broker = Arc::clone(&machine_broker);
             let config = GroupsConfig::of(&machine_broker.config());
-            Groups::new(config, Box::new(move || env.random_uuid()), Box::new(is_deleted), connections)
+            Groups::new(
+                config,
+                Box::new(move || env.random_uuid()),
+                Box::new(is_deleted),
+                Box::new(move |group| cluster(&broker, group)),
+                connections,
+            )
         };
         Self::new(broker, GROUPS_TOPIC, Arc::new(new_machine), Arc::new(|never| match never {}))
     }
+}
+
+fn cluster(broker: &Broker, group: &str) -> Cluster {
+    let (metadata_index, image) = (broker.metadata_index(), broker.image());
+    let settings = GroupSettings::of(&broker.config(), image.group_configs().of(group));
+    Cluster { metadata_index, image, settings }
 }

@@ -22,6 +22,7 @@ const ANSWERED: &[ApiKey] = &[
     ApiKey::OffsetCommit,
     ApiKey::OffsetFetch,
     ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
     ApiKey::ListGroups,
     ApiKey::DescribeLogDirs,
 ];

@@ -147,7 +147,7 @@ async fn invalid_changes_are_refused() {
         client.alter((BROKER, "7"), &[("message.max.bytes", SET, Some("2"))]).await.0,
         INVALID_REQUEST
     );
-    assert_eq!(client.alter((32, "group"), &[("x", SET, Some("2"))]).await.0, INVALID_REQUEST);
+    assert_eq!(client.alter((16, "metrics"), &[("x", SET, Some("2"))]).await.0, INVALID_REQUEST);
     assert_eq!(client.value(TOPIC, "t", "retention.ms").await, ("604800000".to_owned(), 5));
     node.end().await;
 }

@@ -1,6 +1,7 @@
 //! Sample requests about consumer groups, for [`super::requests`].
 
 use bytes::Bytes;
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
@@ -14,9 +15,10 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ApiKey, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest,
-    JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, SyncGroupRequest,
+    ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest,
+    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+    LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -36,6 +38,8 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
         ApiKey::ListGroups => encoded(&list_groups(version), version),
         ApiKey::DeleteGroups => encoded(&delete_groups(version), version),
         ApiKey::OffsetDelete => encoded(&offset_delete(), version),
+        ApiKey::ConsumerGroupHeartbeat => encoded(&consumer_heartbeat(version), version),
+        ApiKey::ConsumerGroupDescribe => encoded(&consumer_describe(), version),
         _ => return None,
     })
 }
@@ -225,4 +229,23 @@ fn offset_delete() -> OffsetDeleteRequest {
         .with_name(name("topic"))
         .with_partitions(vec![partition(0), partition(1)]);
     OffsetDeleteRequest::default().with_group_id(group("group")).with_topics(vec![topic.clone(), topic])
+}
+
+fn consumer_heartbeat(version: i16) -> ConsumerGroupHeartbeatRequest {
+    let owned = tags!(TopicPartitions::default().with_partitions(vec![0, 1]), true);
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group("group"))
+        .with_member_id(text("member"))
+        .with_member_epoch(1)
+        .with_instance_id(Some(text("instance")))
+        .with_rack_id(Some(text("rack")))
+        .with_subscribed_topic_names(Some(vec![name("topic"), name("other")]))
+        .with_subscribed_topic_regex((version >= 1).then(|| text("t.*")))
+        .with_server_assignor(Some(text("range")))
+        .with_topic_partitions(Some(vec![owned]));
+    tags!(request, true)
+}
+
+fn consumer_describe() -> ConsumerGroupDescribeRequest {
+    tags!(ConsumerGroupDescribeRequest::default().with_group_ids(vec![group("group"), group("other")]), true)
 }

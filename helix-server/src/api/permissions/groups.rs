@@ -2,19 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::ResponseError::{GroupAuthorizationFailed, TransactionalIdAuthorizationFailed};
+use kafka_protocol::ResponseError::{
+    GroupAuthorizationFailed, TopicAuthorizationFailed, TransactionalIdAuthorizationFailed,
+};
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{
-    BrokerId, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
-    FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, ListGroupsRequest,
-    ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
+    BrokerId, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest,
+    HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    ListGroupsRequest, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
+use super::super::errors::ApiError;
 use super::super::rights::Rights;
-use super::super::{describe_groups, join_group};
-use super::{Checked, Restricted, message, take};
+use super::super::{consumer_group_describe, consumer_group_heartbeat, describe_groups, join_group};
+use super::{Checked, DENIED, Restricted, message, take};
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 /// Requests of the members of a group.
@@ -86,6 +90,45 @@ impl Restricted for DescribeGroupsRequest {
             }
             let code = GroupAuthorizationFailed.code();
             response.groups.extend(denied.into_iter().map(|id| describe_groups::dead(id, code)));
+        })
+    }
+}
+
+impl Restricted for ConsumerGroupHeartbeatRequest {
+    type Response = ConsumerGroupHeartbeatResponse;
+
+    fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
+        let refused = |error| consumer_group_heartbeat::refused(&ApiError::new(error, DENIED));
+        if !rights.group(Operation::Read, &self.group_id) {
+            return Checked::Refused(refused(GroupAuthorizationFailed));
+        }
+        let mut topics = self.subscribed_topic_names.iter().flatten();
+        Checked::refused_unless(topics.all(|name| rights.topic(Operation::Describe, name)), || {
+            refused(TopicAuthorizationFailed)
+        })
+    }
+}
+
+impl Restricted for ConsumerGroupDescribeRequest {
+    type Response = ConsumerGroupDescribeResponse;
+
+    fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
+        let denied = take(&mut self.group_ids, |id| rights.group(Operation::Describe, id));
+        let rights = rights.clone();
+        let refused = |id, error| consumer_group_describe::refused(id, &ApiError::new(error, DENIED));
+        Checked::amended(move |response: &mut Self::Response| {
+            for group in &mut response.groups {
+                rights.only_allowed(&mut group.authorized_operations, ResourceKind::Group, &group.group_id);
+                let assignments = group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+                let topics: BTreeSet<&str> = assignments
+                    .flat_map(|it| &it.topic_partitions)
+                    .map(|it| it.topic_name.as_str())
+                    .collect();
+                if !topics.into_iter().all(|name| rights.topic(Operation::Describe, name)) {
+                    *group = refused(group.group_id.clone(), TopicAuthorizationFailed);
+                }
+            }
+            response.groups.extend(denied.into_iter().map(|id| refused(id, GroupAuthorizationFailed)));
         })
     }
 }

@@ -1,5 +1,6 @@
 //! `groups describe`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use clap::Args;
@@ -70,8 +71,12 @@ impl Described {
             let (groups, _) = list::all(cluster).await;
             return Err(unknown("group", group, groups.keys().map(String::as_str)).into());
         }
-        let mut partitions: Vec<TopicPartition> =
-            committed.keys().chain(state.readers.keys()).cloned().collect();
+        let mut partitions: Vec<TopicPartition> = committed
+            .keys()
+            .chain(state.readers.keys())
+            .chain(state.targets.iter().flat_map(BTreeMap::keys))
+            .cloned()
+            .collect();
         partitions.sort_unstable();
         partitions.dedup();
         let existing = existing(topics, partitions.clone());
@@ -113,12 +118,16 @@ fn offsets(
     [committed, next, records_ends]: [&Offsets; 3],
     state: &GroupState,
 ) -> Table {
-    let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "client", "host", "member"]);
+    const COLUMNS: &[&str] =
+        &["topic", "partition", "offset", "end", "lag", "client", "host", "member", "target"];
+    let shown = COLUMNS.len() - usize::from(state.targets.is_none());
+    let mut table = Table::new(&COLUMNS[..shown]);
     for key in partitions {
         let (committed, next) = (committed.get(key).copied(), next.get(key).copied());
         let lag = committed.zip(records_ends.get(key)).map(|(committed, end)| (end - committed).max(0));
         let member = state.readers.get(key).and_then(|at| state.members.get(*at));
-        table.row([
+        let target = state.targets.as_ref().and_then(|targets| state.members.get(*targets.get(key)?));
+        let cells: [Value; 9] = [
             key.0.clone().into(),
             key.1.into(),
             committed.into(),
@@ -127,7 +136,9 @@ fn offsets(
             member.map(|member| member.client.clone()).into(),
             member.map(|member| member.host.clone()).into(),
             member.map(|member| member.id.clone()).into(),
-        ]);
+            target.map(|member| member.id.clone()).into(),
+        ];
+        table.row(cells.into_iter().take(shown));
     }
     table
 }

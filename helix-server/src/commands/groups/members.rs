@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
+use kafka_protocol::messages::consumer_group_describe_response::Assignment;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerProtocolAssignment,
@@ -18,6 +19,8 @@ use crate::client::topics::TopicPartition;
 const DEAD: &str = "Dead";
 /// The code of the same, since Kafka 4.
 const GROUP_ID_NOT_FOUND: i16 = 69;
+/// The code of a Kafka cluster in which that protocol is switched off.
+const UNSUPPORTED_VERSION: i16 = 35;
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub(super) struct GroupState {
     pub(super) members: Vec<Member>,
     /// The member that reads each partition, as its place in `members`.
     pub(super) readers: BTreeMap<TopicPartition, usize>,
+    /// The same for the member that is to read it, if the broker assigns the partitions.
+    pub(super) targets: Option<BTreeMap<TopicPartition, usize>>,
 }
 
 impl GroupState {
@@ -66,8 +71,10 @@ pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<Group
     }
     if state.is_dead() {
         // Clusters without the newer protocol have no such groups.
-        if let Ok(found) = describe_newer(cluster, group).await {
-            return Ok(found);
+        match describe_newer(cluster, group).await {
+            Ok(Some(found)) => return Ok(found),
+            Ok(None) | Err(ClientError::Usage(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(state)
@@ -98,30 +105,37 @@ fn assigned(mut assignment: Bytes) -> Vec<TopicPartition> {
 }
 
 /// Asks for a group of the protocol of KIP-848.
-async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<GroupState, ClientError> {
+async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<GroupState>, ClientError> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
     let code = |response: &ConsumerGroupDescribeResponse| {
         response.groups.first().map_or(0, |first| first.error_code)
     };
     let response = cluster.group(group, &request, 0..=1, code).await?;
-    let mut state = GroupState::default();
+    let (mut state, mut targets) = (GroupState::default(), BTreeMap::new());
     for described in &response.groups {
+        if [GROUP_ID_NOT_FOUND, UNSUPPORTED_VERSION].contains(&described.error_code) {
+            return Ok(None);
+        }
         check(&format!("group {group}"), described.error_code, described.error_message.as_ref())?;
         state.state = described.group_state.as_str().to_owned();
         for member in &described.members {
-            let partitions = member.assignment.topic_partitions.iter().flat_map(|topic| {
-                let name = topic.topic_name.as_str().to_owned();
-                topic.partitions.iter().map(move |index| (name.clone(), *index))
-            });
+            targets.extend(
+                partitions_of(&member.target_assignment).map(|partition| (partition, state.members.len())),
+            );
             let about = Member {
                 id: member.member_id.as_str().to_owned(),
                 client: member.client_id.as_str().to_owned(),
                 host: member.client_host.as_str().trim_start_matches('/').to_owned(),
             };
-            state.add(about, partitions);
+            state.add(about, partitions_of(&member.assignment));
         }
     }
-    Ok(state)
+    Ok(Some(GroupState { targets: Some(targets), ..state }))
+}
+
+fn partitions_of(assignment: &Assignment) -> impl Iterator<Item = TopicPartition> {
+    let topics = assignment.topic_partitions.iter();
+    topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_name.to_string(), *index)))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ const link = (group) => `#/groups/${encodeURIComponent(group)}`;
 const COLUMNS = [
   { title: "Group", head: true, cell: (row) => h("a", { href: link(row.group) }, row.group) },
   { title: "State", cell: (row) => row.state },
+  { title: "Protocol", cell: (row) => row.protocol },
   { title: "Members", number: true, cell: (row) => count(row.members) },
   { title: "Lag", number: true, cell: (row) => (row.partitions === 0 ? "" : count(row.lag)) },
   { title: "Partitions", number: true, cell: (row) => count(row.partitions) },
@@ -28,9 +29,9 @@ export function groups(main, page) {
   show(main, h("h1", null, "Consumer groups"), h("div", { class: "tools" }, list.tools), list.rows);
 }
 
-function assignment(member) {
-  if (!member.assignment) return "unknown";
-  const topics = Object.entries(member.assignment);
+function partitions(assignment) {
+  if (!assignment) return "unknown";
+  const topics = Object.entries(assignment);
   return topics.length === 0
     ? "nothing"
     : topics.map(([topic, numbers]) => `${topic}: ${numbers.join(", ")}`).join("; ");
@@ -39,8 +40,16 @@ function assignment(member) {
 const MEMBERS = [
   { title: "Client", head: true, cell: (row) => row.client },
   { title: "Host", cell: (row) => row.host },
-  { title: "Reads", cell: assignment },
+  { title: "Reads", cell: (row) => partitions(row.assignment) },
   { title: "Member id", cell: (row) => row.instance ?? row.id },
+];
+
+// The broker moves each member towards its target.
+const ASSIGNED_MEMBERS = [
+  ...MEMBERS.slice(0, -1),
+  { title: "Target", cell: (row) => partitions(row.target) },
+  { title: "Protocol", cell: (row) => row.protocol },
+  ...MEMBERS.slice(-1),
 ];
 
 const OFFSETS = [
@@ -107,10 +116,11 @@ export function group(main, page, name) {
     };
     [topics, lags] = [now.topics, [...lags, now.lag].slice(-MAX_POINTS)];
     const size = plural(now.members.length, "member");
-    summary.textContent = `${now.state}, ${size}, coordinated by node ${now.coordinator}`;
+    summary.textContent = `${now.state}, ${size}, ${now.protocol} protocol, coordinated by node ${now.coordinator}`;
     warn(now.alarms);
     show(graph, tile("Lag", count, [lags], "messages not read yet"));
-    show(members, table("Members", MEMBERS, now.members, "The group has no members."));
+    const columns = now.protocol === "consumer" ? ASSIGNED_MEMBERS : MEMBERS;
+    show(members, table("Members", columns, now.members, "The group has no members."));
     show(
       offsets,
       table("Offsets", OFFSETS, now.offsets.rows, "The group has committed no offsets."),

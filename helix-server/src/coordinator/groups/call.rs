@@ -6,6 +6,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, OffsetKey};
+use super::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers};
 pub(crate) use crate::coordinator::machine::Reply;
 use crate::coordinator::machine::WriteError;
 use crate::partition::append_request::AppendError;
@@ -20,10 +21,13 @@ pub(crate) enum GroupCall {
     Sync(SyncGroup, Reply<SyncResult>),
     Heartbeat(Heartbeat, Reply<Result<(), GroupError>>),
     Leave(LeaveGroup, Reply<Result<Vec<LeftMember>, GroupError>>),
+    ConsumerHeartbeat(ConsumerHeartbeat, Reply<Result<Beat, GroupError>>),
     CommitOffsets(CommitOffsets, Reply<OffsetResults>),
     FetchOffsets(FetchOffsets, Reply<Result<FetchedOffsets, GroupError>>),
     DeleteOffsets(DeleteOffsets, Reply<Result<OffsetResults, GroupError>>),
+    /// `None` unless it is a group of the classic protocol.
     Describe(String, Reply<Option<DescribedGroup>>),
+    DescribeConsumers(String, Reply<Result<DescribedConsumers, GroupError>>),
     List(Reply<Vec<ListedGroup>>),
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
@@ -42,11 +46,13 @@ impl GroupCall {
             Self::Sync(request, _) => Some(&request.group),
             Self::Heartbeat(request, _) => Some(&request.group),
             Self::Leave(request, _) => Some(&request.group),
+            Self::ConsumerHeartbeat(request, _) => Some(&request.group),
             Self::CommitOffsets(request, _) => Some(&request.group),
             Self::FetchOffsets(request, _) => Some(&request.group),
             Self::DeleteOffsets(request, _) => Some(&request.group),
             Self::Delete(group, _) => Some(group),
             Self::Describe(..)
+            | Self::DescribeConsumers(..)
             | Self::List(_)
             | Self::Survey(_)
             | Self::EndTransaction(..)
@@ -77,7 +83,19 @@ pub(crate) enum GroupError {
     MemberIdRequired,
     #[error("another member with the same group.instance.id has taken this one's place")]
     FencedInstanceId,
-    #[error("the group already has group.max.size members")]
+    #[error("the member has another epoch: give up all partitions, and join again")]
+    FencedMemberEpoch,
+    #[error("the member has another epoch: try again after the next heartbeat")]
+    StaleMemberEpoch,
+    #[error("a running member has this group.instance.id: stop it first, or choose another id")]
+    UnreleasedInstanceId,
+    #[error("the group has the classic protocol")]
+    ClassicGroup,
+    #[error(
+        "the group has members of the classic protocol, and can't change to the consumer protocol: {0}. Stop them first, or set group.protocol=classic"
+    )]
+    NotConverted(String),
+    #[error("the group is full: raise group.max.size or group.consumer.max.size")]
     GroupMaxSizeReached,
     #[error("the group has members: stop them first")]
     NonEmptyGroup,
@@ -250,6 +268,8 @@ pub(crate) struct ListedGroup {
     pub(crate) id: String,
     pub(crate) protocol_type: String,
     pub(crate) state: &'static str,
+    /// `classic` or `consumer`.
+    pub(crate) kind: &'static str,
 }
 
 /// A group as metrics show it.

@@ -78,6 +78,8 @@ pub(crate) struct FetchOffsets {
     /// Partitions by topic, without duplicates: a committed offset may be a thousand times as large as a
     /// partition in the request. `None` requests all offsets of the group.
     pub(crate) partitions: Option<BTreeMap<Arc<str>, BTreeSet<i32>>>,
+    /// Id and epoch, if a member of the consumer protocol asks.
+    pub(crate) member: Option<(String, i32)>,
     /// The client waits for offsets that a transaction is about to change.
     pub(crate) requires_stable: bool,
 }

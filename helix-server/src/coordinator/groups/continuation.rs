@@ -21,6 +21,8 @@ pub(super) enum Action {
     MemberReplaced { member: String },
     /// Nothing: the group was created or became empty, and no request waits for that.
     GroupStored,
+    /// Answer the members of the consumer protocol.
+    MembersStored,
     /// Answer an OffsetCommit.
     OffsetsCommitted(CommitReply),
     /// Answer a DeleteGroups.

@@ -5,15 +5,19 @@ use super::call::{
     DescribedGroup, DescribedMember, GroupError, GroupMetrics, ListedGroup, OffsetMetrics, Reply,
 };
 use super::classic::membership::{Member, State};
+use super::consumer::members::Members;
 use super::continuation::{Action, Continuation};
 use super::undecided::Change;
 use crate::coordinator::machine::Effects;
 
 /// Kafka's name for the state of a group that it cannot tell.
 const UNKNOWN_STATE: &str = "Unknown";
+/// The types of group.
+const CLASSIC: &str = "classic";
+const CONSUMER: &str = "consumer";
 
 impl Groups {
-    /// `None` if the group does not exist.
+    /// `None` if there is no such group of the classic protocol.
     pub(super) fn describe(&self, id: &str) -> Option<DescribedGroup> {
         if self.later.has_group(id) {
             return Some(DescribedGroup {
@@ -23,7 +27,8 @@ impl Groups {
                 members: Vec::new(),
             });
         }
-        let group = self.groups.get(id).filter(|group| group.is_visible())?;
+        let group =
+            self.groups.get(id).filter(|group| group.is_visible() && group.consumers.members.is_none())?;
         // During a rebalance no protocol is selected, but members still have their last assignment.
         let stable = group.classic.state == State::Stable;
         let protocol = group.classic.protocol.as_deref().filter(|_| stable);
@@ -46,15 +51,23 @@ impl Groups {
     pub(super) fn list(&self) -> Vec<ListedGroup> {
         let known =
             self.groups.values().filter(|group| group.is_visible() && !self.later.has_group(&group.id));
-        let known = known.map(|group| ListedGroup {
-            id: group.id.clone(),
-            protocol_type: group.classic.protocol_type.clone().unwrap_or_default(),
-            state: group.classic.state.name(),
+        let known = known.map(|group| {
+            let (kind, protocol_type, state) = match &group.consumers.members {
+                Some(members) => (CONSUMER, Some(CONSUMER), members.state()),
+                None => (CLASSIC, group.classic.protocol_type.as_deref(), group.classic.state.name()),
+            };
+            ListedGroup {
+                id: group.id.clone(),
+                protocol_type: protocol_type.unwrap_or_default().to_owned(),
+                state,
+                kind,
+            }
         });
         let later = self.later.groups().map(|id| ListedGroup {
             id: id.clone(),
             protocol_type: String::new(),
             state: UNKNOWN_STATE,
+            kind: CLASSIC,
         });
         known.chain(later).collect()
     }
@@ -65,7 +78,7 @@ impl Groups {
             let offsets = group.offsets.iter();
             GroupMetrics {
                 id: group.id.clone(),
-                members: group.classic.members.len(),
+                members: group.consumers.members.as_ref().map_or(group.classic.members.len(), Members::len),
                 offsets: offsets
                     .map(|(key, committed)| OffsetMetrics { key: key.clone(), offset: committed.offset })
                     .collect(),
@@ -83,7 +96,7 @@ impl Groups {
         let Some(group) = self.groups.get_mut(id) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };
-        if group.classic.state != State::Empty {
+        if !group.is_empty() {
             return reply.send(Err(GroupError::NonEmptyGroup));
         }
         // Includes offsets that are being committed: once the client learns that the group is deleted, it

@@ -1,11 +1,14 @@
 //! One group: its members, its committed offsets, and its writes in flight.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
 use super::classic::membership::Membership;
+use super::classic::membership::State;
 use super::committed::{CommittedOffset, OffsetKey};
+use super::consumer::members::Members;
+use super::consumer::writes::Consumers;
 use super::pending::PendingOffsets;
 use super::records::StoredGroup;
 use super::undecided::Undecided;
@@ -14,7 +17,8 @@ use super::undecided::Undecided;
 pub(super) struct Group {
     pub(super) id: String,
     pub(super) classic: Membership,
-    /// The group in its last committed record.
+    pub(super) consumers: Consumers,
+    /// The classic group in its last committed record.
     pub(super) stored: Option<StoredGroup>,
     pub(super) offsets: BTreeMap<OffsetKey, CommittedOffset>,
     pub(super) pending: PendingOffsets,
@@ -32,6 +36,7 @@ impl Group {
         Self {
             id: id.to_owned(),
             classic: Membership::new(now_ms),
+            consumers: Consumers::default(),
             stored: None,
             offsets: BTreeMap::new(),
             pending: PendingOffsets::default(),
@@ -47,9 +52,31 @@ impl Group {
         self.classic.members.is_empty() && self.offsets.is_empty() && self.pending.is_empty()
     }
 
+    /// Whether it has no members of either protocol, and waits for none.
+    pub(super) fn is_empty(&self) -> bool {
+        self.classic.state == State::Empty && self.consumers.members.as_ref().is_none_or(Members::is_empty)
+    }
+
+    /// The topics that the members read; `None` if that is unknown.
+    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+        match &self.consumers.members {
+            Some(members) => Some(members.subscribed_topics()),
+            None => self.classic.subscribed_topics(),
+        }
+    }
+
+    /// Deadlines wait while the protocol changes.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        match &self.consumers.members {
+            _ if self.consumers.is_converting => None,
+            Some(members) => members.next_deadline(),
+            None => self.classic.next_deadline(),
+        }
+    }
+
     /// Whether clients see the group.
     pub(super) fn is_visible(&self) -> bool {
-        self.exists || !self.is_unused()
+        self.exists || !self.is_unused() || !self.consumers.stored.is_empty()
     }
 
     /// Whether the group must stay in memory. The outcome of a write has to find the group that made it: a

@@ -82,6 +82,7 @@ impl Groups {
             GroupCall::Sync(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
             GroupCall::Heartbeat(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
             GroupCall::Leave(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
+            GroupCall::ConsumerHeartbeat(_, reply) => reply.send(Err(error)),
             GroupCall::CommitOffsets(request, reply) => offsets::refuse(request, reply, &error),
             GroupCall::FetchOffsets(_, reply) => reply.send(Err(error)),
             GroupCall::DeleteOffsets(_, reply) => reply.send(Err(error)),

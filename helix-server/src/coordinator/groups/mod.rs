@@ -1,16 +1,18 @@
-//! Consumer groups of the classic protocol, and committed offsets.
+//! Consumer groups and committed offsets.
 //!
 //! One [`Groups`] holds the groups of one partition of `__consumer_offsets`. A [`group`] has members
-//! ([`classic`]) and [`offsets`]. [`describe`] shows and deletes groups, and [`records`] encodes what is
-//! stored. Durable state is the committed offsets, each group as of the end of its last rebalance, and
-//! records of later releases ([`later`]). The rest (waiting requests, pending members, deadlines) ends with
-//! the coordinator, and clients retry.
+//! ([`classic`] or [`consumer`]) and [`offsets`]. [`describe`] shows and deletes groups, and [`records`]
+//! encodes what is stored. Durable state is the committed offsets, each classic group as of the end of its
+//! last rebalance, the members of other groups, and records of later releases ([`later`]). The rest (waiting
+//! requests, pending members, deadlines) ends with the coordinator, and clients retry.
 
 pub(crate) mod call;
 mod classic;
 pub(crate) mod committed;
+pub(crate) mod consumer;
 mod continuation;
 mod describe;
+pub(crate) mod fuzzed;
 mod group;
 mod later;
 mod offsets;
@@ -30,6 +32,9 @@ use uuid::Uuid;
 pub(crate) use self::call::GroupCall;
 use self::call::GroupError;
 use self::committed::OffsetKey;
+use self::consumer::call::Cluster;
+use self::consumer::members::Members;
+use self::consumer::records::Part;
 use self::continuation::{Action, Continuation};
 use self::group::Group;
 use self::later::LaterRecords;
@@ -70,11 +75,15 @@ impl GroupsConfig {
 /// its name.
 pub(crate) type IsDeleted = Box<dyn Fn(&OffsetKey, GroupId) -> bool + Send + Sync>;
 
+/// The cluster as it is now, for the group with this id.
+pub(crate) type ClusterOf = Box<dyn Fn(&str) -> Cluster + Send + Sync>;
+
 /// The groups of one partition.
 pub(crate) struct Groups {
     config: GroupsConfig,
     new_uuid: Box<dyn Fn() -> Uuid + Send + Sync>,
     is_deleted: IsDeleted,
+    cluster: ClusterOf,
     groups: BTreeMap<String, Group>,
     /// By producer id, the groups with offsets of its open transaction.
     in_transaction: BTreeMap<i64, BTreeSet<String>>,
@@ -97,6 +106,7 @@ impl Groups {
         config: GroupsConfig,
         new_uuid: Box<dyn Fn() -> Uuid + Send + Sync>,
         is_deleted: IsDeleted,
+        cluster: ClusterOf,
         connections: Connections,
     ) -> Self {
         let (groups, wake, later) = (BTreeMap::new(), BTreeSet::new(), LaterRecords::default());
@@ -104,6 +114,7 @@ impl Groups {
             config,
             new_uuid,
             is_deleted,
+            cluster,
             groups,
             in_transaction: BTreeMap::new(),
             connections,
@@ -141,10 +152,10 @@ impl Groups {
         }
     }
 
-    /// Schedules the group's next deadline. This looks at all members, so a heartbeat costs as much as the
-    /// group has members, which is little up to thousands of them.
+    /// Schedules the group's next deadline. In a classic group this looks at all members, which costs
+    /// little up to thousands of them.
     fn schedule_wake(&mut self, group: &mut Group) {
-        let next = group.classic.next_deadline();
+        let next = group.next_deadline();
         // Every heartbeat moves deadlines. Waking too early costs less than rescheduling each time.
         let later = matches!((group.wake_at, next), (Some(at), Some(next)) if at <= next);
         if group.wake_at == next || later {
@@ -201,13 +212,97 @@ impl Groups {
         Ok(())
     }
 
-    /// Removes a write from those in flight.
-    fn finish_write(&mut self, continuation: Continuation) -> (String, Action) {
-        let Continuation { group, includes_group, offsets, action } = continuation;
-        if includes_group || !offsets.is_empty() {
-            self.with(&group, |_, group| group.undecided.end(includes_group, &offsets));
+    fn replay_consumers(&mut self, id: &str, part: Part, value: Option<&[u8]>) -> Result<(), String> {
+        let mut group = self.groups.remove(id).unwrap_or_else(|| Group::new(id, 0));
+        let replayed = group.consumers.stored.replay(part, value);
+        self.put_back(group);
+        replayed
+    }
+
+    /// Restores the members from the log. Each has a full session timeout to send a heartbeat.
+    fn restore(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+        let settings = (self.cluster)(&group.id).settings;
+        group.consumers.members = Members::restore(&group.consumers.stored, &settings, now);
+        if let Some(stored) = group.stored.clone() {
+            group.classic.restore(stored, now);
         }
-        (group, action)
+        if group.classic.members.len() > self.config.max_size {
+            // `group.max.size` was lowered. The first members to rejoin stay.
+            self.prepare_rebalance(group, now, effects);
+        }
+    }
+
+    fn take_call(&mut self, call: GroupCall, now: Now, effects: &mut Effects<Continuation>) {
+        let Some(call) = self.refuse_later(call) else { return };
+        let Some(call) = self.take_for_consumers(call, now, effects) else { return };
+        match call {
+            GroupCall::Join(request, reply) => self.join(request, reply, now, effects),
+            GroupCall::Sync(request, reply) => self.sync(&request, reply, now, effects),
+            GroupCall::Heartbeat(request, reply) => reply.send(self.heartbeat(&request, now)),
+            GroupCall::Leave(request, reply) => reply.send(self.leave(&request, now, effects)),
+            GroupCall::CommitOffsets(request, reply) => self.commit_offsets(request, reply, now, effects),
+            GroupCall::FetchOffsets(request, reply) => reply.send(self.fetch_offsets(request)),
+            GroupCall::DeleteOffsets(request, reply) => self.delete_offsets(request, reply, effects),
+            GroupCall::Describe(group, reply) => reply.send(self.describe(&group)),
+            GroupCall::ConsumerHeartbeat(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
+            GroupCall::DescribeConsumers(group, reply) => reply.send(self.describe_consumers(&group)),
+            GroupCall::List(reply) => reply.send(self.list()),
+            GroupCall::Survey(reply) => reply.send(self.survey()),
+            GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
+            GroupCall::EndTransaction(marker, reply) => Self::write_marker(marker, reply, effects),
+            GroupCall::TopicsDeleted(topics) => self.delete_orphaned_offsets(&topics, effects),
+        }
+    }
+
+    /// Acts on the outcome of a write. `error` says why it was refused.
+    fn finish_write(
+        &mut self,
+        continuation: Continuation,
+        error: Option<GroupError>,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
+        let Continuation { group: id, includes_group, offsets, action } = continuation;
+        if let Action::MarkerWritten(reply) = action {
+            return reply.send(error.is_none());
+        }
+        let mut group = self.groups.remove(&id).unwrap_or_else(|| Group::new(&id, now.unix_ms));
+        group.undecided.end(includes_group, &offsets);
+        if includes_group {
+            self.group_written(&mut group, error.as_ref(), now, effects);
+        }
+        self.act(&mut group, action, error, now, effects);
+        let parked = std::mem::take(&mut group.consumers.parked);
+        self.put_back(group);
+        parked.into_iter().for_each(|call| self.take_call(call, now, effects));
+    }
+
+    fn act(
+        &self,
+        group: &mut Group,
+        action: Action,
+        error: Option<GroupError>,
+        now: Now,
+        effects: &mut Effects<Continuation>,
+    ) {
+        match (action, error) {
+            (Action::AssignmentStored { generation }, None) => group.assignment_stored(generation, now),
+            (Action::AssignmentStored { generation }, Some(error)) => {
+                self.assignment_refused(group, generation, &error, now, effects);
+            }
+            (Action::MemberReplaced { member }, None) => group.replacement_stored(&member),
+            (Action::MemberReplaced { member }, Some(error)) => group.replacement_refused(&member, &error),
+            (Action::MembersStored, error) => self.members_written(group, error.as_ref(), now, effects),
+            (Action::OffsetsCommitted(reply), None) => reply.committed(),
+            (Action::OffsetsCommitted(reply), Some(error)) => reply.refused(&error),
+            (Action::GroupDeleted(reply), error) => reply.send(error.map_or(Ok(()), Err)),
+            (Action::OffsetsDeleted(reply), None) => reply.deleted(),
+            (Action::OffsetsDeleted(reply), Some(error)) => reply.refused(&error),
+            // Expiry runs again later. If a group that became empty was not stored, the next coordinator
+            // restores its former members and finds their sessions expired.
+            (_, Some(error)) => tracing::debug!(%error, "a background write of a consumer group was refused"),
+            (Action::GroupStored | Action::Expired | Action::MarkerWritten(_), None) => {}
+        }
     }
 }
 
@@ -235,6 +330,7 @@ impl StateMachine for Groups {
         match key {
             Key::Offset(group, key) => self.replay_offset(group, key, readable),
             Key::Group(id) => self.replay_group(id, readable),
+            Key::Consumers(id, part) => self.replay_consumers(&id, part, readable),
             Key::Unknown => Ok(()),
         }
     }
@@ -256,15 +352,7 @@ impl StateMachine for Groups {
         let ids = self.groups.keys().filter(|id| !self.later.has_group(id));
         let ids: Vec<String> = ids.cloned().collect();
         for id in ids {
-            self.with(&id, |groups, group| {
-                if let Some(stored) = group.stored.clone() {
-                    group.classic.restore(stored, now);
-                }
-                if group.classic.members.len() > groups.config.max_size {
-                    // `group.max.size` was lowered. The first members to rejoin stay.
-                    groups.prepare_rebalance(group, now, effects);
-                }
-            });
+            self.with(&id, |groups, group| groups.restore(group, now, effects));
         }
         // Topics may have been deleted while no coordinator was running.
         self.delete_orphaned_offsets(&[], effects);
@@ -272,39 +360,11 @@ impl StateMachine for Groups {
     }
 
     fn handle(&mut self, call: GroupCall, now: Now, effects: &mut Effects<Continuation>) {
-        let Some(call) = self.refuse_later(call) else { return };
-        match call {
-            GroupCall::Join(request, reply) => self.join(request, reply, now, effects),
-            GroupCall::Sync(request, reply) => self.sync(&request, reply, now, effects),
-            GroupCall::Heartbeat(request, reply) => reply.send(self.heartbeat(&request, now)),
-            GroupCall::Leave(request, reply) => reply.send(self.leave(&request, now, effects)),
-            GroupCall::CommitOffsets(request, reply) => self.commit_offsets(request, reply, now, effects),
-            GroupCall::FetchOffsets(request, reply) => reply.send(self.fetch_offsets(request)),
-            GroupCall::DeleteOffsets(request, reply) => self.delete_offsets(request, reply, effects),
-            GroupCall::Describe(group, reply) => reply.send(self.describe(&group)),
-            GroupCall::List(reply) => reply.send(self.list()),
-            GroupCall::Survey(reply) => reply.send(self.survey()),
-            GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
-            GroupCall::EndTransaction(marker, reply) => Self::write_marker(marker, reply, effects),
-            GroupCall::TopicsDeleted(topics) => self.delete_orphaned_offsets(&topics, effects),
-        }
+        self.take_call(call, now, effects);
     }
 
-    fn committed(&mut self, continuation: Continuation, now: Now, _: &mut Effects<Continuation>) {
-        let (group, action) = self.finish_write(continuation);
-        match action {
-            Action::AssignmentStored { generation } => {
-                self.with(&group, |_, group| group.assignment_stored(generation, now));
-            }
-            Action::MemberReplaced { member } => {
-                self.with(&group, |_, group| group.replacement_stored(&member));
-            }
-            Action::OffsetsCommitted(reply) => reply.committed(),
-            Action::GroupDeleted(reply) => reply.send(Ok(())),
-            Action::OffsetsDeleted(reply) => reply.deleted(),
-            Action::MarkerWritten(reply) => reply.send(true),
-            Action::GroupStored | Action::Expired => {}
-        }
+    fn committed(&mut self, continuation: Continuation, now: Now, effects: &mut Effects<Continuation>) {
+        self.finish_write(continuation, None, now, effects);
     }
 
     fn refused(
@@ -314,27 +374,7 @@ impl StateMachine for Groups {
         now: Now,
         effects: &mut Effects<Continuation>,
     ) {
-        let error = GroupError::from(error);
-        let (group, action) = self.finish_write(continuation);
-        match action {
-            Action::AssignmentStored { generation } => {
-                self.with(&group, |groups, group| {
-                    groups.assignment_refused(group, generation, &error, now, effects);
-                });
-            }
-            Action::MemberReplaced { member } => {
-                self.with(&group, |_, group| group.replacement_refused(&member, &error));
-            }
-            Action::OffsetsCommitted(reply) => reply.refused(&error),
-            Action::GroupDeleted(reply) => reply.send(Err(error)),
-            Action::OffsetsDeleted(reply) => reply.refused(&error),
-            Action::MarkerWritten(reply) => reply.send(false),
-            // Expiry runs again later. If a group that became empty was not stored, the next coordinator
-            // restores its former members and finds their sessions expired.
-            Action::GroupStored | Action::Expired => {
-                tracing::debug!(%error, "a background write of a consumer group was refused");
-            }
-        }
+        self.finish_write(continuation, Some(error.into()), now, effects);
     }
 
     fn next_deadline(&self) -> Option<Instant> {
@@ -347,7 +387,11 @@ impl StateMachine for Groups {
         for id in self.take_due(now) {
             self.with(&id, |groups, group| {
                 group.wake_at = None;
-                groups.handle_deadlines(group, now, effects);
+                match group.consumers.members {
+                    _ if group.consumers.is_converting => {}
+                    Some(_) => groups.expire_consumers(group, now, effects),
+                    None => groups.handle_deadlines(group, now, effects),
+                }
             });
         }
         if self.retention_check.is_some_and(|at| at <= now.instant) {
@@ -362,7 +406,7 @@ impl StateMachine for Groups {
             let stored = group.stored.as_ref().map(|stored| records::group_record(id, Some(stored)));
             let offsets =
                 group.offsets.iter().map(|(key, offset)| records::offset_record(id, key, Some(offset)));
-            stored.into_iter().chain(offsets)
+            stored.into_iter().chain(group.consumers.stored.records(id)).chain(offsets)
         });
         let later = self.later.records().filter(|_| !planted("unknown-record-dropped"));
         records.chain(later).collect()

@@ -37,9 +37,15 @@ impl Groups {
             return refuse(request, reply, &GroupError::GroupIdNotFound);
         }
         let id = request.group.clone();
-        self.with_new(&id, now, |groups, group| match group.classic.check_commit(&request, now) {
-            Ok(()) => groups.commit_in(group, request, reply, now, effects),
-            Err(error) => refuse(request, reply, &error),
+        self.with_new(&id, now, |groups, group| {
+            let checked = match &group.consumers.members {
+                Some(members) => members.check_commit(&request, &(groups.cluster)(&id).image),
+                None => group.classic.check_commit(&request, now),
+            };
+            match checked {
+                Ok(()) => groups.commit_in(group, request, reply, now, effects),
+                Err(error) => refuse(request, reply, &error),
+            }
         });
     }
 
@@ -91,6 +97,11 @@ impl Groups {
 
     pub(super) fn fetch_offsets(&self, request: FetchOffsets) -> Result<FetchedOffsets, GroupError> {
         let group = self.groups.get(&request.group);
+        if let Some((members, (id, epoch))) =
+            group.and_then(|it| it.consumers.members.as_ref()).zip(request.member)
+        {
+            members.check_fetch(&id, epoch)?;
+        }
         let fetched = |key: &OffsetKey| match group {
             Some(group) if request.requires_stable && group.pending.contains(key) => FetchedOffset::Unstable,
             Some(group) => {
@@ -124,8 +135,8 @@ impl Groups {
         let Some(group) = self.groups.get_mut(&request.group) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };
-        let subscribed = match group.classic.subscribed_topics() {
-            _ if group.classic.state == State::Empty => BTreeSet::new(),
+        let subscribed = match group.subscribed_topics() {
+            _ if group.is_empty() => BTreeSet::new(),
             Some(topics) => topics,
             // The topics that such members read are unknown.
             None => return reply.send(Err(GroupError::NonEmptyGroup)),
@@ -172,9 +183,13 @@ impl Groups {
     /// Deletes offsets that have not been used for `offsets.retention.minutes` (KIP-211), and groups without
     /// members and offsets. A write in flight may change either, so this leaves them to the next check.
     pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects<Continuation>) {
-        for group in self.groups.values_mut().filter(|group| !self.later.has_group(&group.id)) {
+        for group in self
+            .groups
+            .values_mut()
+            .filter(|group| !self.later.has_group(&group.id) && !group.consumers.is_converting)
+        {
             let expired = expired(group, self.config.offsets_retention_ms, now);
-            let nothing_left = group.classic.state == State::Empty
+            let nothing_left = group.is_empty()
                 && expired.len() == group.offsets.len()
                 && group.classic.pending.is_empty()
                 && group.pending.is_empty()
@@ -201,27 +216,28 @@ fn has_expired(since_ms: i64, retention_ms: i64, now: Now) -> bool {
 }
 
 fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
-    let subscribed = group.classic.subscribed_topics();
-    let is_expired =
-        |key: &OffsetKey, offset: &CommittedOffset| match (group.classic.state, offset.expires_ms) {
-            (State::Empty, Some(expires_ms)) => now.unix_ms >= expires_ms,
-            // The group never had members: the time runs from the last commit.
-            (State::Empty, None) if group.classic.protocol_type.is_none() => {
-                has_expired(offset.committed_ms, retention_ms, now)
-            }
-            (State::Empty, None) => {
-                has_expired(group.classic.since_ms.max(offset.committed_ms), retention_ms, now)
-            }
-            // While the group has members, only offsets of topics that they do not read expire.
-            (State::Stable, _)
-                if subscribed.as_ref().is_none_or(|subscribed| subscribed.contains(&*key.topic)) =>
-            {
-                false
-            }
-            (State::Stable, Some(expires_ms)) => now.unix_ms >= expires_ms,
-            (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
-            (State::PreparingRebalance | State::CompletingRebalance, _) => false,
-        };
+    let subscribed = group.subscribed_topics();
+    let (state, since_ms) = match &group.consumers.members {
+        Some(members) if members.is_empty() => (State::Empty, Some(members.since_ms())),
+        Some(_) => (State::Stable, None),
+        // If the group never had members, the time runs from the last commit.
+        None => (group.classic.state, group.classic.protocol_type.as_ref().map(|_| group.classic.since_ms)),
+    };
+    let is_expired = |key: &OffsetKey, offset: &CommittedOffset| match (state, offset.expires_ms) {
+        (State::Empty, Some(expires_ms)) => now.unix_ms >= expires_ms,
+        (State::Empty, None) => {
+            has_expired(offset.committed_ms.max(since_ms.unwrap_or(i64::MIN)), retention_ms, now)
+        }
+        // While the group has members, only offsets of topics that they do not read expire.
+        (State::Stable, _)
+            if subscribed.as_ref().is_none_or(|subscribed| subscribed.contains(&*key.topic)) =>
+        {
+            false
+        }
+        (State::Stable, Some(expires_ms)) => now.unix_ms >= expires_ms,
+        (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
+        (State::PreparingRebalance | State::CompletingRebalance, _) => false,
+    };
     let expired =
         |(key, offset): &(&OffsetKey, &CommittedOffset)| is_expired(key, offset) && !group.is_changing(key);
     group.offsets.iter().filter(expired).map(|(key, _)| key).collect()

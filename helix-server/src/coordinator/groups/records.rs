@@ -7,11 +7,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use helix_raft::GroupId;
 
 use super::committed::{CommittedOffset, OffsetKey};
+use super::consumer::records::{self as consumers, Part};
 use crate::coordinator::fields::{
     blob, compact_text, ended, optional, put_blob, put_compact_text, put_optional, put_text, put_varint,
     short, take, text, varint,
 };
 use crate::coordinator::machine::LogRecord;
+use crate::versioned;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
@@ -31,6 +33,8 @@ pub(super) enum Key {
     Offset(String, OffsetKey),
     /// A group and its members.
     Group(String),
+    /// A part of a group of the consumer protocol.
+    Consumers(String, Part),
     /// A key of a later release.
     Unknown,
 }
@@ -46,6 +50,7 @@ impl Key {
                 matches!(version, OFFSET_VALUE_EXPIRING | OFFSET_VALUE | OFFSET_VALUE_TAGGED)
             }
             Self::Group(_) => version == GROUP_VALUE,
+            Self::Consumers(..) => version == consumers::VALUE_VERSION,
             Self::Unknown => false,
         }
     }
@@ -175,6 +180,10 @@ pub(super) fn decode_key(mut bytes: &[u8]) -> Result<Key, String> {
             Key::Offset(group, OffsetKey { topic: topic.into(), partition })
         }
         GROUP_KEY => Key::Group(text(&mut bytes)?),
+        consumers::KEY_TYPE => {
+            let group = text(&mut bytes)?;
+            return Ok(versioned::decode(bytes).map_or(Key::Unknown, |part| Key::Consumers(group, part)));
+        }
         _ => return Ok(Key::Unknown),
     };
     ended(bytes)?;

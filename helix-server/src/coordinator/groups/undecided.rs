@@ -39,6 +39,11 @@ impl Change {
         self
     }
 
+    /// Adds records of members of the consumer protocol.
+    pub(super) fn extend(&mut self, records: Vec<LogRecord>) {
+        self.records.extend(records);
+    }
+
     pub(super) fn set_offset(&mut self, group: &str, key: OffsetKey, committed: &CommittedOffset) {
         self.records.push(records::offset_record(group, &key, Some(committed)));
         self.offsets.push((key, committed.incarnation));
@@ -72,6 +77,11 @@ struct OffsetWrites {
 impl Undecided {
     pub(super) const fn is_none(&self) -> bool {
         self.writes == 0
+    }
+
+    /// Whether a write of the group's own record is in flight.
+    pub(super) const fn has_group(&self) -> bool {
+        self.group_writes > 0
     }
 
     /// Whether a write of this offset is in flight.
@@ -117,8 +127,13 @@ impl Undecided {
 impl Group {
     /// Writes records of this group. The group is kept until the outcome is known.
     pub(super) fn write(&mut self, change: Change, action: Action, effects: &mut Effects<Continuation>) {
-        let Change { records, role, group, offsets } = change;
+        let Change { mut records, role, group, offsets } = change;
         let includes_group = group.is_some();
+        if includes_group && !self.consumers.stored.is_empty() {
+            // The classic record, or its tombstone, replaces the members of the consumer protocol.
+            records.extend(self.consumers.stored.tombstones(&self.id));
+            self.consumers.is_converting = true;
+        }
         self.undecided.begin(group, &offsets);
         let offsets = offsets.into_iter().map(|(key, _)| key).collect();
         effects.write(

@@ -1,6 +1,6 @@
 //! Schemas of requests about consumer groups and their offsets.
 
-use kafka_protocol::messages::GroupId;
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
@@ -17,9 +17,11 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{GroupId, consumer_group_describe_response};
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
-use super::schema::{Kind, Schema, answered_array, array, blob, boolean, int8, int32, int64, text};
+use super::schema::{Kind, Schema, answered_array, array, blob, boolean, int8, int32, int64, text, uuid};
 
 pub(crate) const OFFSET_COMMIT: Schema = Schema::new(
     "OffsetCommitRequest",
@@ -177,3 +179,32 @@ const OFFSET_DELETE_TOPIC: Schema = Schema::new(
 
 const OFFSET_DELETE_PARTITION: Schema =
     Schema::new("OffsetDeleteRequestPartition", &[int32("partition_index")]);
+
+pub(crate) const CONSUMER_GROUP_HEARTBEAT: Schema = Schema::new(
+    "ConsumerGroupHeartbeatRequest",
+    &[
+        text("group_id"),
+        text("member_id"),
+        int32("member_epoch"),
+        text("instance_id").nullable(),
+        text("rack_id").nullable(),
+        int32("rebalance_timeout_ms"),
+        array::<StrBytes>("subscribed_topic_names", &Kind::Text).nullable(),
+        text("subscribed_topic_regex").nullable().since(1),
+        text("server_assignor").nullable(),
+        array::<TopicPartitions>("topic_partitions", &Kind::Struct(&OWNED_TOPIC)).nullable(),
+    ],
+);
+
+const OWNED_TOPIC: Schema = Schema::new(
+    "TopicPartitions",
+    &[uuid("topic_id"), answered_array::<i32, (Uuid, i32)>("partitions", &Kind::Fixed(4))],
+);
+
+pub(crate) const CONSUMER_GROUP_DESCRIBE: Schema = Schema::new(
+    "ConsumerGroupDescribeRequest",
+    &[
+        answered_array::<GroupId, consumer_group_describe_response::DescribedGroup>("group_ids", &Kind::Text),
+        boolean("include_authorized_operations"),
+    ],
+);

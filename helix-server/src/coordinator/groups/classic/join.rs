@@ -48,6 +48,9 @@ impl Groups {
         if let Err(error) = self.check_join(&request) {
             return refuse(reply, error, request.member);
         }
+        if !request.member.is_empty() && !self.groups.contains_key(&request.group) {
+            return refuse(reply, GroupError::UnknownMemberId, request.member);
+        }
         let id = request.group.clone();
         self.with_new(&id, now, |groups, group| {
             if !group.must_be_kept() {
@@ -59,7 +62,7 @@ impl Groups {
         });
     }
 
-    fn check_join(&self, request: &JoinGroup) -> Result<(), GroupError> {
+    pub(in super::super) fn check_join(&self, request: &JoinGroup) -> Result<(), GroupError> {
         let texts = [&request.group, &request.member, &request.client_id, &request.protocol_type];
         let names = request.protocols.iter().map(|protocol| &protocol.name).chain(&request.instance);
         // Member ids consist of one of these texts and a UUID of 36 characters.
@@ -76,9 +79,6 @@ impl Groups {
         let valid = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;
         if !valid.contains(&request.session_timeout_ms) {
             return Err(GroupError::InvalidSessionTimeout);
-        }
-        if !request.member.is_empty() && !self.groups.contains_key(&request.group) {
-            return Err(GroupError::UnknownMemberId);
         }
         Ok(())
     }

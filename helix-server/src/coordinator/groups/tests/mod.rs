@@ -1,11 +1,13 @@
 //! Tests of the state machine as clients see it. A test decides when writes are committed or refused.
 
 mod any_order;
+mod consumers;
 mod expiry;
 mod join;
 mod later;
 mod leave;
 mod log;
+mod migration;
 mod offsets;
 mod pending;
 mod protocols;
@@ -18,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -27,6 +30,8 @@ use super::call::{
 };
 use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, NewOffset};
 use super::*;
+use crate::config::group::GroupSettings;
+use crate::controller::image::ClusterImage;
 use crate::coordinator::machine::Write;
 use crate::partition::append_request::AppendError;
 
@@ -56,14 +61,21 @@ struct World {
     log: Vec<LogRecord>,
     /// Partitions up to this incarnation have been deleted.
     gone: Arc<AtomicU64>,
+    cluster: Arc<Mutex<Cluster>>,
 }
 
-fn machine(config: GroupsConfig, gone: Arc<AtomicU64>) -> Groups {
+fn machine(config: GroupsConfig, gone: Arc<AtomicU64>, cluster: Arc<Mutex<Cluster>>) -> Groups {
     // Unique across all coordinators of a test.
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let new_uuid = || Uuid::from_u128(NEXT.fetch_add(1, Ordering::Relaxed).into());
     let is_deleted = move |_: &OffsetKey, incarnation: GroupId| incarnation.0 <= gone.load(Ordering::Relaxed);
-    Groups::new(config, Box::new(new_uuid), Box::new(is_deleted), Connections::starting_at(0))
+    Groups::new(
+        config,
+        Box::new(new_uuid),
+        Box::new(is_deleted),
+        Box::new(move |_| cluster.lock().clone()),
+        Connections::starting_at(0),
+    )
 }
 
 impl World {
@@ -74,9 +86,12 @@ impl World {
     fn with(config: GroupsConfig) -> Self {
         let now = Now { instant: Instant::now(), unix_ms: 1_000_000_000 };
         let gone = Arc::new(AtomicU64::new(0));
-        let mut groups = machine(config.clone(), Arc::clone(&gone));
+        let (image, settings) =
+            (Arc::new(ClusterImage::empty()), GroupSettings::of(&BrokerConfig::default(), &BTreeMap::new()));
+        let cluster = Arc::new(Mutex::new(Cluster { metadata_index: 1, image, settings }));
+        let mut groups = machine(config.clone(), Arc::clone(&gone), Arc::clone(&cluster));
         groups.loaded(now, &mut Effects::new());
-        Self { groups, config, now, writes: Vec::new(), log: Vec::new(), gone }
+        Self { groups, config, now, writes: Vec::new(), log: Vec::new(), gone, cluster }
     }
 
     fn step(&mut self, action: impl FnOnce(&mut Groups, Now, &mut Effects<Continuation>)) {
@@ -100,7 +115,7 @@ impl World {
                     self.groups.replay(record).expect("just written");
                 }
                 self.log.extend(write.records);
-                self.groups.committed(write.continuation, self.now, &mut Effects::new());
+                self.step(|groups, now, effects| groups.committed(write.continuation, now, effects));
             }
         }
     }
@@ -131,7 +146,7 @@ impl World {
 
     /// Starts another coordinator from the log.
     fn fail_over(&mut self) {
-        self.groups = machine(self.config.clone(), Arc::clone(&self.gone));
+        self.groups = machine(self.config.clone(), Arc::clone(&self.gone), Arc::clone(&self.cluster));
         for record in &self.log {
             self.groups.replay(record).expect("just written");
         }
@@ -249,7 +264,8 @@ impl World {
     /// The committed offset of partition 0 of a topic.
     fn committed(&mut self, topic: &str) -> Option<i64> {
         let partitions = Some(BTreeMap::from([(topic.into(), BTreeSet::from([0]))]));
-        let request = FetchOffsets { requires_stable: false, group: GROUP.to_owned(), partitions };
+        let request =
+            FetchOffsets { member: None, requires_stable: false, group: GROUP.to_owned(), partitions };
         let found = self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().expect("never refused");
         found[topic][0].1.committed().map(|committed| committed.offset)
     }

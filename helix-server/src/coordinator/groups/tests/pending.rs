@@ -45,7 +45,8 @@ impl World {
 
     fn is_stable(&mut self) -> bool {
         let partitions = Some(BTreeMap::from([("topic".into(), BTreeSet::from([0]))]));
-        let request = FetchOffsets { group: GROUP.to_owned(), partitions, requires_stable: true };
+        let request =
+            FetchOffsets { member: None, group: GROUP.to_owned(), partitions, requires_stable: true };
         self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().unwrap()["topic"][0].1
             != FetchedOffset::Unstable
     }

@@ -1,0 +1,108 @@
+//! ConsumerGroupDescribe (key 69, KIP-848): the members of groups of the consumer protocol, with their current
+//! and target assignments.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::context::Context;
+use super::errors::ApiError;
+use super::operations;
+use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
+use crate::controller::image::ClusterImage;
+use crate::coordinator::GroupCoordinators;
+use crate::coordinator::groups::GroupCall;
+use crate::coordinator::groups::consumer::call::DescribedConsumers;
+use crate::coordinator::groups::consumer::member::{self, Partition, Subscription, by_topic};
+
+/// First version with the protocol of each member (KIP-1099).
+const MEMBER_TYPE_FROM: i16 = 1;
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
+    let Context { services, version, response_budget, .. } = context;
+    let (groups, version) = (&*services.groups, *version);
+    let allowed = operations::on_group(request.include_authorized_operations);
+    let mut described = Vec::with_capacity(request.group_ids.len());
+    for id in request.group_ids {
+        let bytes = |group: &DescribedGroup| part_bytes::<_, Member>(group, group.members.len(), version);
+        let group = response_budget.hold(describe(groups, id.clone(), version, allowed), bytes).await;
+        // On this error, clients retry these groups only.
+        let too_large =
+            || refused(id, &ApiError::new(ResponseError::CoordinatorLoadInProgress, RESPONSE_TOO_LARGE));
+        described.push(group.unwrap_or_else(too_large));
+        tokio::task::consume_budget().await;
+    }
+    ConsumerGroupDescribeResponse::default().with_groups(described)
+}
+
+pub(super) fn refused(id: GroupId, error: &ApiError) -> DescribedGroup {
+    DescribedGroup::default().with_group_id(id).with_error_code(error.code).with_error_message(error.text())
+}
+
+async fn describe(groups: &GroupCoordinators, id: GroupId, version: i16, allowed: i32) -> DescribedGroup {
+    match groups.call(&id, |reply| GroupCall::DescribeConsumers(id.to_string(), reply)).await {
+        Ok(Ok(group)) => shape(group, &groups.broker().image(), version)
+            .with_group_id(id)
+            .with_authorized_operations(allowed),
+        Ok(Err(error)) => refused(id, &ApiError::new((&error).into(), error.to_string())),
+        Err(error) => refused(id, &ApiError::new(error.into(), error.to_string())),
+    }
+}
+
+fn shape(group: DescribedConsumers, image: &ClusterImage, version: i16) -> DescribedGroup {
+    DescribedGroup::default()
+        .with_group_state(group.state.into())
+        .with_group_epoch(group.epoch)
+        .with_assignment_epoch(group.target_epoch)
+        .with_assignor_name(group.assignor.name().into())
+        .with_members(group.members.into_iter().map(|one| shape_member(one, image, version)).collect())
+}
+
+fn shape_member(
+    (id, subscription, assignment): (Arc<str>, Subscription, member::Assignment),
+    image: &ClusterImage,
+    version: i16,
+) -> Member {
+    let out = Member::default()
+        .with_member_id(id.to_string().into())
+        .with_instance_id(subscription.instance.map(StrBytes::from))
+        .with_rack_id(subscription.rack.map(StrBytes::from))
+        .with_member_epoch(assignment.epoch)
+        .with_client_id(subscription.client_id.into())
+        .with_client_host(subscription.client_host.into())
+        .with_subscribed_topic_names(
+            subscription.topics.into_iter().map(|name| TopicName(name.into())).collect(),
+        )
+        .with_subscribed_topic_regex(Some(
+            subscription.pattern.map(|pattern| pattern.text).unwrap_or_default().into(),
+        ))
+        .with_assignment(shape_partitions(assignment.assigned.keys(), image))
+        .with_target_assignment(shape_partitions(&assignment.target, image));
+    if version >= MEMBER_TYPE_FROM {
+        out.with_member_type(subscription.classic.is_none().into())
+    } else {
+        out
+    }
+}
+
+/// Leaves out deleted topics.
+fn shape_partitions<'a>(
+    partitions: impl IntoIterator<Item = &'a Partition>,
+    image: &ClusterImage,
+) -> Assignment {
+    let topics = by_topic(partitions).into_iter().filter_map(|(id, numbers)| {
+        let name = TopicName(image.topic(id)?.name.clone().into());
+        Some(TopicPartitions::default().with_topic_id(id).with_topic_name(name).with_partitions(numbers))
+    });
+    Assignment::default().with_topic_partitions(topics.collect())
+}

@@ -1,0 +1,53 @@
+//! The configurations that were set for single groups. They outlast the group, as in Kafka.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// A change of one group's configurations.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupConfigChange {
+    /// The group's id.
+    pub group: String,
+    /// Whether all others return to their defaults.
+    pub replace: bool,
+    /// `None` removes a value.
+    pub values: BTreeMap<String, Option<String>>,
+}
+
+impl GroupConfigChange {
+    /// The group's configurations after this change.
+    pub fn apply_to(&self, before: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let kept = before.iter().filter(|(name, _)| !self.replace && !self.values.contains_key(*name));
+        let set = self.values.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        kept.chain(set).map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+}
+
+/// By group id. Images share it until it changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupConfigs(Arc<BTreeMap<String, BTreeMap<String, String>>>);
+
+impl GroupConfigs {
+    /// The values of one group.
+    pub fn of(&self, group: &str) -> &BTreeMap<String, String> {
+        static NONE: BTreeMap<String, String> = BTreeMap::new();
+        self.0.get(group).unwrap_or(&NONE)
+    }
+
+    /// The groups that have any.
+    pub fn groups(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
+    pub(super) fn alter(&mut self, change: GroupConfigChange) {
+        let after = change.apply_to(self.of(&change.group));
+        let all = Arc::make_mut(&mut self.0);
+        if after.is_empty() {
+            all.remove(&change.group)
+        } else {
+            all.insert(change.group, after)
+        };
+    }
+}

@@ -1,0 +1,21 @@
+//! The members of a group under the consumer protocol (KIP-848): the coordinator computes a [`target`] with
+//! an assignor ([`assign`]), and each [`heartbeat`] moves one [`member`] towards it.
+//!
+//! [`members`] holds their state, which changes at once in memory. [`writes`] stores the changes as
+//! [`records`], and responses wait for that. Members of the [`classic`] protocol can take part while a group
+//! changes its protocol ([`migrate`]).
+
+mod assign;
+pub(crate) mod call;
+mod classic;
+mod commits;
+mod describe;
+pub(super) mod embedded;
+mod heartbeat;
+pub(crate) mod member;
+pub(super) mod members;
+mod migrate;
+pub(super) mod records;
+mod route;
+mod target;
+pub(super) mod writes;

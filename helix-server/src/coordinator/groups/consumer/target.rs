@@ -1,0 +1,193 @@
+//! Keeps the target of a group up to date with its members, their patterns and the cluster's topics. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::assign::{self, Problem, Racks};
+use super::call::{Cluster, Sight};
+use super::member::{Partitions, Pattern, Subscription};
+use super::members::Members;
+use super::records::Part;
+use crate::config::group::{Assignor, GroupSettings};
+use crate::controller::image::{ClusterImage, TopicImage};
+use crate::coordinator::machine::Now;
+use crate::pattern;
+
+/// How long a new coordinator waits for the metadata that its predecessor had. After an unclean recovery it
+/// may never come.
+const METADATA_PATIENCE: Duration = Duration::from_secs(60);
+
+impl Members {
+    /// Metadata that is older than the target would take away partitions of new topics.
+    fn is_behind(&self, metadata_index: u64, now: Now) -> bool {
+        metadata_index < self.epochs.metadata_index
+            && now.instant < self.freshness.loaded_at + METADATA_PATIENCE
+    }
+
+    /// Matches a member's pattern again if topics or rights may have changed.
+    pub(super) fn refresh_pattern(&mut self, id: &str, sight: &Sight, image: &ClusterImage, now: Now) {
+        let Some(wanted) = self.all.get(id).and_then(|member| member.subscription.pattern.as_ref()) else {
+            return;
+        };
+        let is_current =
+            self.freshness.pattern_indexes.get(wanted).is_some_and(|index| *index >= sight.metadata_index);
+        if is_current || self.is_behind(sight.metadata_index, now) {
+            return;
+        }
+        let (wanted, Ok(regex)) = (wanted.clone(), pattern::compile(&wanted.text)) else { return };
+        let names = image.topics().map(|topic| &topic.name);
+        let names: BTreeSet<String> =
+            names.filter(|name| regex.is_match(name) && (sight.sees)(name)).cloned().collect();
+        self.freshness.pattern_indexes.insert(wanted.clone(), sight.metadata_index);
+        if self.matches.get(&wanted) != Some(&names) {
+            self.matches.insert(wanted, names);
+            self.changed.insert(Part::Matches);
+            self.raise_epoch(now);
+        }
+    }
+
+    fn drop_unused_patterns(&mut self) {
+        let used: BTreeSet<&Pattern> =
+            self.all.values().filter_map(|it| it.subscription.pattern.as_ref()).collect();
+        if self.matches.keys().any(|pattern| !used.contains(pattern)) {
+            self.matches.retain(|pattern, _| used.contains(pattern));
+            self.freshness.pattern_indexes.retain(|pattern, _| used.contains(pattern));
+            self.changed.insert(Part::Matches);
+        }
+    }
+
+    /// The names of the topics that a member subscribes to.
+    pub(super) fn topics_of<'a>(
+        &'a self,
+        subscription: &'a Subscription,
+    ) -> impl Iterator<Item = &'a String> {
+        let matched = subscription.pattern.as_ref().and_then(|pattern| self.matches.get(pattern));
+        subscription.topics.iter().chain(matched.into_iter().flatten())
+    }
+
+    /// The assignor that most members name.
+    pub(super) fn assignor(&self, settings: &GroupSettings) -> Assignor {
+        let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
+        for assignor in self.all.values().filter_map(|member| member.subscription.assignor) {
+            *votes.entry(assignor).or_default() += 1;
+        }
+        votes.into_iter().max_by_key(|(_, count)| *count).map_or(settings.assignor, |(assignor, _)| assignor)
+    }
+
+    /// Computes a new target if one is needed, at most once in each interval.
+    pub(super) fn refresh_target(&mut self, cluster: &Cluster, now: Now) {
+        let has_changed = self.epochs.group != self.epochs.target;
+        if (!has_changed && self.freshness.topics_index == Some(cluster.metadata_index))
+            || now.instant < self.freshness.next_at
+            || self.is_behind(cluster.metadata_index, now)
+        {
+            return;
+        }
+        self.freshness.topics_index = Some(cluster.metadata_index);
+        self.freshness.next_at = now.instant + cluster.settings.assignment_interval;
+        let (ids, problem) = self.problem(&cluster.image);
+        let topics_checksum = checksum(&ids, &problem);
+        if !has_changed && topics_checksum == self.epochs.topics_checksum {
+            return;
+        }
+        if !has_changed {
+            self.raise_epoch(now);
+        }
+        self.set_targets(&ids, assign::solve(self.assignor(&cluster.settings), &problem));
+        self.drop_unused_patterns();
+        let epochs = &mut self.epochs;
+        (epochs.target, epochs.metadata_index, epochs.topics_checksum) =
+            (epochs.group, cluster.metadata_index, topics_checksum);
+        self.changed.insert(Part::Epochs);
+    }
+
+    /// The members in the assignors' order: a static member keeps its place when its id changes.
+    fn in_order(&self) -> Vec<&str> {
+        let mut order: Vec<_> =
+            self.all.iter().map(|(id, it)| (it.subscription.instance.as_deref(), &**id)).collect();
+        order.sort_unstable_by_key(|&(instance, id)| (instance.is_none(), instance, id));
+        order.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// The input of the assignors, and the ids of its topics.
+    fn problem(&self, image: &ClusterImage) -> (Vec<Uuid>, Problem) {
+        let members: Vec<_> = self.in_order().into_iter().map(|id| &self.all[id]).collect();
+        let racks: BTreeSet<&str> = members.iter().filter_map(|it| it.subscription.rack.as_deref()).collect();
+        let racks: Vec<&str> = racks.into_iter().collect();
+        let mut alike: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (number, member) in members.iter().enumerate() {
+            alike
+                .entry((&member.subscription.topics, &member.subscription.pattern))
+                .or_default()
+                .push(number);
+        }
+        let classes: Vec<Vec<usize>> = alike.into_values().collect();
+        let mut topics: BTreeMap<Uuid, assign::Topic> = BTreeMap::new();
+        for (class, numbers) in classes.iter().enumerate() {
+            for topic in
+                self.topics_of(&members[numbers[0]].subscription).filter_map(|name| image.topic_named(name))
+            {
+                topics
+                    .entry(topic.topic_id)
+                    .or_insert_with(|| describe(topic, image, &racks))
+                    .classes
+                    .insert(class);
+            }
+        }
+        for (number, member) in members.iter().enumerate() {
+            for (id, partition) in &member.assignment.target {
+                if let Some(found) =
+                    topics.get_mut(id).and_then(|topic| topic.partitions.get_mut(*partition as usize))
+                {
+                    found.owner = Some(number);
+                }
+            }
+        }
+        let member_racks = members.iter().map(|it| bit_of(it.subscription.rack.as_deref(), &racks)).collect();
+        let (ids, topics) = topics.into_iter().unzip();
+        (ids, Problem { member_racks, classes, topics })
+    }
+
+    /// `owners` has the number of a member for each partition of each topic.
+    fn set_targets(&mut self, ids: &[Uuid], owners: Vec<Vec<usize>>) {
+        let order: Vec<String> = self.in_order().into_iter().map(str::to_owned).collect();
+        let mut targets = vec![Partitions::new(); order.len()];
+        for (id, owners) in ids.iter().zip(owners) {
+            for (partition, owner) in (0..).zip(owners) {
+                targets[owner].insert((*id, partition));
+            }
+        }
+        for (id, target) in order.into_iter().zip(targets) {
+            if let Some(member) = self.all.get_mut(id.as_str()).filter(|it| it.assignment.target != target) {
+                member.assignment.target = target;
+                self.changed.insert(Part::Assignment(id));
+            }
+        }
+    }
+}
+
+/// None for a rack without members, and for all but the first 64.
+fn bit_of(rack: Option<&str>, racks: &[&str]) -> Racks {
+    let place = rack.and_then(|rack| racks.binary_search(&rack).ok());
+    place.and_then(|place| Racks::checked_shl(1, place as u32)).unwrap_or(0)
+}
+
+fn describe(topic: &TopicImage, image: &ClusterImage, racks: &[&str]) -> assign::Topic {
+    let partitions = topic.partitions.iter().map(|partition| {
+        let nodes = partition.replicas.iter().filter_map(|replica| image.broker(replica.node));
+        let racks = nodes.fold(0, |bits, node| bits | bit_of(node.rack.as_deref(), racks));
+        assign::Unit { racks, owner: None }
+    });
+    assign::Topic { classes: BTreeSet::new(), partitions: partitions.collect() }
+}
+
+fn checksum(ids: &[Uuid], problem: &Problem) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    for (id, topic) in ids.iter().zip(&problem.topics) {
+        hasher.update(id.as_bytes());
+        topic.partitions.iter().for_each(|partition| hasher.update(&partition.racks.to_le_bytes()));
+    }
+    hasher.finalize()
+}
