@@ -66,7 +66,14 @@ impl Clients {
         for (number, members) in plan.consumer_groups.iter().enumerate() {
             for _ in 0..*members {
                 let (nodes, offsets) = (nodes.clone(), Arc::clone(&offsets));
-                let member = Member::new(nodes, offsets, &format!("group-{number}"), TOPIC, plan.partitions);
+                let member = Member::new(
+                    nodes,
+                    offsets,
+                    &format!("group-{number}"),
+                    TOPIC,
+                    plan.partitions,
+                    number % 2 == plan.first_mixed_group,
+                );
                 tasks.spawn(member.run(stop.subscribe()));
             }
         }

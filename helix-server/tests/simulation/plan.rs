@@ -109,6 +109,8 @@ pub(crate) struct Plan {
     pub(crate) sizes: Sizes,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
+    /// Every second group, from this one on, has members of both protocols.
+    pub(crate) first_mixed_group: usize,
     /// For each transactor, whether it follows KIP-890.
     pub(crate) transactors: Vec<bool>,
     /// The length of the schedule.
@@ -140,7 +142,8 @@ impl Plan {
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         Self {
-            transactors: if has_few { Vec::new() } else { transactors(seed) },
+            transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
+            first_mixed_group: usize::from(seed % 7 < 2),
             nodes,
             synced,
             harsh,

@@ -1,7 +1,11 @@
 //! A member of a consumer group: joins, shares the partitions with the others, commits offsets, leaves and
 //! comes back.
+//! In some groups it chooses its protocol anew each time, so that they migrate.
 //!
 //! It reads no records. Each commit adds one to the last committed offset, so lost or reverted commits show.
+
+#[path = "member/consumer.rs"]
+mod consumer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use helix_server::watch;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
@@ -17,11 +22,12 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ApiKey, FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
-    OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
+    ApiKey, ConsumerProtocolAssignment, ConsumerProtocolSubscription, FindCoordinatorRequest,
+    FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use rand::Rng;
 
 use super::admin;
@@ -52,6 +58,13 @@ enum Lost {
     Coordinator,
 }
 
+/// A subscription or an assignment in version 0.
+fn embedded(message: &impl Encodable) -> Bytes {
+    let mut out = vec![0, 0];
+    message.encode(&mut out, 0).expect("it fits its version");
+    out.into()
+}
+
 /// A running member.
 pub(crate) struct Member {
     nodes: Nodes,
@@ -62,8 +75,10 @@ pub(crate) struct Member {
     id: StrBytes,
     generation: i32,
     coordinator: Option<Connection>,
-    /// Its partitions, each with the next offset to commit.
-    owned: Vec<(i32, i64)>,
+    /// Its partitions, each with the next offset to commit and the step in which it got it.
+    owned: Vec<(i32, i64, u64)>,
+    /// The group has members of both protocols.
+    is_mixed: bool,
 }
 
 impl Member {
@@ -73,6 +88,7 @@ impl Member {
         group: &str,
         topic: &str,
         partitions: i32,
+        is_mixed: bool,
     ) -> Self {
         Self {
             nodes,
@@ -84,18 +100,21 @@ impl Member {
             generation: -1,
             coordinator: None,
             owned: Vec::new(),
+            is_mixed,
         }
     }
 
     /// Runs until `stop` is true, and then until it has once more been in a stable group and has fetched its
-    /// offsets.
+    /// offsets, and every partition has had an owner.
     pub(crate) async fn run(mut self, stop: watch::Receiver<bool>) {
         loop {
             let last = stop.get();
-            let worked = self.take_part(&stop).await;
+            let is_classic =
+                !self.is_mixed || !self.id.is_empty() || self.nodes.random(|random| random.random_bool(0.5));
+            let worked = if is_classic { self.take_part(&stop).await } else { self.consume(&stop).await };
             self.owned.clear();
             match worked {
-                Ok(()) if last => break,
+                Ok(()) if last && self.all_are_served() => break,
                 Ok(()) | Err(Lost::Rebalance) => {}
                 Err(Lost::Membership) => self.id = StrBytes::default(),
                 Err(Lost::Coordinator) => self.coordinator = None,
@@ -118,9 +137,11 @@ impl Member {
     /// Takes part in one generation, from joining to its end, or for a random time.
     async fn take_part(&mut self, stop: &watch::Receiver<bool>) -> Result<(), Lost> {
         let assigned = self.join_and_sync().await?;
-        self.offsets.owns(&self.group, self.generation, &assigned, &self.id);
-        let committed = self.fetch().await?;
-        self.owned = assigned.into_iter().map(|number| (number, committed[number as usize] + 1)).collect();
+        if !self.is_mixed {
+            // The generations of other groups begin again when they change their protocol.
+            self.offsets.owns(&self.group, self.generation, &assigned, &self.id);
+        }
+        self.take(assigned, stop).await?;
         let rounds = self.nodes.random(|random| random.random_range(1..30));
         for _ in 0..rounds {
             self.pause(400).await;
@@ -145,13 +166,28 @@ impl Member {
         }
     }
 
+    /// Adds partitions, and continues at their committed offsets.
+    async fn take(&mut self, assigned: Vec<i32>, stop: &watch::Receiver<bool>) -> Result<(), Lost> {
+        let since = self.offsets.step();
+        let committed = self.fetch().await?;
+        self.offsets.served(&self.group, assigned.iter().copied().filter(|_| stop.get()));
+        self.owned.extend(assigned.into_iter().map(|number| (number, committed[number as usize] + 1, since)));
+        Ok(())
+    }
+
+    fn all_are_served(&self) -> bool {
+        self.offsets.served(&self.group, []) == self.partitions as usize
+    }
+
     async fn join_and_sync(&mut self) -> Result<Vec<i32>, Lost> {
         let joined = self.join().await?;
         let members: Vec<StrBytes> = joined.members.into_iter().map(|member| member.member_id).collect();
         let share = |(at, id): (usize, &StrBytes)| {
             let mine = (0..self.partitions).filter(|number| *number as usize % members.len() == at);
-            let bytes: Vec<u8> = mine.map(|number| number as u8).collect();
-            SyncGroupRequestAssignment::default().with_member_id(id.clone()).with_assignment(bytes.into())
+            let mine =
+                TopicPartition::default().with_topic(topic_name(&self.topic)).with_partitions(mine.collect());
+            let bytes = embedded(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![mine]));
+            SyncGroupRequestAssignment::default().with_member_id(id.clone()).with_assignment(bytes)
         };
         let request = SyncGroupRequest::default()
             .with_group_id(self.group_id())
@@ -162,14 +198,19 @@ impl Member {
             .with_assignments(members.iter().enumerate().map(share).collect());
         let response: SyncGroupResponse = self.ask(ApiKey::SyncGroup, SYNC_VERSION, &request).await?;
         self.check(response.error_code, "SyncGroup")?;
-        Ok(response.assignment.iter().map(|number| i32::from(*number)).collect())
+        let mut bytes = response.assignment.get(2..).unwrap_or_default();
+        let topics =
+            ConsumerProtocolAssignment::decode(&mut bytes, 0).unwrap_or_default().assigned_partitions;
+        Ok(topics.into_iter().flat_map(|topic| topic.partitions).collect())
     }
 
     async fn join(&mut self) -> Result<JoinGroupResponse, Lost> {
         loop {
             let protocol = JoinGroupRequestProtocol::default()
                 .with_name(StrBytes::from_static_str(PROTOCOL))
-                .with_metadata(Bytes::from_static(b"everything"));
+                .with_metadata(embedded(
+                    &ConsumerProtocolSubscription::default().with_topics(vec![topic_name(&self.topic).0]),
+                ));
             let request = JoinGroupRequest::default()
                 .with_group_id(self.group_id())
                 .with_session_timeout_ms(SESSION_TIMEOUT_MS)
@@ -210,7 +251,7 @@ impl Member {
         if self.owned.is_empty() {
             return self.heartbeat().await;
         }
-        let partition = |(number, offset): &(i32, i64)| {
+        let partition = |(number, offset, _): &(i32, i64, u64)| {
             OffsetCommitRequestPartition::default()
                 .with_partition_index(*number)
                 .with_committed_offset(*offset)
@@ -224,11 +265,13 @@ impl Member {
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
             .with_topics(vec![topic]);
+        let sent = self.offsets.step();
         let response: OffsetCommitResponse = self.ask(ApiKey::OffsetCommit, COMMIT_VERSION, &request).await?;
         for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
             self.check(partition.error_code, "OffsetCommit")?;
         }
-        for (number, offset) in &mut self.owned {
+        for (number, offset, since) in &mut self.owned {
+            self.offsets.held(&self.group, *number, (*since, sent), &self.id);
             self.offsets.acknowledged(&self.group, *number, *offset);
             *offset += 1;
         }
@@ -258,11 +301,11 @@ impl Member {
     }
 
     /// Sends a request to the coordinator.
-    async fn ask<T: kafka_protocol::protocol::Decodable + Send + 'static>(
+    async fn ask<T: Decodable + Send + 'static>(
         &mut self,
         key: ApiKey,
         version: i16,
-        request: &impl kafka_protocol::protocol::Encodable,
+        request: &impl Encodable,
     ) -> Result<T, Lost> {
         if self.coordinator.is_none() {
             self.coordinator = self.find().await;
@@ -285,8 +328,14 @@ impl Member {
     fn check(&self, code: i16, what: &str) -> Result<(), Lost> {
         match ResponseError::try_from_code(code) {
             None => Ok(()),
-            Some(ResponseError::RebalanceInProgress) => Err(Lost::Rebalance),
-            Some(ResponseError::UnknownMemberId | ResponseError::IllegalGeneration) => Err(Lost::Membership),
+            Some(ResponseError::RebalanceInProgress | ResponseError::StaleMemberEpoch) => {
+                Err(Lost::Rebalance)
+            }
+            Some(
+                ResponseError::UnknownMemberId
+                | ResponseError::IllegalGeneration
+                | ResponseError::FencedMemberEpoch,
+            ) => Err(Lost::Membership),
             Some(
                 ResponseError::NotCoordinator
                 | ResponseError::CoordinatorNotAvailable

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -16,6 +17,7 @@ pub(crate) struct Offsets {
     /// Partitions of the topic with the groups.
     topic_partitions: i32,
     groups: Mutex<BTreeMap<String, GroupHistory>>,
+    steps: AtomicU64,
 }
 
 /// The knowledge of the members of one group.
@@ -26,6 +28,11 @@ struct GroupHistory {
     /// The highest offset by partition that any member knows to be committed, from its own commit or from a
     /// response.
     committed: BTreeMap<i32, i64>,
+    /// By partition, when members certainly had it: from the step that gave it to them, to the one in which they
+    /// sent their last accepted commit.
+    held: BTreeMap<i32, BTreeMap<u64, (u64, String)>>,
+    /// The partitions with a commit since the faults have ended.
+    served: BTreeSet<i32>,
 }
 
 impl GroupHistory {
@@ -37,7 +44,7 @@ impl GroupHistory {
 
 impl Offsets {
     pub(crate) fn new(ledger: Arc<Ledger>, topic_partitions: i32) -> Arc<Self> {
-        Arc::new(Self { ledger, topic_partitions, groups: Mutex::default() })
+        Arc::new(Self { ledger, topic_partitions, groups: Mutex::default(), steps: AtomicU64::new(0) })
     }
 
     pub(crate) fn ledger(&self) -> &Ledger {
@@ -64,6 +71,34 @@ impl Offsets {
                 ));
             }
         }
+    }
+
+    /// Orders what members do.
+    pub(crate) fn step(&self) -> u64 {
+        self.steps.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A member has had a partition during these steps.
+    pub(crate) fn held(&self, group: &str, partition: i32, (since, until): (u64, u64), member: &str) {
+        let mut groups = self.groups.lock();
+        let held = groups.entry(group.to_owned()).or_default().held.entry(partition).or_default();
+        let other = held.range(..until).rfind(|(other_since, _)| **other_since != since);
+        if let Some((_, (_, other))) =
+            other.filter(|(_, (other_until, _))| *other_until > since && !self.has_lost())
+        {
+            self.ledger.report_violation(format!(
+                "group {group}: {member} and {other} have partition {partition} at once"
+            ));
+        }
+        held.insert(since, (until, member.to_owned()));
+    }
+
+    /// Notes partitions that have an owner after the faults, and returns how many have had one.
+    pub(crate) fn served(&self, group: &str, partitions: impl IntoIterator<Item = i32>) -> usize {
+        let mut groups = self.groups.lock();
+        let served = &mut groups.entry(group.to_owned()).or_default().served;
+        served.extend(partitions);
+        served.len()
     }
 
     /// A commit was acknowledged.

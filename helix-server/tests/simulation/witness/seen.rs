@@ -41,6 +41,7 @@ paths! {
     WriterThrottled,
     LongJob,
     Generation,
+    AssignedByBroker,
     OffsetCommit,
     ClockTurned,
     Compacted,
