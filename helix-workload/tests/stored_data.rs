@@ -8,6 +8,8 @@
 //! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept all records.
 //! `HELIX_KEEP_TABLE=VERSION` makes the test of these write one instead.
 
+#[path = "stored_data/assigned.rs"]
+mod assigned;
 #[path = "stored_data/contents.rs"]
 mod contents;
 #[path = "stored_data/ledger.rs"]
@@ -24,7 +26,8 @@ use helix_workload::progress::line;
 use support::{OrPanic, await_newest_level, prepare_cluster, start_cluster};
 
 /// Small segments, so that little data fills several, and no expiry, because archives can be old.
-const SETTINGS: [(&str, &str); 3] = [
+const SETTINGS: [(&str, &str); 4] = [
+    ("group.consumer.session.timeout.ms", "3600000"),
     ("helix.wal.segment.bytes", "1048576"),
     ("log.retention.ms", "-1"),
     ("offsets.retention.minutes", "1000000000"),
@@ -55,13 +58,16 @@ fn data_of_every_earlier_version_can_be_opened() {
         if version >= contents::COMPACTION_FROM {
             contents::update_table(&cluster);
         }
+        if version >= assigned::FROM {
+            assigned::check(&cluster);
+        }
         if version >= ledger::FROM {
             ledger::continue_and_check(&cluster);
         }
         write_and_open_again(&mut cluster);
         opened += 1;
     }
-    assert!(opened >= 14, "only {opened} archives in {:?}", archives());
+    assert!(opened >= 16, "only {opened} archives in {:?}", archives());
 }
 
 #[test]
@@ -74,6 +80,7 @@ fn data_of_this_version_can_be_opened() {
         contents::found(&cluster);
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
+        assigned::write(&cluster);
         ledger::write(&cluster);
         end(&mut cluster);
         if let Ok(version) = std::env::var("HELIX_KEEP_STORED") {
@@ -82,6 +89,7 @@ fn data_of_this_version_can_be_opened() {
         cluster.start_all().or_panic();
         contents::check(&cluster, 1);
         ledger::continue_and_check(&cluster);
+        assigned::check(&cluster);
         write_and_open_again(&mut cluster);
     }
 }
