@@ -111,6 +111,10 @@ public final class Harness {
         /** Where each partition ends under read_committed. */
         List<Long> stableOffsets(String topic) throws Exception;
         Refusals refusals();
+        /** The same client with group.protocol=consumer. Its members take a topic that begins with ^ as a pattern. */
+        Client withConsumerProtocol();
+        /** "classic" or "consumer". */
+        String groupType(String group) throws Exception;
     }
 
     /** A producer with a transactional id, and the consumer whose offsets it sends. */
@@ -137,6 +141,10 @@ public final class Harness {
 
     interface Body {
         void run() throws Exception;
+    }
+
+    private interface Check {
+        void run(Harness harness) throws Exception;
     }
 
     interface Condition {
@@ -183,6 +191,55 @@ public final class Harness {
             thread.join(DEADLINE.toMillis());
             expect(!thread.isAlive(), "waited " + DEADLINE + " for a member to leave its group");
             throwFailure();
+        }
+    }
+
+    /** Members that come and go, and the waves of records that they share. */
+    private final class Members implements AutoCloseable {
+        final String topic;
+        private final List<Member> members = new ArrayList<>();
+        private final List<Member> everyone = new ArrayList<>();
+        private int written;
+
+        Members(String name) throws Exception {
+            topic = topic(name, GROUP_PARTITIONS);
+        }
+
+        void join(Client through) {
+            members.add(new Member(through.member(topic, topic, Map.of())));
+            everyone.add(members.get(members.size() - 1));
+        }
+
+        void oldestLeaves() throws InterruptedException {
+            members.remove(0).close();
+        }
+
+        private boolean settled() {
+            List<Set<Integer>> owned = members.stream().map(Member::owned).toList();
+            return owned.stream().noneMatch(Set::isEmpty)
+                && owned.stream().flatMap(Set::stream).sorted().toList().equals(upTo(0, GROUP_PARTITIONS));
+        }
+
+        /** Once the members share all partitions, the group reads new records. */
+        void wave() throws Exception {
+            waitUntil(members.size() + " members to share " + GROUP_PARTITIONS + " partitions", this::settled);
+            client.produce(topic, numbered(WAVE, GROUP_PARTITIONS, written), "none");
+            written += WAVE;
+            waitUntil(written + " records",
+                () -> everyone.stream().flatMap(member -> numbers(member.messages).stream()).distinct().count() == written);
+        }
+
+        void expectAllGotSome() {
+            for (Member member : members) {
+                expect(numbers(member.messages).stream().anyMatch(number -> number >= written - WAVE), "a member got nothing");
+            }
+        }
+
+        @Override
+        public void close() throws InterruptedException {
+            while (!members.isEmpty()) {
+                oldestLeaves();
+            }
         }
     }
 
@@ -284,6 +341,7 @@ public final class Harness {
         check("commit-resume", this::commitResume);
         groups();
         transactions();
+        consumerProtocol();
         check("leader-kill", this::leaderKill);
     }
 
@@ -343,49 +401,16 @@ public final class Harness {
     }
 
     private void groupRebalance() throws Exception {
-        String topic = topic("group", GROUP_PARTITIONS);
-        String group = prefix + "-group";
-        List<Member> members = new ArrayList<>();
-        List<Member> everyone = new ArrayList<>();
-        Body join = () -> {
-            members.add(new Member(client.member(topic, group, Map.of())));
-            everyone.add(members.get(members.size() - 1));
-        };
-        Body settle = () -> waitUntil(members.size() + " members to share " + GROUP_PARTITIONS + " partitions", () -> {
-            List<Set<Integer>> owned = members.stream().map(Member::owned).toList();
-            Set<Integer> union = new HashSet<>();
-            owned.forEach(union::addAll);
-            return owned.stream().noneMatch(Set::isEmpty) && union.size() == GROUP_PARTITIONS
-                && owned.stream().mapToInt(Set::size).sum() == GROUP_PARTITIONS;
-        });
-        try {
-            join.run();
-            join.run();
-            settle.run();
-            wave(topic, everyone, 0);
-            join.run();
-            settle.run();
-            wave(topic, everyone, WAVE);
-            members.remove(0).close();
-            settle.run();
-            wave(topic, everyone, 2 * WAVE);
-            for (Member member : members) {
-                expect(numbers(member.messages).stream().anyMatch(number -> number >= 2 * WAVE), "a member got nothing");
-            }
-        } finally {
-            for (Member member : members) {
-                member.close();
-            }
+        try (Members group = new Members("group")) {
+            group.join(client);
+            group.join(client);
+            group.wave();
+            group.join(client);
+            group.wave();
+            group.oldestLeaves();
+            group.wave();
+            group.expectAllGotSome();
         }
-    }
-
-    private void wave(String topic, List<Member> everyone, int first) throws Exception {
-        client.produce(topic, numbered(WAVE, GROUP_PARTITIONS, first), "none");
-        waitUntil(first + WAVE + " records", () -> {
-            Set<Integer> seen = new HashSet<>();
-            everyone.forEach(member -> seen.addAll(numbers(member.messages)));
-            return seen.size() == first + WAVE;
-        });
     }
 
     private void commitResume() throws Exception {
@@ -400,16 +425,66 @@ public final class Harness {
     private void groups() {
         String group = prefix + "-resume";
         check("list-groups", () -> expect(client.groups().contains(group), group + " is not listed"));
-        check("describe-group", () -> {
-            waitUntil("the group to be empty", () -> client.describeGroup(group).equals(new Group("Empty", 0)));
-            try (Member member = new Member(client.member(group, group, Map.of()))) {
-                waitUntil("one member in a stable group", () -> client.describeGroup(group).equals(new Group("Stable", 1)));
-            }
-        });
+        check("describe-group", this::describeGroup);
         check("delete-group", () -> {
             client.deleteGroup(group);
             expect(!client.groups().contains(group), group + " is still listed");
         });
+    }
+
+    private void describeGroup() throws Exception {
+        String group = prefix + "-resume";
+        waitUntil("the group to be empty", () -> client.describeGroup(group).equals(new Group("Empty", 0)));
+        try (Member member = new Member(client.member(group, group, Map.of()))) {
+            waitUntil("one member in a stable group", () -> client.describeGroup(group).equals(new Group("Stable", 1)));
+        }
+    }
+
+    private void consumerProtocol() {
+        Harness switched = new Harness(client.withConsumerProtocol(), prefix + "-consumer");
+        check("consumer-rebalance", () -> switched.withType(Harness::groupRebalance, "group"));
+        check("consumer-commit-resume", () -> switched.withType(Harness::commitResume, "resume"));
+        check("consumer-describe", () -> switched.withType(Harness::describeGroup, "resume"));
+        check("consumer-pattern", () -> switched.withType(Harness::pattern, "pattern"));
+        check("consumer-send-offsets", () -> switched.withType(Harness::sendOffsets, "offsets-in"));
+        check("consumer-migration", () -> switched.migration(client));
+    }
+
+    /** A client may fall back to the classic protocol without saying so. */
+    private void withType(Check check, String group) throws Exception {
+        check.run(this);
+        expectEqual(client.groupType(prefix + "-" + group), "consumer", "the group's type");
+    }
+
+    private void pattern() throws Exception {
+        client.produce(topic("pattern-1", SHARED_PARTITIONS), batch(0), "none");
+        client.produce(topic("pattern-other", SHARED_PARTITIONS), batch(1), "none");
+        try (Member member = new Member(client.member("^" + prefix + "-pattern-[0-9]", prefix + "-pattern", Map.of()))) {
+            expectRead(member, List.of(0));
+            client.produce(topic("pattern-2", SHARED_PARTITIONS), batch(2), "none");
+            expectRead(member, List.of(0, 2));
+        }
+    }
+
+    private void migration(Client classic) throws Exception {
+        try (Members group = new Members("migration")) {
+            group.join(classic);
+            stage(group, "classic");
+            group.join(client);
+            stage(group, "consumer");
+            group.oldestLeaves();
+            stage(group, "consumer");
+            group.join(classic);
+            stage(group, "consumer");
+            group.oldestLeaves();
+            stage(group, "classic");
+        }
+    }
+
+    private void stage(Members group, String type) throws Exception {
+        group.wave();
+        group.expectAllGotSome();
+        waitUntil("the type " + type, () -> client.groupType(group.topic).equals(type));
     }
 
     private void transactions() {
@@ -638,6 +713,9 @@ public final class Harness {
         }
         if (arguments[0].equals("transactions")) {
             harness.transactions();
+        }
+        if (arguments[0].equals("consumer-protocol")) {
+            harness.consumerProtocol();
         }
         if (arguments[0].equals("login")) {
             harness.check("login-" + System.getenv("HELIX_CLIENTS_MECHANISM"), harness::login);

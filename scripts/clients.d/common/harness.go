@@ -27,7 +27,7 @@ const (
 	perCodec         = 200
 	sharedPartitions = 3
 	groupPartitions  = 6
-	wave             = 300
+	waveRecords      = 300
 	resumeRecords    = 300
 	resumeFirst      = 120
 	timedRecords     = 100
@@ -287,6 +287,7 @@ func (checks *checks) all() {
 	checks.check("commit-resume", checks.commitResume)
 	checks.groups()
 	checks.transactions()
+	checks.consumerProtocol()
 	checks.check("leader-kill", checks.leaderKill)
 }
 
@@ -360,58 +361,85 @@ func (checks *checks) seekTime() {
 	expect(found.Time.Equal(start.Add(51*timedStep)), "its timestamp is %v", found.Time)
 }
 
-func (checks *checks) groupRebalance() {
-	topic, group := checks.topic("group", groupPartitions), checks.prefix+"-group"
-	var members, left []*Member
-	join := func() { members = append(members, get(checks.client.Member(topic, group, ReadUncommitted))) }
-	defer func() {
-		for _, member := range members {
-			must(member.Leave())
+// group has members that come and go, and the waves of records that they share.
+type group struct {
+	client            Client
+	topic             string
+	members, everyone []*Member
+	written           int
+}
+
+func (checks *checks) group(name string) *group {
+	return &group{client: checks.client, topic: checks.topic(name, groupPartitions)}
+}
+
+func (group *group) join(client Client) {
+	member := get(client.Member(group.topic, group.topic, ReadUncommitted))
+	group.members, group.everyone = append(group.members, member), append(group.everyone, member)
+}
+
+func (group *group) oldestLeaves() {
+	oldest := group.members[0]
+	group.members = group.members[1:]
+	leave(oldest)
+}
+
+func (group *group) settled() bool {
+	var owned []int32
+	for _, member := range group.members {
+		_, its, failure := member.look()
+		must(failure)
+		if owned = append(owned, its...); len(its) == 0 {
+			return false
 		}
-	}()
-	settle := func() {
-		waitUntil(fmt.Sprintf("%d members to share %d partitions", len(members), groupPartitions), func() bool {
-			var owned []int32
-			for _, member := range members {
-				_, its, failure := member.look()
-				must(failure)
-				if owned = append(owned, its...); len(its) == 0 {
-					return false
-				}
-			}
-			slices.Sort(owned)
-			return slices.Equal(owned, []int32{0, 1, 2, 3, 4, 5})
-		})
 	}
-	produce := func(first int) {
-		must(checks.client.Produce(topic, numbered(wave, groupPartitions, first), "none"))
-		waitUntil(fmt.Sprintf("%d records", first+wave), func() bool {
-			seen := map[int]bool{}
-			for _, member := range append(slices.Clone(members), left...) {
-				records, _, failure := member.look()
-				must(failure)
-				for _, number := range numbers(records) {
-					seen[number] = true
-				}
+	slices.Sort(owned)
+	return slices.Equal(owned, []int32{0, 1, 2, 3, 4, 5})
+}
+
+// wave: once the members share all partitions, the group reads new records.
+func (group *group) wave() {
+	waitUntil(fmt.Sprintf("%d members to share %d partitions", len(group.members), groupPartitions), group.settled)
+	must(group.client.Produce(group.topic, numbered(waveRecords, groupPartitions, group.written), "none"))
+	group.written += waveRecords
+	waitUntil(fmt.Sprintf("%d records", group.written), func() bool {
+		seen := map[int]bool{}
+		for _, member := range group.everyone {
+			records, _, failure := member.look()
+			must(failure)
+			for _, number := range numbers(records) {
+				seen[number] = true
 			}
-			return len(seen) == first+wave
-		})
-	}
-	join()
-	join()
-	settle()
-	produce(0)
-	join()
-	settle()
-	produce(wave)
-	left, members = members[:1], members[1:]
-	must(left[0].Leave())
-	settle()
-	produce(2 * wave)
-	for _, member := range members {
+		}
+		return len(seen) == group.written
+	})
+}
+
+func (group *group) expectAllGotSome() {
+	inLastWave := func(number int) bool { return number >= group.written-waveRecords }
+	for _, member := range group.members {
 		records, _, _ := member.look()
-		expect(slices.ContainsFunc(numbers(records), func(number int) bool { return number >= 2*wave }), "a member got nothing")
+		expect(slices.ContainsFunc(numbers(records), inLastWave), "a member got nothing")
 	}
+}
+
+func (group *group) close() {
+	for len(group.members) > 0 {
+		group.oldestLeaves()
+	}
+}
+
+func (checks *checks) groupRebalance() {
+	group := checks.group("group")
+	defer group.close()
+	group.join(checks.client)
+	group.join(checks.client)
+	group.wave()
+	group.join(checks.client)
+	group.wave()
+	group.oldestLeaves()
+	group.wave()
+	group.expectAllGotSome()
 }
 
 func (checks *checks) commitResume() {
@@ -425,7 +453,7 @@ func (checks *checks) commitResume() {
 	expect(slices.Equal(read, upTo(0, resumeRecords)), "%d and %d records: %v", len(first), len(rest), read)
 }
 
-func (checks *checks) groups() {
+func (checks *checks) describeGroup() {
 	client, group := checks.client, checks.prefix+"-resume"
 	described := func(state string, count int) func() bool {
 		return func() bool {
@@ -434,13 +462,15 @@ func (checks *checks) groups() {
 			return is == state && members == count
 		}
 	}
+	waitUntil("the group to be empty", described("Empty", 0))
+	defer leave(get(client.Member(group, group, ReadUncommitted)))
+	waitUntil("one member in a stable group", described("Stable", 1))
+}
+
+func (checks *checks) groups() {
+	client, group := checks.client, checks.prefix+"-resume"
 	checks.check("list-groups", func() { expect(slices.Contains(get(client.Groups()), group), "%s is not listed", group) })
-	checks.check("describe-group", func() {
-		waitUntil("the group to be empty", described("Empty", 0))
-		member := get(client.Member(group, group, ReadUncommitted))
-		defer func() { must(member.Leave()) }()
-		waitUntil("one member in a stable group", described("Stable", 1))
-	})
+	checks.check("describe-group", checks.describeGroup)
 	checks.check("delete-group", func() {
 		must(client.DeleteGroup(group))
 		expect(!slices.Contains(get(client.Groups()), group), "%s is still listed", group)
@@ -545,6 +575,9 @@ func Run(name, version string, make func(bootstrap []string) (Client, error)) {
 	}
 	if command == "transactions" {
 		checks.transactions()
+	}
+	if command == "consumer-protocol" {
+		checks.consumerProtocol()
 	}
 	if command == "login" {
 		checks.check("login-"+os.Getenv("HELIX_CLIENTS_MECHANISM"), checks.login)

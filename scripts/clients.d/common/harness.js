@@ -166,6 +166,56 @@ class Client {
   async transactional(id, timeoutMs) { throw new Cannot('the client has no transactions') }
   // Where each partition ends under read_committed.
   async stableOffsets(topic) { throw new Cannot('the client has no transactions') }
+  // The same client with group.protocol=consumer. Its members take a topic that begins with ^ as a pattern.
+  withConsumerProtocol() { throw new Cannot('the client lacks the consumer protocol') }
+  // 'classic' or 'consumer'.
+  async groupType(group) { throw new Cannot('the client lacks the consumer protocol') }
+}
+
+// Members that come and go, and the waves of records that they share.
+class Group {
+  members = []
+  everyone = []
+  written = 0
+
+  constructor(client, topic) {
+    this.client = client
+    this.topic = topic
+  }
+
+  async join(client) {
+    this.members.push(await client.member(this.topic, this.topic))
+    this.everyone.push(this.members.at(-1))
+  }
+
+  oldestLeaves() {
+    return this.members.shift().leave()
+  }
+
+  settled() {
+    for (const member of this.members) if (member.failure) throw member.failure
+    const owned = this.members.map((member) => member.owned())
+    return owned.every((its) => its.length) && isDeepStrictEqual(ascending(owned.flat()), upTo(0, GROUP_PARTITIONS))
+  }
+
+  // Once the members share all partitions, the group reads new records.
+  async wave() {
+    await waitUntil(`${this.members.length} members to share ${GROUP_PARTITIONS} partitions`, () => this.settled())
+    await this.client.produce(this.topic, numbered(WAVE, GROUP_PARTITIONS, this.written), 'none')
+    this.written += WAVE
+    const seen = () => new Set(this.everyone.flatMap((member) => numbers(member.records)))
+    await waitUntil(`${this.written} records`, () => seen().size === this.written)
+  }
+
+  expectAllGotSome() {
+    for (const member of this.members) {
+      expect(numbers(member.records).some((number) => number >= this.written - WAVE), 'a member got nothing')
+    }
+  }
+
+  close() {
+    return Promise.all(this.members.map((member) => member.leave()))
+  }
 }
 
 class Checks {
@@ -210,6 +260,7 @@ class Checks {
     await this.check('commit-resume', () => this.commitResume())
     await this.groups()
     await this.transactions()
+    await this.consumerProtocol()
     await this.check('leader-kill', () => this.leaderKill())
   }
 
@@ -272,37 +323,18 @@ class Checks {
   }
 
   async groupRebalance() {
-    const topic = await this.topic('group', GROUP_PARTITIONS)
-    const group = `${this.prefix}-group`
-    const members = []
-    const everyone = []
-    const join = async () => {
-      members.push(await this.client.member(topic, group))
-      everyone.push(members.at(-1))
-    }
-    const settle = () => waitUntil(`${members.length} members to share ${GROUP_PARTITIONS} partitions`, () => {
-      for (const member of members) if (member.failure) throw member.failure
-      const owned = members.map((member) => member.owned())
-      return owned.every((its) => its.length) && isDeepStrictEqual(ascending(owned.flat()), upTo(0, GROUP_PARTITIONS))
-    })
-    const wave = async (first) => {
-      await this.client.produce(topic, numbered(WAVE, GROUP_PARTITIONS, first), 'none')
-      await waitUntil(`${first + WAVE} records`, () => new Set(everyone.flatMap((member) => numbers(member.records))).size === first + WAVE)
-    }
+    const group = new Group(this.client, await this.topic('group', GROUP_PARTITIONS))
     try {
-      await join()
-      await join()
-      await settle()
-      await wave(0)
-      await join()
-      await settle()
-      await wave(WAVE)
-      await members.shift().leave()
-      await settle()
-      await wave(2 * WAVE)
-      for (const member of members) expect(numbers(member.records).some((number) => number >= 2 * WAVE), 'a member got nothing')
+      await group.join(this.client)
+      await group.join(this.client)
+      await group.wave()
+      await group.join(this.client)
+      await group.wave()
+      await group.oldestLeaves()
+      await group.wave()
+      group.expectAllGotSome()
     } finally {
-      await Promise.all(members.map((member) => member.leave()))
+      await group.close()
     }
   }
 
@@ -319,21 +351,73 @@ class Checks {
   async groups() {
     const client = this.client
     const group = `${this.prefix}-resume`
-    const described = async (state, members) => isDeepStrictEqual(await client.describeGroup(group), { state, members })
     await this.check('list-groups', async () => expect((await client.groups()).includes(group), `${group} is not listed`))
-    await this.check('describe-group', async () => {
-      await waitUntil('the group to be empty', () => described('Empty', 0))
-      const member = await client.member(group, group)
-      try {
-        await waitUntil('one member in a stable group', () => described('Stable', 1))
-      } finally {
-        await member.leave()
-      }
-    })
+    await this.check('describe-group', () => this.describeGroup())
     await this.check('delete-group', async () => {
       await client.deleteGroup(group)
       expect(!(await client.groups()).includes(group), `${group} is still listed`)
     })
+  }
+
+  async describeGroup() {
+    const group = `${this.prefix}-resume`
+    const described = async (state, members) => isDeepStrictEqual(await this.client.describeGroup(group), { state, members })
+    await waitUntil('the group to be empty', () => described('Empty', 0))
+    const member = await this.client.member(group, group)
+    try {
+      await waitUntil('one member in a stable group', () => described('Stable', 1))
+    } finally {
+      await member.leave()
+    }
+  }
+
+  async consumerProtocol() {
+    const switched = () => new Checks(this.client.withConsumerProtocol(), `${this.prefix}-consumer`)
+    const check = (name, body, group) => this.check(name, async () => {
+      const checks = switched()
+      await body.call(checks).finally(() => checks.closeAll())
+      // A client may fall back to the classic protocol without saying so.
+      expectEqual(await checks.client.groupType(`${checks.prefix}-${group}`), 'consumer', "the group's type")
+    })
+    await check('consumer-rebalance', this.groupRebalance, 'group')
+    await check('consumer-commit-resume', this.commitResume, 'resume')
+    await check('consumer-describe', this.describeGroup, 'resume')
+    await check('consumer-pattern', this.pattern, 'pattern')
+    await check('consumer-send-offsets', this.sendOffsets, 'offsets-in')
+    await this.check('consumer-migration', () => switched().migration(this.client))
+  }
+
+  async pattern() {
+    await this.client.produce(await this.topic('pattern-1', SHARED_PARTITIONS), batch(0), 'none')
+    await this.client.produce(await this.topic('pattern-other', SHARED_PARTITIONS), batch(1), 'none')
+    const member = await this.client.member(`^${this.prefix}-pattern-[0-9]`, `${this.prefix}-pattern`)
+    this.closers.push(() => member.leave())
+    await expectRead(member, [0])
+    await this.client.produce(await this.topic('pattern-2', SHARED_PARTITIONS), batch(2), 'none')
+    await expectRead(member, [0, 2])
+  }
+
+  async migration(classic) {
+    const group = new Group(this.client, await this.topic('migration', GROUP_PARTITIONS))
+    const stage = async (type) => {
+      await group.wave()
+      group.expectAllGotSome()
+      await waitUntil(`the type ${type}`, async () => (await this.client.groupType(group.topic)) === type)
+    }
+    try {
+      await group.join(classic)
+      await stage('classic')
+      await group.join(this.client)
+      await stage('consumer')
+      await group.oldestLeaves()
+      await stage('consumer')
+      await group.join(classic)
+      await stage('consumer')
+      await group.oldestLeaves()
+      await stage('classic')
+    } finally {
+      await group.close()
+    }
   }
 
   async transactions() {
@@ -521,6 +605,7 @@ async function run(name, version, makeClient) {
   const checks = new Checks(client, `${runName}-${name}`)
   if (command === 'check') await checks.all()
   if (command === 'transactions') await checks.transactions()
+  if (command === 'consumer-protocol') await checks.consumerProtocol()
   if (command === 'login') await checks.check(`login-${process.env.HELIX_CLIENTS_MECHANISM}`, () => checks.login())
   if (command === 'slowed') await checks.check('slowed-group', () => checks.slowedGroup())
   for (const [writer, codecs] of written.map((argument) => argument.split('='))) {

@@ -195,10 +195,15 @@ class Client:
 
         return cannot
 
+    def with_consumer_protocol(self) -> "Client":
+        """The same client with group.protocol=consumer. Its members take a topic that begins with ^ as a pattern."""
+        raise CannotDo("the client lacks the consumer protocol")
+
     # create_topic(topic, partitions); partition_count(topic), None if there is no such topic; leader(topic, partition)
     # add_partitions(topic, total); delete_topic(topic); delete_records(topic, partition, before)
     # topic_config(topic, name) -> str; set_topic_config(topic, name, value)
     # groups() -> [name]; describe_group(group) -> (state, member count); delete_group(group)
+    # group_type(group) -> "classic" or "consumer"    needed only with the consumer protocol
     # produce(topic, records, codec)                  all acknowledged when it returns
     # produce_idempotent(topic, records)
     # produce_while(topic, going, acknowledged)       numbers 0, 1, ... into partition 0 while going(); appends to acknowledged
@@ -210,9 +215,50 @@ class Client:
     # stable_offsets(topic) -> [int]                  where each partition ends under read_committed
 
 
+class Group:
+    """Members that come and go, and the waves of records that they share."""
+
+    def __init__(self, client: Client, topic: str) -> None:
+        self.client, self.topic, self.written = client, topic, 0
+        self.members: list[Member] = []
+        self.everyone: list[Member] = []
+
+    def join(self, client: Client) -> None:
+        self.members.append(client.member(self.topic, self.topic))
+        self.everyone.append(self.members[-1])
+
+    def oldest_leaves(self) -> None:
+        self.members.pop(0).leave()
+
+    def settled(self) -> bool:
+        for member in self.members:
+            if member.error:
+                raise member.error
+        owned = [member.owned for member in self.members]
+        return all(owned) and sum(map(len, owned)) == GROUP_PARTITIONS == len(set().union(*owned))
+
+    def seen(self) -> set[int]:
+        return set(numbers(record for member in self.everyone for record in list(member.records)))
+
+    def wave(self) -> None:
+        """Once the members share all partitions, the group reads new records."""
+        wait_until(f"{len(self.members)} members to share {GROUP_PARTITIONS} partitions", self.settled)
+        self.client.produce(self.topic, numbered(WAVE, GROUP_PARTITIONS, self.written), "none")
+        self.written += WAVE
+        wait_until(f"{self.written} records", lambda: self.seen() >= set(range(self.written)))
+
+    def expect_all_got_some(self) -> None:
+        for member in self.members:
+            expect(any(number >= self.written - WAVE for number in numbers(member.records)), "a member got nothing")
+
+    def close(self) -> None:
+        while self.members:
+            self.oldest_leaves()
+
+
 class Checks:
-    def __init__(self, client, name, run):
-        self.client, self.prefix, self.failed = client, f"{run}-{name}", False
+    def __init__(self, client, prefix):
+        self.client, self.prefix, self.failed = client, prefix, False
 
     def check(self, name, body):
         try:
@@ -243,6 +289,7 @@ class Checks:
         self.check("commit-resume", self.commit_resume)
         self.groups()
         self.transactions()
+        self.consumer_protocol()
         self.check("leader-kill", self.leader_kill)
 
     def topics(self):
@@ -313,42 +360,15 @@ class Checks:
         expect_equal(found.timestamp, start + 51 * TIMED_STEP_MS, "its timestamp")
 
     def group_rebalance(self):
-        topic, group = self.topic("group", GROUP_PARTITIONS), f"{self.prefix}-group"
-        members, left = [], []
-
-        def settle(count):
-            def settled():
-                for member in members:
-                    if member.error:
-                        raise member.error
-                owned = [member.owned for member in members]
-                return all(owned) and sum(map(len, owned)) == GROUP_PARTITIONS == len(set().union(*owned))
-
-            wait_until(f"{count} members to share {GROUP_PARTITIONS} partitions", settled)
-
-        def wave(first):
-            self.client.produce(topic, numbered(WAVE, GROUP_PARTITIONS, first), "none")
-            wait_until(f"{first + WAVE} records", lambda: seen() >= set(range(first + WAVE)))
-
-        def seen():
-            return set(numbers(record for member in members + left for record in list(member.records)))
-
-        members += [self.client.member(topic, group), self.client.member(topic, group)]
-        try:
-            settle(2)
-            wave(0)
-            members.append(self.client.member(topic, group))
-            settle(3)
-            wave(WAVE)
-            left.append(members.pop(0))
-            left[0].leave()
-            settle(2)
-            wave(2 * WAVE)
-            for member in members:
-                expect(any(number >= 2 * WAVE for number in numbers(member.records)), "a member got nothing")
-        finally:
-            for member in members:
-                member.leave()
+        with closing(Group(self.client, self.topic("group", GROUP_PARTITIONS))) as group:
+            group.join(self.client)
+            group.join(self.client)
+            group.wave()
+            group.join(self.client)
+            group.wave()
+            group.oldest_leaves()
+            group.wave()
+            group.expect_all_got_some()
 
     def commit_resume(self):
         topic, group = self.topic("resume", SHARED_PARTITIONS), f"{self.prefix}-resume"
@@ -359,26 +379,76 @@ class Checks:
         expect_equal(sorted(numbers(first + rest)), list(range(RESUME_RECORDS)), "numbers")
 
     def groups(self):
-        client, topic, group = self.client, f"{self.prefix}-resume", f"{self.prefix}-resume"
+        client, group = self.client, f"{self.prefix}-resume"
 
         def list_groups():
             expect(group in client.groups(), f"{group} is not listed")
-
-        def describe_group():
-            wait_until("the group to be empty", lambda: client.describe_group(group) == ("Empty", 0))
-            member = client.member(topic, group)
-            try:
-                wait_until("one member in a stable group", lambda: client.describe_group(group) == ("Stable", 1))
-            finally:
-                member.leave()
 
         def delete_group():
             client.delete_group(group)
             expect(group not in client.groups(), f"{group} is still listed")
 
         self.check("list-groups", list_groups)
-        self.check("describe-group", describe_group)
+        self.check("describe-group", self.describe_group)
         self.check("delete-group", delete_group)
+
+    def describe_group(self) -> None:
+        client, group = self.client, f"{self.prefix}-resume"
+        wait_until("the group to be empty", lambda: client.describe_group(group) == ("Empty", 0))
+        member = client.member(group, group)
+        try:
+            wait_until("one member in a stable group", lambda: client.describe_group(group) == ("Stable", 1))
+        finally:
+            member.leave()
+
+    def consumer_protocol(self) -> None:
+        def switched() -> Checks:
+            return Checks(self.client.with_consumer_protocol(), f"{self.prefix}-consumer")
+
+        def check(name: str, body: Callable[[Checks], None], group: str) -> None:
+            def with_type() -> None:
+                checks = switched()
+                body(checks)
+                # A client may fall back to the classic protocol without saying so.
+                expect_equal(checks.client.group_type(f"{checks.prefix}-{group}"), "consumer", "the group's type")
+
+            self.check(name, with_type)
+
+        check("consumer-rebalance", Checks.group_rebalance, "group")
+        check("consumer-commit-resume", Checks.commit_resume, "resume")
+        check("consumer-describe", Checks.describe_group, "resume")
+        check("consumer-pattern", Checks.pattern, "pattern")
+        check("consumer-send-offsets", Checks.send_offsets, "offsets-in")
+        self.check("consumer-migration", lambda: switched().migration(self.client))
+
+    def pattern(self) -> None:
+        self.client.produce(self.topic("pattern-1", SHARED_PARTITIONS), batch(0), "none")
+        self.client.produce(self.topic("pattern-other", SHARED_PARTITIONS), batch(1), "none")
+        member = self.client.member(f"^{self.prefix}-pattern-[0-9]", f"{self.prefix}-pattern")
+        try:
+            expect_read(member, 0)
+            self.client.produce(self.topic("pattern-2", SHARED_PARTITIONS), batch(2), "none")
+            expect_read(member, 0, 2)
+        finally:
+            member.leave()
+
+    def migration(self, classic: Client) -> None:
+        with closing(Group(self.client, self.topic("migration", GROUP_PARTITIONS))) as group:
+            def stage(kind: str) -> None:
+                group.wave()
+                group.expect_all_got_some()
+                wait_until(f"the type {kind}", lambda: self.client.group_type(group.topic) == kind)
+
+            group.join(classic)
+            stage("classic")
+            group.join(self.client)
+            stage("consumer")
+            group.oldest_leaves()
+            stage("consumer")
+            group.join(classic)
+            stage("consumer")
+            group.oldest_leaves()
+            stage("classic")
 
     def transactions(self) -> None:
         self.check("transaction", self.transaction)
@@ -597,11 +667,13 @@ def run(name, version, make_client):
     command, bootstrap, run_name = sys.argv[1:4]
     print("version", version, flush=True)
     client = make_client(bootstrap)
-    checks = Checks(client, name, run_name)
+    checks = Checks(client, f"{run_name}-{name}")
     if command == "check":
         checks.all()
     if command == "transactions":
         checks.transactions()
+    if command == "consumer-protocol":
+        checks.consumer_protocol()
     if command == "compact":
         checks.check("compact", lambda: write_compacted(client, run_name))
     if command == "login":

@@ -1,6 +1,7 @@
 //! The checks that every client goes through, for those written in Rust; README.md beside it says what each
 //! asks.
 
+pub mod consumer_protocol;
 pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use consumer_protocol::ConsumerProtocolClient;
 use transactions::TransactionalClient;
 
 pub const DEADLINE: Duration = Duration::from_secs(60);
@@ -83,6 +85,10 @@ pub trait Client: Send + Sync {
     /// At least `count` as a group's only member; commits exactly what it returns.
     fn take(&self, topic: &str, group: &str, count: usize) -> Result<Vec<Message>>;
     fn transactions(&self) -> Result<&dyn TransactionalClient>;
+    /// The same client with `group.protocol=consumer`.
+    fn with_consumer_protocol(&self) -> Result<Box<dyn ConsumerProtocolClient>> {
+        Err(Cannot("the client lacks the consumer protocol").into())
+    }
 }
 
 /// A consumer as a member's thread sees it; it leaves its group when it is dropped.
@@ -193,6 +199,53 @@ impl Member {
     }
 }
 
+/// Members that come and go, and the waves of records that they share.
+struct Group<'a> {
+    client: &'a dyn Client,
+    topic: String,
+    members: Vec<Member>,
+    everyone: Vec<Seen>,
+    written: usize,
+}
+
+impl Group<'_> {
+    fn join(&mut self, client: &dyn Client) -> Result {
+        let member = Member::start(client.member(&self.topic, &self.topic, &[])?);
+        self.everyone.push(Arc::clone(&member.seen));
+        self.members.push(member);
+        Ok(())
+    }
+
+    fn oldest_leaves(&mut self) -> Result {
+        self.members.remove(0).leave()
+    }
+
+    /// Once the members share all partitions, the group reads new records.
+    fn wave(&mut self) -> Result {
+        settle(&self.members)?;
+        self.client.produce(&self.topic, &numbered(WAVE, GROUP_PARTITIONS, self.written), "none")?;
+        self.written += WAVE;
+        wait_until(&format!("{} records", self.written), || {
+            let mut found = BTreeSet::new();
+            for seen in &self.everyone {
+                found.extend(numbers(&seen.lock().map_err(|_| "poisoned")?)?);
+            }
+            Ok(found.len() == self.written)
+        })
+    }
+
+    fn expect_all_got_some(&self) -> Result {
+        self.members.iter().try_for_each(|member| {
+            let seen = numbers(&member.seen.lock().map_err(|_| "poisoned")?)?;
+            expect(seen.iter().any(|number| *number >= self.written - WAVE), "a member got nothing")
+        })
+    }
+
+    fn close(self) -> Result {
+        self.members.into_iter().try_for_each(Member::leave)
+    }
+}
+
 struct Checks<'a> {
     client: &'a dyn Client,
     prefix: String,
@@ -233,6 +286,7 @@ impl Checks<'_> {
         self.check("commit-resume", Self::commit_resume);
         self.groups();
         transactions::check_all(self);
+        consumer_protocol::check_all(self);
         self.check("leader-kill", Self::leader_kill);
     }
 
@@ -302,45 +356,22 @@ impl Checks<'_> {
         expect_equal(found.timestamp_ms, Some(start + 51 * TIMED_STEP_MS), "its timestamp")
     }
 
+    fn group(&self, name: &str) -> Result<Group<'_>> {
+        let topic = self.topic(name, GROUP_PARTITIONS)?;
+        Ok(Group { client: self.client, topic, members: Vec::new(), everyone: Vec::new(), written: 0 })
+    }
+
     fn group_rebalance(&self) -> Result {
-        let (topic, group) = (self.topic("group", GROUP_PARTITIONS)?, format!("{}-group", self.prefix));
-        let mut members = Vec::new();
-        let mut everyone = Vec::new();
-        for _ in 0..2 {
-            self.join(&topic, &group, &mut members, &mut everyone)?;
-        }
-        settle(&members)?;
-        self.wave(&topic, &everyone, 0)?;
-        self.join(&topic, &group, &mut members, &mut everyone)?;
-        settle(&members)?;
-        self.wave(&topic, &everyone, WAVE)?;
-        members.remove(0).leave()?;
-        settle(&members)?;
-        self.wave(&topic, &everyone, 2 * WAVE)?;
-        for member in members {
-            let seen = numbers(&member.seen.lock().map_err(|_| "poisoned")?)?;
-            expect(seen.iter().any(|number| *number >= 2 * WAVE), "a member got nothing")?;
-            member.leave()?;
-        }
-        Ok(())
-    }
-
-    fn join(&self, topic: &str, group: &str, members: &mut Vec<Member>, everyone: &mut Vec<Seen>) -> Result {
-        let member = Member::start(self.client.member(topic, group, &[])?);
-        everyone.push(Arc::clone(&member.seen));
-        members.push(member);
-        Ok(())
-    }
-
-    fn wave(&self, topic: &str, everyone: &[Seen], first: usize) -> Result {
-        self.client.produce(topic, &numbered(WAVE, GROUP_PARTITIONS, first), "none")?;
-        wait_until(&format!("{} records", first + WAVE), || {
-            let mut found = BTreeSet::new();
-            for seen in everyone {
-                found.extend(numbers(&seen.lock().map_err(|_| "poisoned")?)?);
-            }
-            Ok(found.len() == first + WAVE)
-        })
+        let mut group = self.group("group")?;
+        group.join(self.client)?;
+        group.join(self.client)?;
+        group.wave()?;
+        group.join(self.client)?;
+        group.wave()?;
+        group.oldest_leaves()?;
+        group.wave()?;
+        group.expect_all_got_some()?;
+        group.close()
     }
 
     fn commit_resume(&self) -> Result {
@@ -354,19 +385,22 @@ impl Checks<'_> {
         expect_equal(all, (0..RESUME_RECORDS).collect(), "numbers")
     }
 
-    fn groups(&mut self) {
+    fn describe_group(&self) -> Result {
         let (client, group) = (self.client, &*format!("{}-resume", self.prefix));
         let described =
             |state: &str, members| Ok(client.describe_group(group)? == (state.to_owned(), members));
+        wait_until("the group to be empty", || described("Empty", 0))?;
+        let member = Member::start(client.member(group, group, &[])?);
+        wait_until("one member in a stable group", || described("Stable", 1))?;
+        member.leave()
+    }
+
+    fn groups(&mut self) {
+        let (client, group) = (self.client, &*format!("{}-resume", self.prefix));
         let listed =
             || Ok::<_, Box<dyn Error + Send + Sync>>(client.groups()?.iter().any(|one| one == group));
         self.check("list-groups", |_| expect(listed()?, format!("{group} is not listed")));
-        self.check("describe-group", |_| {
-            wait_until("the group to be empty", || described("Empty", 0))?;
-            let member = Member::start(client.member(group, group, &[])?);
-            wait_until("one member in a stable group", || described("Stable", 1))?;
-            member.leave()
-        });
+        self.check("describe-group", Self::describe_group);
         self.check("delete-group", |_| {
             client.delete_group(group)?;
             expect(!listed()?, format!("{group} is still listed"))
@@ -447,7 +481,8 @@ pub fn control(arguments: &[&str]) -> Result<String> {
 pub fn run<C: Client>(name: &str, version: &str, make: impl FnOnce(Vec<String>) -> Result<C>) -> Result {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, bootstrap, run, written @ ..] = &*arguments else {
-        return Err("usage: check|transactions|login|read BOOTSTRAP RUN [WRITER=CODEC,...]".into());
+        let usage = "usage: check|transactions|consumer-protocol|login|read BOOTSTRAP RUN [WRITER=CODEC,...]";
+        return Err(usage.into());
     };
     println!("version {version}");
     let client = make(bootstrap.split(',').map(str::to_owned).collect())?;
@@ -457,6 +492,9 @@ pub fn run<C: Client>(name: &str, version: &str, make: impl FnOnce(Vec<String>) 
     }
     if command == "transactions" {
         transactions::check_all(&mut checks);
+    }
+    if command == "consumer-protocol" {
+        consumer_protocol::check_all(&mut checks);
     }
     if command == "login" {
         let mechanism = std::env::var("HELIX_CLIENTS_MECHANISM")?;

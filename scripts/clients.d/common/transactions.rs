@@ -105,7 +105,7 @@ fn timeout(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {
     expect_refusal("the late commit", client.fenced_error(), producer.commit())
 }
 
-fn send_offsets(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {
+pub(super) fn send_offsets(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {
     let source = checks.topic("offsets-in", SHARED_PARTITIONS)?;
     let target = checks.topic("offsets-out", SHARED_PARTITIONS)?;
     let process = |number| -> Result<_> {
@@ -141,7 +141,7 @@ fn zombie(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {
 }
 
 /// The records of one transaction, for all partitions.
-fn batch(number: usize) -> Vec<Message> {
+pub(super) fn batch(number: usize) -> Vec<Message> {
     numbered(PER_BATCH, SHARED_PARTITIONS, number * PER_BATCH)
 }
 
@@ -175,7 +175,7 @@ fn copy(producer: &mut dyn Transactional, source: &str, target: &str, number: us
 }
 
 /// The reader gets these batches once and nothing else. Whatever was written before them would come first.
-fn expect_read(reader: &Member, batches: impl IntoIterator<Item = usize>) -> Result<Vec<Message>> {
+pub(super) fn expect_read(reader: &Member, batches: impl IntoIterator<Item = usize>) -> Result<Vec<Message>> {
     let expected = numbers(&batches.into_iter().flat_map(batch).collect::<Vec<_>>())?;
     let mut messages = Vec::new();
     wait_until(&format!("{} records", expected.len()), || {
@@ -188,7 +188,7 @@ fn expect_read(reader: &Member, batches: impl IntoIterator<Item = usize>) -> Res
     Ok(messages)
 }
 
-fn expect_read_and_leave(reader: Member, batches: impl IntoIterator<Item = usize>) -> Result {
+pub(super) fn expect_read_and_leave(reader: Member, batches: impl IntoIterator<Item = usize>) -> Result {
     let read = expect_read(&reader, batches);
     reader.leave()?;
     read.map(drop)

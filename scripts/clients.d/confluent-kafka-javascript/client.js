@@ -5,9 +5,10 @@
 const { promisify } = require('node:util')
 const harness = require('../common/harness.js')
 const { AdminClient, KafkaJS, librdkafkaVersion } = require('@confluentinc/kafka-javascript')
-const { ConsumerGroupStates, ErrorCodes, IsolationLevel, Kafka, logLevel } = KafkaJS
+const { ConsumerGroupStates, ConsumerGroupTypes, ErrorCodes, IsolationLevel, Kafka, logLevel } = KafkaJS
 
 const states = { [ConsumerGroupStates.STABLE]: 'Stable', [ConsumerGroupStates.EMPTY]: 'Empty' }
+const types = { [ConsumerGroupTypes.CLASSIC]: 'classic', [ConsumerGroupTypes.CONSUMER]: 'consumer' }
 
 // Its consumer joins a group always: what only reads is in a group of its own.
 let readers = 0
@@ -44,7 +45,9 @@ class Transactional {
   }
 
   async take(topic, group, count) {
-    const { consumer, records } = await this.client.joinAndRead(topic, group, count, STATIC_MEMBER)
+    // With the consumer protocol, only the broker sets these times.
+    const properties = this.client.protocol === 'classic' ? STATIC_MEMBER : {}
+    const { consumer, records } = await this.client.joinAndRead(topic, group, count, properties)
     this.consumer = consumer
     this.topics = [{ topic, partitions: harness.nextOffsets(records) }]
     return records
@@ -67,6 +70,7 @@ class Confluent extends harness.Client {
   fencedError = /fenced by a newer instance/
   timeoutError = this.fencedError
   staleMemberError = /Static consumer fenced/
+  protocol = 'classic'
 
   constructor(brokers) {
     super()
@@ -86,6 +90,10 @@ class Confluent extends harness.Client {
 
   connect() {
     return this.admin.connect()
+  }
+
+  withConsumerProtocol() {
+    return Object.assign(Object.create(this), { protocol: 'consumer' })
   }
 
   async createTopic(topic, numPartitions) {
@@ -129,6 +137,10 @@ class Confluent extends harness.Client {
     return { state: states[found.state], members: found.members.length }
   }
 
+  async groupType(group) {
+    return types[(await this.admin.describeGroups([group])).groups[0].type]
+  }
+
   deleteGroup(group) {
     return this.admin.deleteGroups([group])
   }
@@ -161,7 +173,8 @@ class Confluent extends harness.Client {
   }
 
   async consumer(topic, groupId, settings, eachMessage, properties = {}) {
-    const consumer = this.kafka.consumer({ ...properties, kafkaJS: { groupId, fromBeginning: true, maxWaitTimeInMs: 200, ...settings } })
+    const kafkaJS = { groupId, fromBeginning: true, maxWaitTimeInMs: 200, ...settings }
+    const consumer = this.kafka.consumer({ 'group.protocol': this.protocol, ...properties, kafkaJS })
     await consumer.connect()
     await consumer.subscribe({ topics: [topic] })
     await consumer.run({ eachMessage: async (one) => eachMessage(recordOf(one)) })

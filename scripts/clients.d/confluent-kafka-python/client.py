@@ -74,9 +74,12 @@ class ConfluentKafka(harness.Client):
     fenced_error = timeout_error = "code=_FENCED"
     stale_member_error = "code=UNKNOWN_MEMBER_ID"
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap, protocol="classic"):
         super().__init__(bootstrap)
-        self.admin = AdminClient(self.settings())
+        self.admin, self.protocol = AdminClient(self.settings()), protocol
+
+    def with_consumer_protocol(self) -> "ConfluentKafka":
+        return ConfluentKafka(self.bootstrap, "consumer")
 
     def settings(self, **settings):
         # A kept connection error is no news here: the client reconnects by itself.
@@ -123,6 +126,9 @@ class ConfluentKafka(harness.Client):
         found = result(self.admin.describe_consumer_groups([group]))
         return {ConsumerGroupState.STABLE: "Stable", ConsumerGroupState.EMPTY: "Empty"}.get(found.state), len(found.members)
 
+    def group_type(self, group: str) -> str:
+        return result(self.admin.describe_consumer_groups([group])).type.name.lower()
+
     def delete_group(self, group):
         result(self.admin.delete_consumer_groups([group]))
 
@@ -152,7 +158,8 @@ class ConfluentKafka(harness.Client):
         expect(not errors, errors)
 
     def consumer(self, **settings):
-        return Consumer(self.settings(**{"group_id": "unused", "auto_offset_reset": "earliest"} | settings))
+        defaults = {"group_id": "unused", "group_protocol": self.protocol, "auto_offset_reset": "earliest"}
+        return Consumer(self.settings(**defaults | settings))
 
     def poll(self, consumer, most=500):
         return [record_of(message) for message in consumer.consume(most, POLL_S)]

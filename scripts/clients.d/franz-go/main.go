@@ -3,8 +3,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -28,9 +30,12 @@ var isolations = map[harness.Isolation]kgo.IsolationLevel{
 }
 
 type franz struct {
-	bootstrap []string
-	admin     *kadm.Client
+	bootstrap        []string
+	admin            *kadm.Client
+	consumerProtocol bool
 }
+
+var _ harness.ConsumerProtocolClient = (*franz)(nil)
 
 func connection(bootstrap []string) []kgo.Opt {
 	options := []kgo.Opt{kgo.SeedBrokers(bootstrap...)}
@@ -48,7 +53,13 @@ func connection(bootstrap []string) []kgo.Opt {
 
 func connect(bootstrap []string) (harness.Client, error) {
 	client, err := kgo.NewClient(connection(bootstrap)...)
-	return &franz{bootstrap, kadm.NewClient(client)}, err
+	return &franz{bootstrap: bootstrap, admin: kadm.NewClient(client)}, err
+}
+
+func (franz *franz) WithConsumerProtocol() harness.ConsumerProtocolClient {
+	switched := *franz
+	switched.consumerProtocol = true
+	return &switched
 }
 
 func (franz *franz) Idempotent() bool { return true }
@@ -145,11 +156,22 @@ func (franz *franz) Groups() ([]string, error) {
 func (franz *franz) DescribeGroup(group string) (string, int, error) {
 	ctx, cancel := harness.Within()
 	defer cancel()
+	if franz.consumerProtocol {
+		groups, err := franz.admin.DescribeConsumerGroups(ctx, group)
+		return groups[group].State, len(groups[group].Members), errors.Join(err, groups[group].Err)
+	}
 	groups, err := franz.admin.DescribeGroups(ctx, group)
 	if err == nil {
 		err = groups[group].Err
 	}
 	return groups[group].State, len(groups[group].Members), err
+}
+
+func (franz *franz) GroupType(group string) (string, error) {
+	ctx, cancel := harness.Within()
+	defer cancel()
+	groups, err := franz.admin.ListGroups(ctx)
+	return groups[group].GroupType, err
 }
 
 func (franz *franz) DeleteGroup(group string) error {
@@ -233,6 +255,17 @@ func (franz *franz) consumer(options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(franz.consumerOptions(), options...)...)
 }
 
+func (franz *franz) memberOptions(topic, group string) []kgo.Opt {
+	options := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}
+	if franz.consumerProtocol {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	if strings.HasPrefix(topic, "^") {
+		options = append(options, kgo.ConsumeRegex())
+	}
+	return options
+}
+
 func recordsOf(fetches kgo.Fetches) (records []harness.Record) {
 	fetches.EachRecord(func(one *kgo.Record) {
 		record := harness.Record{Partition: one.Partition, Offset: one.Offset, Key: one.Key, Value: one.Value, Time: one.Timestamp}
@@ -304,11 +337,11 @@ func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*h
 			return slices.DeleteFunc(owned, func(one int32) bool { return slices.Contains(lost[topic], one) })
 		})
 	}
-	consumer, err := franz.consumer(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.OnPartitionsRevoked(gone), kgo.OnPartitionsLost(gone),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(isolations[isolation]),
+	consumer, err := franz.consumer(append(franz.memberOptions(topic, group), kgo.OnPartitionsRevoked(gone), kgo.OnPartitionsLost(gone),
+		kgo.FetchIsolationLevel(isolations[isolation]),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
 			member.Own(func(owned []int32) []int32 { return append(owned, added[topic]...) })
-		}))
+		}))...)
 	if err != nil {
 		return nil, err
 	}
@@ -335,8 +368,7 @@ func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*h
 }
 
 func (franz *franz) Take(topic, group string, count int) ([]harness.Record, error) {
-	consumer, err := franz.consumer(kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	consumer, err := franz.consumer(append(franz.memberOptions(topic, group), kgo.DisableAutoCommit())...)
 	if err != nil {
 		return nil, err
 	}

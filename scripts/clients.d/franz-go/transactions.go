@@ -34,7 +34,7 @@ type transactional struct {
 }
 
 func (franz *franz) Transactional(settings harness.TransactionalSettings) (harness.Transactional, error) {
-	producer, err := newTransactional(settings, append(franz.consumerOptions(), kgo.TransactionalID(settings.ID),
+	producer, err := franz.newTransactional(settings, append(franz.consumerOptions(), kgo.TransactionalID(settings.ID),
 		kgo.TransactionTimeout(settings.Timeout), kgo.RecordPartitioner(kgo.ManualPartitioner())))
 	if err != nil {
 		return nil, err
@@ -45,16 +45,19 @@ func (franz *franz) Transactional(settings harness.TransactionalSettings) (harne
 	return producer, err
 }
 
-func newTransactional(settings harness.TransactionalSettings, options []kgo.Opt) (*transactional, error) {
+func (franz *franz) newTransactional(settings harness.TransactionalSettings, options []kgo.Opt) (*transactional, error) {
 	if settings.Group == "" {
 		client, err := kgo.NewClient(options...)
 		return &transactional{Client: client}, err
 	}
-	// A session that knows of its loss aborts without asking the broker. So it is a static member, which the next one
-	// replaces, and which learns of that only from a heartbeat. A cooperative member would send an early one.
-	session, err := kgo.NewGroupTransactSession(append(options, kgo.ConsumerGroup(settings.Group),
-		kgo.ConsumeTopics(settings.Topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.InstanceID("only"),
-		kgo.HeartbeatInterval(2*time.Minute), kgo.SessionTimeout(5*time.Minute), kgo.Balancers(kgo.RangeBalancer()))...)
+	options = append(options, franz.memberOptions(settings.Topic, settings.Group)...)
+	if !franz.consumerProtocol {
+		// A session that knows of its loss aborts without asking the broker. So it is a static member, which the next
+		// one replaces, and which learns of that only from a heartbeat. A cooperative member would send an early one.
+		options = append(options, kgo.InstanceID("only"), kgo.HeartbeatInterval(2*time.Minute),
+			kgo.SessionTimeout(5*time.Minute), kgo.Balancers(kgo.RangeBalancer()))
+	}
+	session, err := kgo.NewGroupTransactSession(append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))...)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
@@ -29,6 +30,7 @@ import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.IsolationLevel;
@@ -45,10 +47,17 @@ public final class JavaClient implements Harness.Client {
     private static final Duration POLL = Duration.ofMillis(200);
     private final String bootstrap;
     private final Admin admin;
+    private final String protocol;
 
-    private JavaClient(String bootstrap) {
+    private JavaClient(String bootstrap, Admin admin, String protocol) {
         this.bootstrap = bootstrap;
-        admin = Admin.create(Harness.connection(bootstrap));
+        this.admin = admin;
+        this.protocol = protocol;
+    }
+
+    @Override
+    public Harness.Client withConsumerProtocol() {
+        return new JavaClient(bootstrap, admin, "consumer");
     }
 
     private static <T> T await(Future<T> future) throws Exception {
@@ -124,6 +133,11 @@ public final class JavaClient implements Harness.Client {
     }
 
     @Override
+    public String groupType(String group) throws Exception {
+        return await(admin.describeConsumerGroups(List.of(group)).all()).get(group).type().name().toLowerCase(Locale.ROOT);
+    }
+
+    @Override
     public void deleteGroup(String group) throws Exception {
         await(admin.deleteConsumerGroups(List.of(group)).all());
     }
@@ -191,7 +205,7 @@ public final class JavaClient implements Harness.Client {
     private KafkaConsumer<String, String> consumer(Map<String, Object> settings) {
         Map<String, Object> all = new HashMap<>(settings);
         all.putAll(Harness.connection(bootstrap));
-        all.putAll(Map.of("auto.offset.reset", "earliest", "metadata.max.age.ms", 2000));
+        all.putAll(Map.of("auto.offset.reset", "earliest", "metadata.max.age.ms", 2000, "group.protocol", protocol));
         return new KafkaConsumer<>(all, new StringDeserializer(), new StringDeserializer());
     }
 
@@ -239,7 +253,11 @@ public final class JavaClient implements Harness.Client {
         Map<String, Object> all = new HashMap<>(settings);
         all.put("group.id", group);
         KafkaConsumer<String, String> consumer = consumer(all);
-        consumer.subscribe(List.of(topic));
+        if (topic.startsWith("^")) {
+            consumer.subscribe(new SubscriptionPattern(topic));
+        } else {
+            consumer.subscribe(List.of(topic));
+        }
         return new Harness.Source() {
             @Override
             public List<Harness.Message> poll() {
@@ -357,6 +375,7 @@ public final class JavaClient implements Harness.Client {
     }
 
     public static void main(String[] arguments) throws Exception {
-        Harness.run("java", new JavaClient(arguments[1]), arguments);
+        Admin admin = Admin.create(Harness.connection(arguments[1]));
+        Harness.run("java", new JavaClient(arguments[1], admin, "classic"), arguments);
     }
 }

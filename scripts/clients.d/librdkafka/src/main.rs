@@ -1,11 +1,13 @@
 //! librdkafka, through the crate rdkafka.
 
+mod describe;
 #[path = "../../common/harness.rs"]
 mod harness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use harness::consumer_protocol::ConsumerProtocolClient;
 use harness::transactions::{Transactional, TransactionalClient};
 use harness::{Client, DEADLINE, Message, Result, Source, WINDOW, wait_until};
 use rdkafka::admin::{
@@ -27,18 +29,20 @@ struct Librdkafka {
     bootstrap: String,
     runtime: Runtime,
     admin: AdminClient<DefaultClientContext>,
+    /// The consumers' `group.protocol`.
+    protocol: &'static str,
 }
 
 impl Librdkafka {
-    fn connect(bootstrap: Vec<String>) -> Result<Self> {
-        let bootstrap = bootstrap.join(",");
+    fn connect(bootstrap: String, protocol: &'static str) -> Result<Self> {
         let admin = config(&bootstrap, &[]).create()?;
-        Ok(Self { bootstrap, runtime: Runtime::new()?, admin })
+        Ok(Self { bootstrap, runtime: Runtime::new()?, admin, protocol })
     }
 
     fn consumer(&self, settings: &[(&str, &str)]) -> Result<BaseConsumer> {
         let mut config =
             config(&self.bootstrap, &[("group.id", "unused"), ("auto.offset.reset", "earliest")]);
+        config.set("group.protocol", self.protocol);
         config.extend(settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         Ok(config.create()?)
     }
@@ -208,6 +212,9 @@ impl Client for Librdkafka {
     }
 
     fn describe_group(&self, group: &str) -> Result<(String, usize)> {
+        if self.protocol == "consumer" {
+            return describe::group(self.admin.inner(), group).map(|found| (found.state, found.members));
+        }
         let listed = self.admin.inner().fetch_group_list(Some(group), DEADLINE)?;
         let found = listed.groups().first().ok_or("there is no such group")?;
         Ok((found.state().to_owned(), found.members().len()))
@@ -299,6 +306,16 @@ impl Client for Librdkafka {
     fn transactions(&self) -> Result<&dyn TransactionalClient> {
         Ok(self)
     }
+
+    fn with_consumer_protocol(&self) -> Result<Box<dyn ConsumerProtocolClient>> {
+        Ok(Box::new(Self::connect(self.bootstrap.clone(), "consumer")?))
+    }
+}
+
+impl ConsumerProtocolClient for Librdkafka {
+    fn group_type(&self, group: &str) -> Result<String> {
+        Ok(describe::group(self.admin.inner(), group)?.kind.to_lowercase())
+    }
 }
 
 impl TransactionalClient for Librdkafka {
@@ -370,5 +387,5 @@ impl Transactional for Processor<'_> {
 
 fn main() -> Result {
     let (_, version) = rdkafka::util::get_rdkafka_version();
-    harness::run("librdkafka", &version, Librdkafka::connect)
+    harness::run("librdkafka", &version, |bootstrap| Librdkafka::connect(bootstrap.join(","), "classic"))
 }
