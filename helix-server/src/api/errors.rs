@@ -143,7 +143,9 @@ impl From<&GroupError> for ResponseError {
             GroupError::UnreleasedInstanceId => Self::UnreleasedInstanceId,
             GroupError::GroupSubscribedToTopic => Self::GroupSubscribedToTopic,
             GroupError::OffsetMetadataTooLarge => Self::OffsetMetadataTooLarge,
-            GroupError::InvalidRequest | GroupError::TooManyProtocols { .. } => Self::InvalidRequest,
+            GroupError::InvalidRequest
+            | GroupError::SubscriptionTooLarge
+            | GroupError::TooManyProtocols { .. } => Self::InvalidRequest,
             // As in Kafka since 4.0. Older versions return INVALID_COMMIT_OFFSET_SIZE.
             GroupError::TooLarge(_) => Self::UnknownServerError,
             // Nothing was stored. On this code, clients look up the coordinator and retry.

@@ -91,6 +91,8 @@ pub(crate) enum GroupError {
     UnreleasedInstanceId,
     #[error("the group has the classic protocol")]
     ClassicGroup,
+    #[error("the subscription is larger than 4 MiB: subscribe by pattern")]
+    SubscriptionTooLarge,
     #[error(
         "the group has members of the classic protocol, and can't change to the consumer protocol: {0}. Stop them first, or set group.protocol=classic"
     )]

@@ -64,7 +64,7 @@ impl Members {
             classic: Some(classic),
             ..Subscription::default()
         };
-        self.subscribe(&id, subscription, now);
+        self.subscribe(&id, subscription, now).map_err(|error| JoinRefused { error, member: id.clone() })?;
         self.refresh_target(cluster, now);
         self.step(&id, (0, Some(&subscribed.owned)));
         // It has the whole timeout for its SyncGroup.

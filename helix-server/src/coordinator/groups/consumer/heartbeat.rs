@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::call::{Beat, Cluster, ConsumerHeartbeat, JOINS, LEAVES, PAUSES};
 use super::member::{Assignment, Subscription};
-use super::members::Members;
+use super::members::{Member, Members};
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::machine::Now;
 
@@ -25,10 +25,11 @@ impl Members {
             _ => check_epoch(&self.own_sender(request)?.assignment, request)?,
         }
         if let Some(subscription) = self.changed_subscription(request) {
-            self.subscribe(id, subscription, now);
+            self.subscribe(id, subscription, now)?;
         }
         self.refresh_pattern(id, &request.sight, &cluster.image, now);
         self.refresh_target(cluster, now);
+        let may_have_missed_response = is_full(request) || request.epoch != self.all[id].assignment.epoch;
         let assigned = |members: &Self| members.all[id].assignment.assigned.clone();
         let before = self.all[id].assignment.can_step(self.epochs.target, &self.held).then(|| assigned(self));
         if self.step(id, (request.epoch, request.owned.as_ref())) {
@@ -37,8 +38,7 @@ impl Members {
         }
         self.renew(id, !self.all[id].assignment.revoking.is_empty(), settings, now);
         let assignment = &self.all[id].assignment;
-        let is_news = may_have_missed_response(request, assignment)
-            || before.is_some_and(|it| it != assignment.assigned);
+        let is_news = may_have_missed_response || before.is_some_and(|it| it != assignment.assigned);
         let is_settled =
             self.epochs.group == self.epochs.target && assignment.is_reconciled(self.epochs.target);
         Ok(Beat {
@@ -52,7 +52,7 @@ impl Members {
         })
     }
 
-    fn own_sender(&self, request: &ConsumerHeartbeat) -> Result<&super::members::Member, GroupError> {
+    fn own_sender(&self, request: &ConsumerHeartbeat) -> Result<&Member, GroupError> {
         let member = self.sender(&request.member, request.instance.as_deref())?;
         if member.subscription.classic.is_some() { Err(GroupError::UnknownMemberId) } else { Ok(member) }
     }
@@ -129,8 +129,7 @@ fn check_epoch(assignment: &Assignment, request: &ConsumerHeartbeat) -> Result<(
 }
 
 /// After an error, a client sends all fields again.
-fn may_have_missed_response(request: &ConsumerHeartbeat, assignment: &Assignment) -> bool {
+fn is_full(request: &ConsumerHeartbeat) -> bool {
     let has_subscription = request.topics.is_some() || request.pattern.is_some();
-    let is_full = has_subscription && request.rebalance_timeout_ms.is_some() && request.owned.is_some();
-    is_full || request.epoch < assignment.previous_epoch
+    has_subscription && request.rebalance_timeout_ms.is_some() && request.owned.is_some()
 }

@@ -48,6 +48,15 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
+    /// The size of those parts that can be large.
+    pub(super) fn len_bytes(&self) -> usize {
+        let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
+        let protocols = protocols.map(|(name, metadata)| name.len() + metadata.len());
+        let texts = [&self.client_id].into_iter().chain(&self.instance).chain(&self.rack).chain(&self.topics);
+        let texts = texts.chain(self.pattern.iter().map(|pattern| &pattern.text));
+        texts.map(|text| text.len() + 1).chain(protocols).sum()
+    }
+
     /// Whether the assignors see no difference.
     pub(super) fn wants_the_same(&self, other: &Self) -> bool {
         (&self.topics, &self.pattern, &self.rack, self.assignor)

@@ -13,6 +13,10 @@ use super::records::{self, Epochs, Matches, Part, Stored};
 use crate::config::group::GroupSettings;
 use crate::coordinator::groups::call::{GroupError, duration_of};
 use crate::coordinator::machine::{LogRecord, Now};
+use crate::partition::append_request::AppendError;
+
+/// The most bytes of subscriptions in one write. The rest of a batch is for assignments.
+const MAX_SUBSCRIBED_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct Member {
@@ -61,6 +65,8 @@ pub(in super::super) struct Members {
     classic: usize,
     /// What has changed since the last write began.
     pub(super) changed: BTreeSet<Part>,
+    /// The size of the subscriptions among them.
+    subscribed_bytes: usize,
     /// What the write in flight has.
     pub(super) writing: BTreeSet<Part>,
 }
@@ -82,6 +88,7 @@ impl Members {
             deadlines: BTreeSet::new(),
             classic: 0,
             changed: BTreeSet::from([Part::Epochs]),
+            subscribed_bytes: 0,
             writing: BTreeSet::new(),
         }
     }
@@ -163,10 +170,16 @@ impl Members {
 
     /// Adds a member, or changes its subscription. With the instance id of another one, it takes that one's
     /// place and partitions.
-    pub(super) fn subscribe(&mut self, id: &str, subscription: Subscription, now: Now) {
+    pub(super) fn subscribe(
+        &mut self,
+        id: &str,
+        subscription: Subscription,
+        now: Now,
+    ) -> Result<(), GroupError> {
         if self.all.get(id).is_some_and(|member| member.subscription == subscription) {
-            return;
+            return Ok(());
         }
+        self.reserve(subscription.len_bytes())?;
         let predecessor =
             self.id_of_instance(subscription.instance.as_deref()).filter(|known| ***known != *id);
         let before = match predecessor.cloned() {
@@ -180,6 +193,19 @@ impl Members {
             self.raise_epoch(now);
         }
         self.insert(id, subscription, before.map(|before| before.assignment).unwrap_or_default(), now);
+        Ok(())
+    }
+
+    /// A write that is too large would fail for all members in it.
+    fn reserve(&mut self, bytes: usize) -> Result<(), GroupError> {
+        if bytes > MAX_SUBSCRIBED_BYTES {
+            return Err(GroupError::SubscriptionTooLarge);
+        }
+        if self.subscribed_bytes + bytes > MAX_SUBSCRIBED_BYTES {
+            return Err(GroupError::NotStored(AppendError::Overloaded));
+        }
+        self.subscribed_bytes += bytes;
+        Ok(())
     }
 
     pub(super) fn remove(&mut self, id: &str, now: Now) {
@@ -241,7 +267,7 @@ impl Members {
 
     /// The records of all changes, for a write that begins now.
     pub(super) fn take_changes(&mut self, group: &str) -> Vec<LogRecord> {
-        self.writing = std::mem::take(&mut self.changed);
+        (self.writing, self.subscribed_bytes) = (std::mem::take(&mut self.changed), 0);
         let value = |part: &Part| match part {
             Part::Epochs => Some(records::encode(&self.epochs)),
             Part::Matches => (!self.matches.is_empty()).then(|| records::encode(&self.matches)),

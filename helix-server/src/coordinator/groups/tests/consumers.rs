@@ -17,6 +17,7 @@ pub(super) struct Client {
     pub(super) epoch: i32,
     pub(super) owned: Partitions,
     pub(super) instance: Option<&'static str>,
+    pub(super) rack: Option<String>,
     /// A pattern in place of the topic, and a topic that the client may not see.
     pub(super) pattern: Option<(&'static str, &'static str)>,
 }
@@ -63,7 +64,7 @@ impl World {
             member: client.id.to_owned(),
             epoch: client.epoch,
             instance: client.instance.map(str::to_owned),
-            rack: None,
+            rack: client.rack.clone(),
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             rebalance_timeout_ms: Some(REBALANCE_MS),
@@ -147,6 +148,18 @@ fn heartbeats_during_a_write_see_its_changes_and_share_the_next() {
     for answer in answers.into_iter().chain([last]) {
         assert_eq!(answer.now().unwrap().partitions, Some(Partitions::new()));
     }
+}
+
+#[test]
+fn large_subscriptions_take_turns_and_one_that_is_too_large_stops_nobody() {
+    let mut world = World::with_topic();
+    world.settle([Client::named("a")]);
+    let of_mib = |id, mib: usize| Client { rack: Some("r".repeat(mib << 20)), ..Client::named(id) };
+    let answers = [of_mib("b", 3), of_mib("c", 3), of_mib("d", 3), of_mib("e", 17), of_mib("f", 0)]
+        .map(|it| world.send_beat(&it));
+    world.commit();
+    let (later, never) = (GroupError::NotStored(AppendError::Overloaded), GroupError::SubscriptionTooLarge);
+    assert_eq!(answers.map(|answer| answer.now().err()), [None, None, Some(later), Some(never), None]);
 }
 
 #[test]
