@@ -10,7 +10,7 @@
 //! * [`floor`] measures what the same work costs at least on this machine, in the same run;
 //! * [`mod@bench`] combines these, and [`report`] prints the result;
 //! * [`flood`] measures the brokers alone, with prebuilt requests over plain connections;
-//! * `groups` implements members of consumer groups without a client library, so that one process can run
+//! * [`groups`] implements members of consumer groups without a client library, so that one process can run
 //!   thousands; [`transactions`] does the same for transactional producers and their readers;
 //! * [`compare`] runs a table of workloads on Helix and on Apache Kafka in turn and writes a page with the
 //!   results;
@@ -34,7 +34,7 @@ pub mod engine;
 pub mod flood;
 pub mod floor;
 mod gaps;
-mod groups;
+pub mod groups;
 pub mod history;
 pub mod kafka;
 mod load_options;

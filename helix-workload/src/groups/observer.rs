@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, GroupId, OffsetFetchRequest, OffsetFetchResponse,
+    ApiKey, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, GroupId, OffsetFetchRequest, OffsetFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -15,12 +17,17 @@ use crate::wire::topic_name;
 
 const OFFSET_FETCH_VERSION: i16 = 7;
 const DESCRIBE_VERSION: i16 = 5;
+const CONSUMER_DESCRIBE_VERSION: i16 = 0;
+/// The state with which DescribeGroups reports a group that is missing or has another protocol.
+const DEAD: &str = "Dead";
 
 /// A group at one moment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct GroupDescription {
     /// The state as Kafka names it, for example `Stable`.
     pub(crate) state: String,
+    /// Whether the coordinator assigns the partitions (KIP-848).
+    pub(crate) has_consumer_protocol: bool,
     /// Each member's id and partitions; all are of one generation if the group is stable.
     pub(crate) members: Vec<(String, Vec<i32>)>,
 }
@@ -74,6 +81,39 @@ impl GroupObserver {
 
     /// The current state and members of the group.
     pub(crate) async fn describe(&mut self) -> io::Result<GroupDescription> {
+        let classic = self.describe_classic().await?;
+        if classic.state != DEAD {
+            return Ok(classic);
+        }
+        Ok(self.describe_consumers().await?.unwrap_or(classic))
+    }
+
+    /// `None` if there is no such group of the consumer protocol.
+    async fn describe_consumers(&mut self) -> io::Result<Option<GroupDescription>> {
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![self.group_id()]);
+        let mut connection = self.connection().await?;
+        let response: ConsumerGroupDescribeResponse = connection
+            .call(ApiKey::ConsumerGroupDescribe, CONSUMER_DESCRIBE_VERSION, &request, RESPONSE_TIMEOUT)
+            .await?;
+        let group = response.groups.into_iter().next().ok_or(io::ErrorKind::InvalidData)?;
+        if group.error_code == ResponseError::GroupIdNotFound.code() {
+            return Ok(None);
+        }
+        check_errors("ConsumerGroupDescribe", [group.error_code])?;
+        self.coordinator = Some(connection);
+        let members = group.members.into_iter().map(|member| {
+            let topics = member.assignment.topic_partitions.into_iter();
+            let of_topic = topics.filter(|one| one.topic_name.as_str() == self.topic);
+            (member.member_id.to_string(), of_topic.flat_map(|one| one.partitions).collect())
+        });
+        Ok(Some(GroupDescription {
+            state: group.group_state.to_string(),
+            has_consumer_protocol: true,
+            members: members.collect(),
+        }))
+    }
+
+    async fn describe_classic(&mut self) -> io::Result<GroupDescription> {
         let request = DescribeGroupsRequest::default().with_groups(vec![self.group_id()]);
         let mut connection = self.connection().await?;
         let response: DescribeGroupsResponse =
@@ -87,6 +127,7 @@ impl GroupObserver {
         });
         Ok(GroupDescription {
             state: group.group_state.to_string(),
+            has_consumer_protocol: false,
             members: members.collect::<io::Result<_>>()?,
         })
     }

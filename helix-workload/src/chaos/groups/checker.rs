@@ -34,6 +34,10 @@ pub struct GroupCounts {
     pub assignments: u64,
     /// Times that a stable group was described.
     pub described: u64,
+    /// Times that a group changed to the consumer protocol, and kept a member.
+    pub migrations_to_consumer: u64,
+    /// The same for the classic protocol.
+    pub migrations_to_classic: u64,
     /// Records delivered.
     pub delivered: u64,
     /// Those of them that had been delivered to the group before.
@@ -216,15 +220,18 @@ impl GroupChecker {
 
     /// Checks the description of a group that was requested at `requested_at`.
     pub(crate) fn described(&mut self, group: usize, requested_at: Instant, described: GroupDescription) {
-        if described.is_stable() {
-            self.counts.described += 1;
+        self.count_migration(group, &described);
+        self.counts.described += u64::from(described.is_stable());
+        // With the consumer protocol, members own partitions during a rebalance too.
+        if described.is_stable() || described.has_consumer_protocol {
             let mut owners: BTreeMap<i32, &str> = BTreeMap::new();
             let mut twice = Vec::new();
             for (member, partitions) in &described.members {
                 for partition in partitions {
                     if let Some(other) = owners.insert(*partition, member) {
                         twice.push(format!(
-                            "{other} and {member} own partition {partition} of a stable group"
+                            "{other} and {member} own partition {partition} in the state {}",
+                            described.state
                         ));
                     }
                 }
@@ -235,6 +242,18 @@ impl GroupChecker {
             }
         }
         self.groups[group].described = Some((requested_at, described));
+    }
+
+    fn count_migration(&mut self, group: usize, now: &GroupDescription) {
+        let Some((_, before)) = &self.groups[group].described else { return };
+        let has_stayed = |id: &String| before.members.iter().any(|(earlier, _)| earlier == id);
+        if now.members.iter().any(|(id, _)| has_stayed(id)) {
+            match (before.has_consumer_protocol, now.has_consumer_protocol) {
+                (false, true) => self.counts.migrations_to_consumer += 1,
+                (true, false) => self.counts.migrations_to_classic += 1,
+                _ => {}
+            }
+        }
     }
 
     /// Records a response that Kafka would not send.
@@ -367,7 +386,32 @@ mod tests {
 
     fn described(state: &str, shares: &[&[i32]]) -> GroupDescription {
         let member = |(at, share): (usize, &&[i32])| (format!("m{at}"), share.to_vec());
-        GroupDescription { state: state.into(), members: shares.iter().enumerate().map(member).collect() }
+        let members = shares.iter().enumerate().map(member).collect();
+        GroupDescription { state: state.into(), has_consumer_protocol: false, members }
+    }
+
+    fn of_consumers(state: &str, shares: &[&[i32]]) -> GroupDescription {
+        GroupDescription { has_consumer_protocol: true, ..described(state, shares) }
+    }
+
+    #[test]
+    fn a_group_of_the_consumer_protocol_never_has_two_owners() {
+        let mut checker = checker();
+        checker.described(0, Instant::now(), of_consumers("Reconciling", &[&[0], &[0]]));
+        assert_eq!(checker.counts().owned_twice, 1);
+    }
+
+    #[test]
+    fn a_migration_counts_only_if_a_member_stays() {
+        let mut checker = checker();
+        let mut migrations_after = |description| {
+            checker.described(0, Instant::now(), description);
+            (checker.counts().migrations_to_consumer, checker.counts().migrations_to_classic)
+        };
+        assert_eq!(migrations_after(described("Empty", &[])), (0, 0));
+        assert_eq!(migrations_after(of_consumers("Stable", &[&[0, 1]])), (0, 0));
+        assert_eq!(migrations_after(described("Stable", &[&[0, 1]])), (0, 1));
+        assert_eq!(migrations_after(of_consumers("Stable", &[&[0, 1]])), (1, 1));
     }
 
     #[test]
