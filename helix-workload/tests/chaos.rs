@@ -60,6 +60,7 @@ fn every_fault_is_survived() {
     let groups = &report.groups.counts;
     assert!(groups.looks > 0 && groups.commits > 0 && groups.assignments > 0, "{report}");
     assert!(groups.described > 0 && groups.delivered > 0, "{report}");
+    assert!(groups.migrations_to_consumer > 0 && groups.migrations_to_classic > 0, "{report}");
     assert!(report.acknowledged > 0 && report.read > 0 && report.replicas.entries > 0, "{report}");
 }
 

@@ -325,7 +325,11 @@ fn cluster_options(options: &ChaosOptions) -> ClusterOptions {
         directory: options.directory.clone(),
         nodes: options.nodes,
         write_durability: Some(options.write_durability.clone()),
-        settings: settings.map(|(name, value)| (name.to_owned(), value)).to_vec(),
+        settings: settings
+            .into_iter()
+            .chain(super::groups::broker_settings())
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect(),
     }
 }
 

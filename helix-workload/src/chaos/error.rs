@@ -6,6 +6,7 @@ use super::replicas::DumpError;
 use crate::client::ClientError;
 use crate::cluster::ClusterError;
 use crate::reader::ReadError;
+use crate::transactions::RequestError;
 use crate::two_loads::TwoLoadsError;
 use crate::wait::TimedOut;
 
@@ -29,6 +30,9 @@ pub enum ChaosError {
     /// A client's request failed.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// A request without a client library failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// An operation took too long.
     #[error(transparent)]
     TimedOut(#[from] TimedOut),

@@ -362,6 +362,9 @@ fn stop_clients(clients: Clients, timeline: &Timeline) -> ClientResults {
         violations.into_iter().for_each(|violation| timeline.violation(violation));
         report
     });
+    if let Err(late) = groups.await_migrations() {
+        timeline.violation(late.to_string());
+    }
     let settled = groups.settle();
     let (client, outcomes) = loads.stop();
     for (load, tail) in tails.iter().enumerate() {

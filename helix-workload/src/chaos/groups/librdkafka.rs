@@ -25,6 +25,8 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two manual commits.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(700);
 const MEMBERSHIP_MS: std::ops::Range<u64> = 4_000..25_000;
+/// Shorter, so that a group often has no member of the consumer protocol.
+const MIGRATING_MEMBERSHIP_MS: std::ops::Range<u64> = 3_000..12_000;
 const ABSENCE_MS: std::ops::Range<u64> = 200..4_000;
 
 /// Starts a member that joins, leaves and rejoins its group until the run ends.
@@ -37,6 +39,7 @@ pub(super) fn start(
         shared: Arc::clone(shared),
         group,
         number,
+        has_consumer_protocol: false,
         random: SmallRng::seed_from_u64(shared.seed.wrapping_add(((group as u64) << 32) + number as u64)),
     };
     let first = member.join()?;
@@ -47,6 +50,7 @@ struct Member {
     shared: Arc<GroupsState>,
     group: usize,
     number: usize,
+    has_consumer_protocol: bool,
     random: SmallRng,
 }
 
@@ -127,15 +131,13 @@ impl Member {
         let shape = GROUPS[self.group];
         let (strategy, is_static, commits) = match shape.kind {
             MemberKind::Librdkafka { strategy, is_static, commits } => (strategy, is_static, commits),
+            MemberKind::Migrating { strategy, commits } => (strategy, false, commits),
             MemberKind::Direct => ("range", false, Commits::Automatic),
         };
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", &self.shared.bootstrap)
             .set("group.id", shape.name)
-            .set("partition.assignment.strategy", strategy)
-            .set("session.timeout.ms", SESSION_TIMEOUT.as_millis().to_string())
-            .set("heartbeat.interval.ms", HEARTBEAT.as_millis().to_string())
             .set("max.poll.interval.ms", REBALANCE_TIMEOUT.as_millis().to_string())
             .set("socket.timeout.ms", SOCKET_TIMEOUT.as_millis().to_string())
             .set("enable.auto.commit", (commits == Commits::Automatic).to_string())
@@ -145,6 +147,14 @@ impl Member {
             .set("auto.offset.reset", "earliest")
             .set("allow.auto.create.topics", "false")
             .set("check.crcs", "true");
+        if self.has_consumer_protocol {
+            config.set("group.protocol", "consumer");
+        } else {
+            config
+                .set("partition.assignment.strategy", strategy)
+                .set("session.timeout.ms", SESSION_TIMEOUT.as_millis().to_string())
+                .set("heartbeat.interval.ms", HEARTBEAT.as_millis().to_string());
+        }
         if is_static {
             config.set("group.instance.id", format!("{}-{}", shape.name, self.number));
         }
@@ -157,12 +167,16 @@ impl Member {
 
     fn run(mut self, first: BaseConsumer<Context>) {
         let mut consumer = first;
+        let migrates =
+            self.shared.migrates && matches!(GROUPS[self.group].kind, MemberKind::Migrating { .. });
         loop {
-            let end = Instant::now() + Duration::from_millis(self.random.random_range(MEMBERSHIP_MS));
+            let membership_ms = if migrates { MIGRATING_MEMBERSHIP_MS } else { MEMBERSHIP_MS };
+            let end = Instant::now() + Duration::from_millis(self.random.random_range(membership_ms));
             self.read(&consumer, end);
             // When it is dropped, the library leaves the group, unless the member is static and expected to
             // return.
             drop(consumer);
+            self.has_consumer_protocol = migrates && !self.has_consumer_protocol;
             consumer = loop {
                 self.stay_away();
                 if self.shared.stage() == Stage::Ending {
@@ -196,8 +210,9 @@ impl Member {
             if let Some((code, text)) = consumer.client().fatal_error() {
                 let mut checker = self.shared.checker.lock();
                 match self.shared.stage() {
-                    Stage::Churning => checker.given_up(),
-                    Stage::Settling | Stage::Ending => {
+                    // No fault explains a fatal error of the consumer protocol.
+                    Stage::Churning if !self.has_consumer_protocol => checker.given_up(),
+                    _ => {
                         checker.refused(
                             self.group,
                             &format!("a member ended with a fatal error, {code}: {text}"),

@@ -3,8 +3,9 @@
 //! Three groups have librdkafka members (`librdkafka`): an eager group with automatic commits, a cooperative
 //! one with manual commits, and one with static members. The members of a fourth group use the protocol
 //! directly (`direct`), so that their generations are known, and some of them disappear without leaving the
-//! group. Meanwhile `observer` continuously asks the coordinators of all groups. [`checker`] checks
-//! everything, and is pure.
+//! group. In two more groups, librdkafka members alternate between the classic and the consumer protocol, so
+//! that these groups migrate in both directions. Meanwhile `observer` continuously asks the coordinators of
+//! all groups. [`checker`] checks everything, and is pure.
 
 pub mod checker;
 pub mod delivered;
@@ -19,15 +20,35 @@ use std::sync::atomic::AtomicU8;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use parking_lot::Mutex;
-use rdkafka::error::KafkaError;
 use serde::Serialize;
 
+use super::error::ChaosError;
 use crate::client::ClusterClient;
 use crate::cluster::DEADLINE;
+use crate::transactions::{Brokers, Coordinator, RequestError};
 use crate::wait::{self, TimedOut};
 use checker::{GroupChecker, GroupCounts};
-use shared::{GROUPS, GroupShape, GroupsState, MemberKind, Stage};
+use shared::{GROUPS, GroupShape, GroupsState, HEARTBEAT, MemberKind, SESSION_TIMEOUT, Stage, runtime};
+
+/// Gives members of the consumer protocol the times that classic members choose themselves.
+pub(super) fn broker_settings() -> [(&'static str, String); 4] {
+    [
+        ("group.consumer.min.session.timeout.ms", SESSION_TIMEOUT),
+        ("group.consumer.session.timeout.ms", SESSION_TIMEOUT),
+        ("group.consumer.min.heartbeat.interval.ms", HEARTBEAT),
+        ("group.consumer.heartbeat.interval.ms", HEARTBEAT),
+    ]
+    .map(|(name, time)| (name, time.as_millis().to_string()))
+}
+
+fn has_consumer_protocol(bootstrap: &str) -> Result<bool, RequestError> {
+    let (mut brokers, request) = (Brokers::new(bootstrap), ApiVersionsRequest::default());
+    let coordinator = Coordinator::Group(GROUPS[0].name);
+    let versions = runtime().block_on(brokers.call(coordinator, 0, &request, |it| it.error_code))?;
+    Ok(versions.api_keys.iter().any(|api| api.api_key == ApiKey::ConsumerGroupHeartbeat as i16))
+}
 
 /// The running groups.
 pub struct Groups {
@@ -42,6 +63,8 @@ pub struct GroupsReport {
     pub groups: usize,
     /// The number of their members when all have joined.
     pub members: usize,
+    /// Whether the brokers have the consumer protocol, so that groups could migrate.
+    pub migrates: bool,
     /// The time after the last fault from telling all members to stay until all groups were stable; `None` if
     /// they never were.
     pub stable_after_ms: Option<f64>,
@@ -54,12 +77,13 @@ impl Groups {
     /// Starts all members.
     ///
     /// # Errors
-    /// If a client can't be created.
-    pub fn start(bootstrap: &str, partitions: i32, seed: u64) -> Result<Self, KafkaError> {
+    /// If a client can't be created, or no broker responds.
+    pub fn start(bootstrap: &str, partitions: i32, seed: u64) -> Result<Self, ChaosError> {
         let shared = Arc::new(GroupsState {
             bootstrap: bootstrap.to_owned(),
             partitions,
             seed,
+            migrates: has_consumer_protocol(bootstrap)?,
             stage: AtomicU8::new(Stage::Churning as u8),
             observation_wanted: Default::default(),
             checker: Mutex::new(GroupChecker::new(&GROUPS.map(|group| group.name), partitions)),
@@ -67,7 +91,7 @@ impl Groups {
         let mut groups = Self { shared: Arc::clone(&shared), threads: Vec::new() };
         for (group, shape) in GROUPS.into_iter().enumerate() {
             match shape.kind {
-                MemberKind::Librdkafka { .. } => {
+                MemberKind::Librdkafka { .. } | MemberKind::Migrating { .. } => {
                     for member in 0..shape.members {
                         groups.threads.push(librdkafka::start(&shared, group, member)?);
                     }
@@ -77,6 +101,18 @@ impl Groups {
         }
         groups.threads.push(observer::start(&shared));
         Ok(groups)
+    }
+
+    /// Lets members come and go until groups have migrated in both directions. Only a short run has to wait.
+    ///
+    /// # Errors
+    /// If they don't migrate in time.
+    pub fn await_migrations(&self) -> Result<(), TimedOut> {
+        wait::until("groups to migrate in both directions", DEADLINE, || {
+            let counts = self.shared.checker.lock().counts();
+            let is_done = counts.migrations_to_consumer > 0 && counts.migrations_to_classic > 0;
+            if is_done || !self.shared.migrates { Ok(()) } else { Err(migrations(&counts)) }
+        })
     }
 
     /// Tells all members to join and stay, and waits until all groups are stable with all members and
@@ -124,7 +160,8 @@ impl Groups {
             violations.push(format!("after the last fault: {late}"));
         }
         let members = GROUPS.iter().map(|shape| shape.members).sum();
-        (GroupsReport { groups: GROUPS.len(), members, stable_after_ms, counts }, violations)
+        let migrates = self.shared.migrates;
+        (GroupsReport { groups: GROUPS.len(), members, migrates, stable_after_ms, counts }, violations)
     }
 
     fn await_all_delivered(
@@ -147,6 +184,13 @@ impl Groups {
     }
 }
 
+fn migrations(counts: &GroupCounts) -> String {
+    let GroupCounts { migrations_to_consumer, migrations_to_classic, .. } = counts;
+    format!(
+        "{migrations_to_consumer} to the consumer protocol, {migrations_to_classic} back to the classic one"
+    )
+}
+
 impl GroupsReport {
     /// The checks and their results, one per row.
     pub fn verdicts(&self) -> Vec<(&'static str, String)> {
@@ -154,6 +198,11 @@ impl GroupsReport {
         let stable = match self.stable_after_ms {
             Some(ms) => format!("{:.2} s", ms / 1e3),
             None => "NEVER".into(),
+        };
+        let migrations = if self.migrates {
+            migrations(counts)
+        } else {
+            "SKIPPED: the brokers lack the consumer protocol".into()
         };
         vec![
             ("consumer groups: committed offsets", self.offsets().to_string()),
@@ -168,6 +217,7 @@ impl GroupsReport {
                 "consumer groups: delivered",
                 format!("{} records, {} of them repeatedly", counts.delivered, counts.repeated),
             ),
+            ("consumer groups: migrations", migrations),
             ("consumer groups: given up for good", format!("{} members, during faults", counts.given_up)),
             ("consumer groups: all stable in the end", stable),
         ]

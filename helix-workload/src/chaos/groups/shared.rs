@@ -39,11 +39,13 @@ pub(super) struct GroupShape {
 pub(super) enum MemberKind {
     /// librdkafka consumers.
     Librdkafka { strategy: &'static str, is_static: bool, commits: Commits },
+    /// librdkafka consumers that change their protocol each time they return, from the classic one on.
+    Migrating { strategy: &'static str, commits: Commits },
     /// Members that use the protocol directly.
     Direct,
 }
 
-pub(super) const GROUPS: [GroupShape; 4] = [
+pub(super) const GROUPS: [GroupShape; 6] = [
     GroupShape {
         name: "eager",
         topic: TOPICS[0],
@@ -67,6 +69,18 @@ pub(super) const GROUPS: [GroupShape; 4] = [
         kind: MemberKind::Librdkafka { strategy: "roundrobin", is_static: true, commits: Commits::Manual },
     },
     GroupShape { name: "own", topic: TOPICS[1], members: 4, kind: MemberKind::Direct },
+    GroupShape {
+        name: "migrating-eager",
+        topic: TOPICS[0],
+        members: 3,
+        kind: MemberKind::Migrating { strategy: "range", commits: Commits::Manual },
+    },
+    GroupShape {
+        name: "migrating-cooperative",
+        topic: TOPICS[1],
+        members: 3,
+        kind: MemberKind::Migrating { strategy: "cooperative-sticky", commits: Commits::Automatic },
+    },
 ];
 
 impl GroupShape {
@@ -93,6 +107,8 @@ pub(super) struct GroupsState {
     pub(super) bootstrap: String,
     pub(super) partitions: i32,
     pub(super) seed: u64,
+    /// Whether the brokers have the consumer protocol; earlier releases lack it.
+    pub(super) migrates: bool,
     pub(super) stage: AtomicU8,
     /// By group: whether it should be observed soon.
     pub(super) observation_wanted: [AtomicBool; GROUPS.len()],
