@@ -1,6 +1,6 @@
 //! Rolls a cluster under load from an earlier release to a later one and back, one node at a time, and raises
 //! the feature level at the end. No message may fail, and a compacted topic keeps all records until then.
-//! Afterwards transactions work.
+//! Afterwards transactions and the consumer protocol of groups work.
 
 use std::error::Error;
 use std::fmt;
@@ -10,15 +10,20 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use crate::client::{ClientError, ClusterClient, TopicSpec};
 use crate::cluster::{Cluster, ClusterError, ClusterOptions, DEADLINE};
 use crate::connection::{Connection, RESPONSE_TIMEOUT};
+use crate::groups::ConsumerGroup;
+use crate::groups::consumer_member::ConsumerMember;
 use crate::history::ReadLog;
 use crate::metrics;
 use crate::progress::Progress;
@@ -36,6 +41,11 @@ const LEADERS_DEADLINE: Duration = Duration::from_secs(300);
 const COMPACTION_LEVEL: i16 = 6;
 /// The feature level from which producers can use transactions.
 const TRANSACTIONS_LEVEL: i16 = 7;
+/// The feature level from which groups can use the consumer protocol, and have configurations.
+const CONSUMER_GROUPS_LEVEL: i16 = 8;
+const GROUP: &str = "upgraded";
+/// The resource type of a group's configurations.
+const GROUP_RESOURCE: i8 = 32;
 const TABLE_UPDATES: u64 = 5000;
 /// Messages acknowledged between two restarts.
 const MESSAGES_BETWEEN: u64 = 1000;
@@ -93,6 +103,9 @@ pub enum UpgradeError {
     /// A transaction has failed, or a reader has got the wrong records.
     #[error("transactions after the upgrade: {0}")]
     Transactions(String),
+    /// The consumer protocol works before the level is raised, or does not afterwards.
+    #[error("the consumer protocol of groups: {0}")]
+    Groups(String),
 }
 
 /// All nodes were restarted once, with another release or the same.
@@ -165,6 +178,10 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         let rolled = roll(&mut cluster, &loads, release)?;
         progress.note(&format!("all nodes run {}", release.name));
         rolls.push(rolled);
+        if earlier_level < CONSUMER_GROUPS_LEVEL && newest_level(&cluster)? >= CONSUMER_GROUPS_LEVEL {
+            refuses_consumer_protocol(&cluster).map_err(|error| UpgradeError::Groups(error.to_string()))?;
+            progress.note("the consumer protocol of groups is refused");
+        }
     }
     let restarted = Instant::now();
     let leaders_back = if options.awaits_leaders {
@@ -186,13 +203,7 @@ pub fn run(options: &UpgradeOptions, progress: Progress) -> Result<UpgradeReport
         progress.note("the feature level is raised");
         refuses_earlier_release(&mut cluster, &loads, options)?;
     }
-    if level >= TRANSACTIONS_LEVEL {
-        for protocol in [Protocol::V1, Protocol::V2] {
-            check_transactions(loads.client(), protocol)
-                .map_err(|error| UpgradeError::Transactions(format!("{protocol:?}: {error}")))?;
-        }
-        progress.note("transactions commit and abort");
-    }
+    check_features(&cluster, loads.client(), level, progress)?;
     loads.await_acknowledged(MESSAGES_BETWEEN)?;
     let (client, outcomes) = loads.stop();
     let verdict = two_loads::verify(&client, outcomes, [ReadLog::default(), ReadLog::default()], progress)?;
@@ -256,15 +267,9 @@ fn await_leaders(loads: &TwoLoads, wanted: &[Vec<i32>; 2]) -> Result<(), TimedOu
 }
 
 /// Calls a node, as Kafka's tools do.
-fn call<T>(
-    cluster: &Cluster,
-    request: impl AsyncFnOnce(&mut Connection) -> io::Result<T>,
-) -> Result<T, UpgradeError> {
-    let called = || -> io::Result<T> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async { request(&mut Connection::open(&cluster.kafka_address(1)).await?).await })
-    };
-    called().map_err(|error| UpgradeError::Level(error.to_string()))
+fn call<T>(cluster: &Cluster, request: impl AsyncFnOnce(&mut Connection) -> io::Result<T>) -> io::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async { request(&mut Connection::open(&cluster.kafka_address(1)).await?).await })
 }
 
 /// The highest feature level that the first node supports. The first release names none.
@@ -274,7 +279,8 @@ fn newest_level(cluster: &Cluster) -> Result<i16, UpgradeError> {
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
     let response: ApiVersionsResponse = call(cluster, async |connection| {
         connection.call(ApiKey::ApiVersions, 3, &request, RESPONSE_TIMEOUT).await
-    })?;
+    })
+    .map_err(|error| UpgradeError::Level(error.to_string()))?;
     let feature = response.supported_features.iter().find(|feature| &*feature.name == FEATURE);
     Ok(feature.map_or(1, |feature| feature.max_version))
 }
@@ -287,7 +293,8 @@ fn raise_level(cluster: &Cluster, level: i16) -> Result<(), UpgradeError> {
     let request = UpdateFeaturesRequest::default().with_timeout_ms(10_000).with_feature_updates(vec![update]);
     let response: UpdateFeaturesResponse = call(cluster, async |connection| {
         connection.call(ApiKey::UpdateFeatures, 1, &request, RESPONSE_TIMEOUT).await
-    })?;
+    })
+    .map_err(|error| UpgradeError::Level(error.to_string()))?;
     if response.error_code != 0 {
         let reason = response.error_message.map(|text| text.to_string()).unwrap_or_default();
         return Err(UpgradeError::Level(format!("{} {reason}", response.error_code)));
@@ -324,6 +331,69 @@ fn refuses_earlier_release(
     cluster.await_node(NODES, NODES as usize)?;
     loads.await_in_sync()?;
     Ok(())
+}
+
+/// Uses what the level has switched on.
+fn check_features(
+    cluster: &Cluster,
+    client: &ClusterClient,
+    level: i16,
+    progress: Progress,
+) -> Result<(), UpgradeError> {
+    if level >= TRANSACTIONS_LEVEL {
+        for protocol in [Protocol::V1, Protocol::V2] {
+            check_transactions(client, protocol)
+                .map_err(|error| UpgradeError::Transactions(format!("{protocol:?}: {error}")))?;
+        }
+        progress.note("transactions commit and abort");
+    }
+    if level >= CONSUMER_GROUPS_LEVEL {
+        check_consumer_protocol(cluster, client).map_err(|error| UpgradeError::Groups(error.to_string()))?;
+        progress.note("a member of the consumer protocol gets its partitions");
+    }
+    Ok(())
+}
+
+/// Before the level is raised, nodes must store nothing that the earlier release can't read.
+fn refuses_consumer_protocol(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut member = runtime.block_on(ConsumerMember::connect(&cluster.bootstrap(), GROUP, TOPICS[0]))?;
+    let joining = runtime.block_on(member.heartbeat()).map_err(|error| error.refusal);
+    let (configuring, unsupported) = (configure_group(cluster)?, Some(ResponseError::UnsupportedVersion));
+    if joining == Err(unsupported) && configuring == unsupported {
+        return Ok(());
+    }
+    Err(format!("before the level is raised, a join gets {joining:?}, a configuration {configuring:?}")
+        .into())
+}
+
+fn check_consumer_protocol(cluster: &Cluster, client: &ClusterClient) -> Result<(), Box<dyn Error>> {
+    if let Some(error) = configure_group(cluster)? {
+        return Err(format!("a configuration gets {error:?}").into());
+    }
+    let topic = TopicSpec::new(GROUP, NODES, None);
+    client.ensure_topic(&topic, DEADLINE)?;
+    let mut group = ConsumerGroup::connect(&cluster.bootstrap(), GROUP, &topic, 1)?;
+    group.join();
+    group.await_stable(DEADLINE)?;
+    Ok(group.leave([0])?)
+}
+
+/// Changes a configuration of a group, and returns the node's error.
+fn configure_group(cluster: &Cluster) -> Result<Option<ResponseError>, Box<dyn Error>> {
+    let config = AlterableConfig::default()
+        .with_name(StrBytes::from_static_str("consumer.session.timeout.ms"))
+        .with_value(Some(StrBytes::from_static_str("50000")));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(GROUP_RESOURCE)
+        .with_resource_name(StrBytes::from_static_str(GROUP))
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response: IncrementalAlterConfigsResponse = call(cluster, async |connection| {
+        connection.call(ApiKey::IncrementalAlterConfigs, 1, &request, RESPONSE_TIMEOUT).await
+    })?;
+    let outcome = response.responses.first().ok_or("IncrementalAlterConfigs returns no resource")?;
+    Ok(ResponseError::try_from_code(outcome.error_code))
 }
 
 /// Aborts one transaction and commits another. `read_committed` must get the second in every partition, and
