@@ -287,7 +287,7 @@ pub(crate) struct Compare {
     /// Seconds of measured load in the row `sustained`
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) sustained_secs: u64,
-    /// Partitions in the rows that measure a large number of them
+    /// Partitions in the rows that measure a large number of them; `large-group` has a member for every five
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) partitions: u32,
     /// MB to write and read back

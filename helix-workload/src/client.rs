@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::admin::{
+    AdminClient, AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
+};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -283,6 +285,16 @@ impl ClusterClient {
         let responses = block_on(self.admin.create_topics(&[topic], &options))
             .map_err(|source| self.failed(operation.clone(), source))?;
         first_refusal(responses, &operation, &[RDKafkaErrorCode::TopicAlreadyExists])
+    }
+
+    /// Adds partitions to a topic, so that it has this many.
+    pub fn grow_topic(&self, topic: &str, partitions: u32, deadline: Duration) -> Result<(), ClientError> {
+        let options = AdminOptions::new().operation_timeout(Some(deadline)).request_timeout(Some(deadline));
+        let operation = format!("growing topic {topic} to {partitions} partitions");
+        let growth = NewPartitions::new(topic, partitions as usize);
+        let responses = block_on(self.admin.create_partitions(&[growth], &options))
+            .map_err(|source| self.failed(operation.clone(), source))?;
+        first_refusal(responses, &operation, &[])
     }
 
     fn failed(&self, operation: impl Into<String>, source: KafkaError) -> ClientError {

@@ -1,6 +1,7 @@
 //! The clusters to measure. They start when the first row needs them and then keep running, so that both
 //! systems are warm.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +51,8 @@ pub(super) struct Clusters {
     java_warmup_gb: Option<f64>,
     /// The transactions that Apache Kafka got before their row.
     transactions_warmup: Option<usize>,
+    /// The rounds of the row `large-group` that have begun. Its topics stay for the next.
+    pub(super) large_group_rounds: BTreeMap<System, u32>,
     /// Writes of the usual Helix cluster that had failed at the last check.
     failed_writes: f64,
     topics: u32,
@@ -75,6 +78,7 @@ impl Clusters {
             kafka_warmup_gb: None,
             java_warmup_gb: None,
             transactions_warmup: None,
+            large_group_rounds: BTreeMap::new(),
             failed_writes: 0.0,
             topics: 0,
             memory: None,

@@ -7,6 +7,7 @@ use crate::client::ClientError;
 use crate::cluster::ClusterError;
 use crate::flood::FloodError;
 use crate::floor::FloorError;
+use crate::groups::GroupError;
 use crate::kafka::ApacheKafkaError;
 use crate::metrics::HttpError;
 use crate::process::ProcessError;
@@ -44,6 +45,9 @@ pub enum CompareError {
     /// A transaction failed.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    /// A consumer group failed.
+    #[error(transparent)]
+    Group(#[from] GroupError),
     /// A request without a client library failed.
     #[error(transparent)]
     Request(#[from] RequestError),

@@ -111,8 +111,14 @@ pub(super) const CPU_PER_HEARTBEAT: &str = "broker CPU us/heartbeat";
 pub(super) const HEARTBEAT_P99_MS: &str = "heartbeat p99 ms";
 /// Time from the kill of a coordinator until all of its members have failed over and all groups are stable.
 pub(super) const GROUPS_AGAIN_S: &str = "all groups stable again after s";
-/// Members that had to rejoin because of that.
+/// Members that had to rejoin.
 pub(super) const JOINED_AGAIN: &str = "members that joined again";
+/// Time from the first join until a group is stable.
+pub(super) const STABLE_S: &str = "stable after s";
+/// CPU time of all brokers meanwhile.
+pub(super) const JOINING_CPU_S: &str = "broker CPU s";
+/// What they use in the same time if no member joins.
+pub(super) const IDLE_CPU_S: &str = "idle broker CPU s";
 /// The largest disk usage of any one node.
 pub(super) const PEAK_DISK_MB: &str = "peak disk of a node MB";
 /// The expected maximum of the disk usage.

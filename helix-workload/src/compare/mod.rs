@@ -34,6 +34,7 @@ mod rows_consumers;
 mod rows_coordinator_kill;
 mod rows_groups;
 mod rows_java;
+mod rows_large_group;
 mod rows_latency;
 mod rows_load;
 mod rows_partitions;

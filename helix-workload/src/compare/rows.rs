@@ -3,18 +3,19 @@
 use super::figures::{
     ALONE_P99_MS, BUDGET_MB, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION,
     DISK_BOUND_MB, DISK_MB, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S,
-    GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_DISK_MB, IDLE_PERCENT, IDS_PER_S,
-    KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S,
-    MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB,
-    REQUESTS_PER_S, RESTART_S, SECONDS, USED_DISK_MB, V1_1, V1_10, V1_100, V2_1, V2_10, V2_100, WRITABLE_S,
+    GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB,
+    IDLE_PERCENT, IDS_PER_S, JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50,
+    LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS,
+    PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100,
+    V2_1, V2_10, V2_100, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
     rows_backlog, rows_compaction, rows_consumers, rows_coordinator_kill, rows_groups, rows_java,
-    rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start, rows_transactional_ids,
-    rows_transactions,
+    rows_large_group, rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start,
+    rows_transactional_ids, rows_transactions,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -450,8 +451,8 @@ pub static ROWS: &[Row] = &[
         targets: &[target(MEMORY_AT_TENTH_MB[9], Own(MEMORY_AT_TENTH_MB[5]), AtMost(1.2))],
         measure: rows_transactional_ids::one_commit_each,
     },
-    // This row kills a node, whose restarted process is cold. So it comes last, and nothing else is measured
-    // on the same cluster after it.
+    // This row kills a node, whose restarted process is cold. So only a row with a warm-up of its own may
+    // follow.
     Row {
         name: "groups",
         title: "5,000 members in 500 consumer groups",
@@ -467,6 +468,21 @@ pub static ROWS: &[Row] = &[
             target(GROUPS_AGAIN_S, Kafka, AtMost(1.0)),
         ],
         measure: rows_groups::groups,
+    },
+    // This row comes last, because its partitions stay.
+    Row {
+        name: "large-group",
+        title: "2,000 members join one group with 10,000 partitions",
+        method: "the consumer protocol (KIP-848) with the brokers' default intervals; partitions have one \
+                 replica. After one unmeasured round, members that are connected already join at once. The \
+                 group is stable when all have the same epoch and five partitions each. Idle CPU time is \
+                 measured for 5 s before that, and scaled to the same time. A small group with the same \
+                 coordinator has to keep its members and their partitions",
+        kafka: KafkaPart::Broker,
+        summary: &[STABLE_S, JOINING_CPU_S, IDLE_CPU_S],
+        plotted: STABLE_S,
+        targets: &[target(STABLE_S, Kafka, AtMost(1.0)), target(JOINING_CPU_S, Kafka, AtMost(0.5))],
+        measure: rows_large_group::large_group,
     },
 ];
 

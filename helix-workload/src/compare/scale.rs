@@ -12,6 +12,7 @@ pub struct Scale {
     /// Duration of the measured load in the row `sustained`.
     pub sustained: Duration,
     /// Partitions in the rows that measure a large number of them, and transactions in `coordinator-kill`.
+    /// The row `large-group` has one member for every five of them.
     pub partitions: u32,
     /// Bytes to write and read back.
     pub fetch_bytes: u64,
