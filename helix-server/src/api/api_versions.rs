@@ -14,7 +14,7 @@ use crate::levels::{HELIX_VERSION, Level, Levels};
 
 /// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
 /// that brings it.
-const KAFKA_FEATURES: [(&str, i16, Level); 2] =
+pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 2] =
     [("group.version", 1, Level::EIGHTH), ("transaction.version", 2, Level::SEVENTH)];
 
 /// Answers a request of a served version.

@@ -1,6 +1,7 @@
 //! ConsumerGroupDescribe (key 69, KIP-848): the members of groups of the consumer protocol, with their current
 //! and target assignments.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -86,7 +87,7 @@ fn shape_member(
         .with_subscribed_topic_regex(Some(
             subscription.pattern.map(|pattern| pattern.text).unwrap_or_default().into(),
         ))
-        .with_assignment(shape_partitions(assignment.assigned.keys(), image))
+        .with_assignment(shape_partitions(assignment.held().collect::<BTreeSet<_>>(), image))
         .with_target_assignment(shape_partitions(&assignment.target, image));
     if version >= MEMBER_TYPE_FROM {
         out.with_member_type(subscription.classic.is_none().into())

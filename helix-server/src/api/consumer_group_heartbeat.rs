@@ -57,7 +57,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, context: &Context) -> Result<(
             request.member_id.is_empty() && (!joins || context.version >= OWN_ID_FROM),
             "the member id must not be empty",
         ),
-        (request.group_id.is_empty(), "the group id must not be empty: set group.id"),
+        (request.group_id.trim().is_empty(), "the group id must not be empty: set group.id"),
         (
             optional.into_iter().flatten().any(|text| text.is_empty()),
             "group.instance.id and client.rack must be null or not empty",

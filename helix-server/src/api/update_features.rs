@@ -7,10 +7,11 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
+use super::api_versions::KAFKA_FEATURES;
 use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::broker::Broker;
-use crate::levels::{Level, Levels};
+use crate::levels::{HELIX_VERSION, Level, Levels};
 
 /// The value of `upgrade_type` for an upgrade. The others allow a downgrade.
 const UPGRADE: i8 = 1;
@@ -44,7 +45,10 @@ async fn update(broker: &Broker, request: &UpdateFeaturesRequest) -> Result<(), 
         return Err(ApiError::new(ResponseError::InvalidRequest, "the request names no feature"));
     }
     let raised = request.feature_updates.iter().map(|update| raised(broker, update));
-    let raised: Levels = raised.collect::<Result<_, _>>()?;
+    let mut raised: Vec<(String, Level)> = raised.collect::<Result<_, _>>()?;
+    // Of several levels for one feature, the highest counts.
+    raised.sort();
+    let raised: Levels = raised.into_iter().collect();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).max(LEAST_TIMEOUT);
     broker.raise_levels(raised, request.validate_only, timeout).await.map_err(|error| ApiError::from(&error))
 }
@@ -53,6 +57,16 @@ async fn update(broker: &Broker, request: &UpdateFeaturesRequest) -> Result<(), 
 fn raised(broker: &Broker, update: &FeatureUpdateKey) -> Result<(String, Level), ApiError> {
     let feature = update.feature.as_str();
     let invalid = |reason: String| ApiError::new(ResponseError::InvalidUpdateVersion, reason);
+    let is_upgrade = !update.allow_downgrade && update.upgrade_type == UPGRADE;
+    if let Some((_, level, since)) = KAFKA_FEATURES.into_iter().find(|(name, ..)| *name == feature) {
+        let in_force = broker.image().levels().helix();
+        return match is_upgrade && update.max_version_level == level && in_force >= since {
+            true => Ok((HELIX_VERSION.to_owned(), in_force)),
+            false => Err(invalid(format!(
+                "{feature} is {level} from level {since} of {HELIX_VERSION} on: raise that"
+            ))),
+        };
+    }
     let Some(range) = broker.supported_levels().of(feature) else {
         let known: Vec<&str> = broker.supported_levels().iter().map(|(name, _)| name).collect();
         return Err(invalid(format!(
@@ -61,7 +75,7 @@ fn raised(broker: &Broker, update: &FeatureUpdateKey) -> Result<(String, Level),
         )));
     };
     let level = u16::try_from(update.max_version_level).map(Level).unwrap_or(Level(0));
-    if update.allow_downgrade || update.upgrade_type != UPGRADE || level == Level(0) {
+    if !is_upgrade || level == Level(0) {
         return Err(invalid(format!(
             "{feature} can't be lowered: nodes store data in the formats of its level"
         )));

@@ -47,7 +47,9 @@ async fn a_new_cluster_uses_the_newest_level_and_never_lowers_it() {
     })
     .await;
     assert_eq!(update(&mut connection, FEATURE, newest, UPGRADE).await, (NONE, String::new()));
+    assert_eq!(update(&mut connection, "group.version", 1, UPGRADE).await, (NONE, String::new()));
     for (feature, level, kind, reason) in [
+        ("group.version", 0, SAFE_DOWNGRADE, "from level 8 of helix.version on"),
         (FEATURE, newest - 1, SAFE_DOWNGRADE, "can't be lowered"),
         (FEATURE, newest - 1, UPGRADE, "can't be lowered"),
         (FEATURE, newest + 1, UPGRADE, "this broker supports levels 1 to"),

@@ -24,6 +24,9 @@ impl Members {
 
 impl Groups {
     pub(in super::super) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, GroupError> {
+        if id.is_empty() {
+            return Err(GroupError::InvalidGroupId);
+        }
         let group =
             self.groups.get(id).filter(|group| group.is_visible()).ok_or(GroupError::GroupIdNotFound)?;
         let members = group.consumers.members.as_ref().ok_or(GroupError::ClassicGroup)?;
@@ -34,7 +37,7 @@ impl Groups {
         Ok(DescribedConsumers {
             state: members.state(),
             epoch: members.epochs.group,
-            target_epoch: members.epochs.target,
+            target_epoch: if members.is_empty() { members.epochs.group } else { members.epochs.target },
             assignor: members.assignor(&(self.cluster)(id).settings),
             members: all.collect(),
         })

@@ -79,7 +79,7 @@ pub(crate) struct Assignment {
 
 impl Assignment {
     /// The partitions that no other member may get.
-    pub(super) fn held(&self) -> impl Iterator<Item = &Partition> {
+    pub(crate) fn held(&self) -> impl Iterator<Item = &Partition> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 
