@@ -65,6 +65,11 @@ impl Broker {
     /// From now on, connects from this address, which has no rights.
     pub(super) fn connect_from(&mut self, source: IpAddr) {
         self.source = Some(source);
+        self.reconnect();
+    }
+
+    /// Closes all connections; the next cases open new ones.
+    pub(super) fn reconnect(&mut self) {
         self.connections.clear();
     }
 

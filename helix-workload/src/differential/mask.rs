@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use kafka_protocol::messages::ConsumerProtocolAssignment;
+use kafka_protocol::protocol::{Decodable, Message};
 use uuid::Uuid;
 
 use super::value::Value;
@@ -23,6 +25,8 @@ const NODES: &[&str] = &[
 /// Epochs: both brokers count them up, but from different values.
 const EPOCHS: &[&str] =
     &["leader_epoch", "partition_leader_epoch", "epoch", "coordinator_epoch", "finalized_features_epoch"];
+/// The partitions of a member of the classic protocol.
+const ASSIGNMENTS: &[&str] = &["assignment", "member_assignment"];
 const PRODUCERS: &[&str] = &["producer_id"];
 const TIMES: &[&str] = &[
     "timestamp",
@@ -64,6 +68,9 @@ impl Mask<'_> {
     fn field(&self, name: &str, value: Value) -> Value {
         match value {
             Value::Bytes(bytes) if name == "records" => self.field("", batches(&bytes)),
+            Value::Bytes(bytes) if ASSIGNMENTS.contains(&name) => {
+                assignment(&bytes).unwrap_or(Value::Bytes(bytes))
+            }
             Value::Bytes(bytes) => Value::Bytes(bytes),
             Value::List(elements) => {
                 Value::List(elements.into_iter().map(|element| self.field(name, element)).collect())
@@ -160,6 +167,15 @@ fn without_uuid(text: &str) -> String {
         Some((front, id)) if Uuid::parse_str(id).is_ok() => format!("{front}<uuid>"),
         _ => text.to_owned(),
     }
+}
+
+/// Decodes the assignment of a consumer; `None` for other bytes.
+fn assignment(bytes: &[u8]) -> Option<Value> {
+    let versions = ConsumerProtocolAssignment::VERSIONS;
+    let version =
+        i16::try_from(number(bytes, 0, 2)?).ok().filter(|it| (versions.min..=versions.max).contains(it))?;
+    let decoded = ConsumerProtocolAssignment::decode(&mut &bytes[2..], version).ok()?;
+    Value::from_debug(&format!("{{version: {version}, content: {decoded:?}}}")).ok()
 }
 
 /// Decodes the record batches of a fetched partition: headers as fields, records as bytes.
@@ -268,6 +284,17 @@ mod tests {
         assert_eq!(masked("{timestamp: 1007}"), "{timestamp: <sent + 7 ms>}");
         assert_eq!(masked("{timestamp: 5000}"), "{timestamp: <now>}");
         assert_eq!(masked("{timestamp: -1}"), "{timestamp: -1}");
+    }
+
+    #[test]
+    fn only_assignments_of_consumers_are_decoded() {
+        let bytes = [0, 1, 0, 0, 0, 1, 0, 1, b'a', 0, 0, 0, 1, 0, 0, 0, 7, 0, 0, 0, 0];
+        let decoded = assignment(&bytes).unwrap();
+        assert_eq!(
+            decoded.at("content.assigned_partitions[a].partitions[0]").and_then(Value::number),
+            Some(7)
+        );
+        assert_eq!(assignment(b"assigned"), None);
     }
 
     #[test]

@@ -38,6 +38,7 @@ use value::Value;
 /// Settings of both brokers, so that unrelated behaviour is the same.
 const SETTINGS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
+    ("group.consumer.assignment.interval.ms", "0"),
     ("offsets.topic.num.partitions", "2"),
     ("num.partitions", "1"),
     ("transaction.state.log.num.partitions", "2"),
@@ -51,6 +52,8 @@ const HELIX_SETTINGS: &[(&str, &str)] = &[
     ("min.insync.replicas", "1"),
     ("offsets.topic.replication.factor", "1"),
 ];
+/// Makes Apache Kafka compute a target within the heartbeat that needs it, as Helix does.
+const KAFKA_SETTINGS: &[(&str, &str)] = &[("group.consumer.assignor.offload.enable", "false")];
 /// Settings of brokers that enforce ACLs. The first ones can be created by anyone.
 const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -116,13 +119,18 @@ pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, 
     pair.run(&script::before_all(&times));
     if options.without_rights {
         pair.run(&script::grant_rights());
-        pair.run_apis(&chosen(script::SINGLE_RIGHTS, &options.apis), &supported, &times);
+        pair.run_apis(&chosen(script::CONSUMER_RIGHTS, &options.apis), &supported, &times);
+        pair.run_apis(&chosen(script::TRANSACTION_RIGHTS, &options.apis), &supported, &times);
         pair.helix.connect_from(WITHOUT_RIGHTS);
         pair.kafka.connect_from(WITHOUT_RIGHTS);
     }
     pair.run_apis(&chosen(script::APIS, &options.apis), &supported, &times);
     if !options.without_rights {
         // These come last, because they leave many topics and groups.
+        pair.run_apis(&chosen(script::CONSUMERS, &options.apis), &supported, &times);
+        // In the old protocol of transactions, Helix closes a connection that is older than the coordinator.
+        pair.helix.reconnect();
+        pair.kafka.reconnect();
         pair.run_apis(&chosen(script::TRANSACTIONS, &options.apis), &supported, &times);
     }
     let mut report = Report::new(pair.differences, explanations);
@@ -175,6 +183,7 @@ fn kafka_options(options: &DifferentialOptions) -> KafkaOptions {
         heap: "512m",
         settings: SETTINGS
             .iter()
+            .chain(KAFKA_SETTINGS)
             .chain(authorizer(options))
             .map(|(name, value)| (*name, (*value).to_owned()))
             .collect(),

@@ -82,7 +82,7 @@ impl Report {
             return format!(
                 "## Differences for a client without rights\n\n\
                  This section is written by `scripts/differential --without-rights`. Helix and Apache Kafka {version} enforce ACLs. \
-                 One client has no right at all. For transactions, further clients lack one right each. \
+                 One client has no right at all. For transactions and groups of the consumer protocol, further clients lack one right each. \
                  {} responses were compared, and {} fields differ without an explanation.\n",
                 self.responses,
                 self.unexplained.len()

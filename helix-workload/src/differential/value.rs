@@ -84,7 +84,11 @@ impl Value {
 
     /// The value that identifies this element of a list.
     pub(super) fn key(&self) -> Option<String> {
-        let Self::Fields(fields) = self else { return None };
+        let fields = match self {
+            Self::Fields(fields) => fields,
+            Self::Text(text) => return Some(text.clone()),
+            _ => return None,
+        };
         KEYS.iter().find_map(|key| {
             let (_, value) = fields.iter().find(|(name, _)| name == key)?;
             match value {

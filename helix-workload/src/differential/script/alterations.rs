@@ -11,10 +11,10 @@ use super::common::{Timestamps, create_topic, text};
 use super::configs::{BROKER, CLIENT_METRICS, GROUP, LOGGER, TOPIC, described};
 use super::topics::VALUES;
 
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
+pub(super) const SET: i8 = 0;
+pub(super) const DELETE: i8 = 1;
+pub(super) const APPEND: i8 = 2;
+pub(super) const SUBTRACT: i8 = 3;
 
 /// A broker may return a change only some time after it has accepted it. This configuration is therefore
 /// changed last: once the broker returns its new value, it returns all earlier changes too.
@@ -39,9 +39,9 @@ const BROKER_CONFIGS: &[&str] = &[
     "log.segment.bytes",
 ];
 
-type Config<'a> = (&'a str, Option<&'a str>);
+pub(super) type Config<'a> = (&'a str, Option<&'a str>);
 
-fn replace(kind: i8, name: &str, configs: &[Config<'_>]) -> AlterConfigsResource {
+pub(super) fn replace(kind: i8, name: &str, configs: &[Config<'_>]) -> AlterConfigsResource {
     let one = |(name, value): &Config<'_>| {
         AlterableConfig::default().with_name(text(name)).with_value(value.map(text))
     };
@@ -51,9 +51,9 @@ fn replace(kind: i8, name: &str, configs: &[Config<'_>]) -> AlterConfigsResource
         .with_configs(configs.iter().map(one).collect())
 }
 
-type Operation<'a> = (i8, &'a str, Option<&'a str>);
+pub(super) type Operation<'a> = (i8, &'a str, Option<&'a str>);
 
-fn alter(kind: i8, name: &str, operations: &[Operation<'_>]) -> Resource {
+pub(super) fn alter(kind: i8, name: &str, operations: &[Operation<'_>]) -> Resource {
     let one = |(operation, name, value): &Operation<'_>| {
         Alteration::default()
             .with_config_operation(*operation)
@@ -66,7 +66,7 @@ fn alter(kind: i8, name: &str, operations: &[Operation<'_>]) -> Resource {
         .with_configs(operations.iter().map(one).collect())
 }
 
-fn incremental(resources: Vec<Resource>) -> IncrementalAlterConfigsRequest {
+pub(super) fn incremental(resources: Vec<Resource>) -> IncrementalAlterConfigsRequest {
     IncrementalAlterConfigsRequest::default().with_resources(resources)
 }
 
@@ -418,15 +418,11 @@ fn several(list: &mut CaseList, version: i16) {
     list.push(call("internal topic", version, own));
 }
 
-/// Resources other than topics and brokers that have configurations in Apache Kafka.
+/// Resources other than topics, brokers and groups that have configurations in Apache Kafka.
 fn alter_others(list: &mut CaseList, version: i16) {
     let one = |what: &str, kind: i8, name: &str, operations: &[Operation<'_>]| {
         call(what, version, incremental(vec![alter(kind, name, operations)]))
     };
-    let session = "consumer.session.timeout.ms";
-    list.push(one("group: set", GROUP, "altered", &[(SET, session, Some("50000"))]));
-    list.push(one("group: set too low", GROUP, "altered", &[(SET, session, Some("1"))]));
-    list.push(one("group: delete", GROUP, "altered", &[(DELETE, session, None)]));
     let interval = "interval.ms";
     list.push(one("client metrics: set", CLIENT_METRICS, "altered", &[(SET, interval, Some("30000"))]));
     list.push(one("client metrics: set too low", CLIENT_METRICS, "altered", &[(SET, interval, Some("1"))]));

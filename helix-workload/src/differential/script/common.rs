@@ -1,5 +1,6 @@
 //! Requests and values that the cases of several APIs need.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -63,6 +64,22 @@ pub(super) fn await_leaders(name: &str, partitions: i32) -> Case {
         .until(&format!("topics[{name}].partitions[0].error_code"), "0")
         .save(&format!("id of {name}"), &format!("topics[{name}].topic_id"))
         .save(&format!("epoch of {name}"), &format!("topics[{name}].partitions[0].leader_epoch"))
+}
+
+/// Names the cases `SCENE: STEP`. Repeated steps get a number.
+pub(super) fn in_scene(scene: &str, mut cases: Vec<Case>) -> Vec<Case> {
+    let mut seen: BTreeMap<String, usize> = BTreeMap::new();
+    for case in &mut cases {
+        let count = seen.entry(case.name.clone()).and_modify(|count| *count += 1).or_insert(1);
+        let number = if *count > 1 { format!(" #{count}") } else { String::new() };
+        case.name = format!("{scene}: {}{number}", case.name);
+    }
+    cases
+}
+
+pub(super) fn then(mut first: Vec<Case>, next: impl IntoIterator<Item = Case>) -> Vec<Case> {
+    first.extend(next);
+    first
 }
 
 pub(super) fn topic_metadata(name: &str) -> MetadataRequest {

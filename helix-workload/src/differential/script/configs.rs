@@ -18,14 +18,14 @@ const TYPES_FROM: i16 = 3;
 /// The version for checking the effects of other APIs.
 const LOOK_VERSION: i16 = 4;
 
-fn resource(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
+pub(super) fn resource(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
     DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configuration_keys(keys.map(|keys| keys.iter().map(|key| text(key)).collect()))
 }
 
-fn request(resources: Vec<DescribeConfigsResource>) -> DescribeConfigsRequest {
+pub(super) fn request(resources: Vec<DescribeConfigsResource>) -> DescribeConfigsRequest {
     DescribeConfigsRequest::default().with_resources(resources)
 }
 

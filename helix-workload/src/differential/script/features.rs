@@ -8,7 +8,7 @@ use super::super::case::{Case, call, call_with};
 use super::common::{Timestamps, text};
 
 /// A feature of each broker: Helix has only the first one, Apache Kafka only the second.
-const FEATURES: [&str; 2] = ["helix.version", "group.version"];
+const FEATURES: [&str; 2] = ["helix.version", "eligible.leader.replicas.version"];
 /// The first version that names the kind of a change and can only validate it.
 const KINDS_FROM: i16 = 1;
 /// The kind of a downgrade that loses no metadata.
@@ -28,6 +28,7 @@ pub(super) fn update_features(version: i16, _: &Timestamps) -> Vec<Case> {
         known("far level", |one| request(vec![one.with_max_version_level(99)])),
         known("lower level", |one| request(vec![one.with_max_version_level(0)])),
         known("negative level", |one| request(vec![one.with_max_version_level(-1)])),
+        call("group.version in force", version, request(vec![to_level(text("group.version"), 1)])),
         call("unknown feature", version, request(vec![to_level(text("no.such"), 1)])),
         call("empty name", version, request(vec![to_level(text(""), 1)])),
         call("no features", version, request(Vec::new())),

@@ -72,9 +72,9 @@ pub(super) fn describe_groups(version: i16, _: &Timestamps) -> Vec<Case> {
 }
 
 /// The first version of ListGroups with a filter by state.
-const STATES_FROM: i16 = 4;
+pub(super) const STATES_FROM: i16 = 4;
 /// The first version of ListGroups with a filter by type.
-const TYPES_FROM: i16 = 5;
+pub(super) const TYPES_FROM: i16 = 5;
 
 pub(super) fn list_groups(version: i16, _: &Timestamps) -> Vec<Case> {
     let all = ListGroupsRequest::default();

@@ -13,7 +13,7 @@ use super::super::case::{Case, call, call_with, receive};
 use super::common::{Timestamps, group, text};
 
 /// Long enough that no member times out during the script.
-const TIMEOUT_MS: i32 = 600_000;
+pub(super) const TIMEOUT_MS: i32 = 600_000;
 /// The API versions that cases of other APIs use.
 const JOIN: i16 = 9;
 const SYNC: i16 = 5;
@@ -36,7 +36,7 @@ fn subscription(topic: &str) -> Vec<u8> {
     out
 }
 
-fn join(version: i16, of: &str, member: StrBytes) -> JoinGroupRequest {
+pub(super) fn join(version: i16, of: &str, member: StrBytes) -> JoinGroupRequest {
     let out = JoinGroupRequest::default()
         .with_group_id(group(of))
         .with_session_timeout_ms(TIMEOUT_MS)
@@ -46,7 +46,7 @@ fn join(version: i16, of: &str, member: StrBytes) -> JoinGroupRequest {
     if version >= 1 { out.with_rebalance_timeout_ms(TIMEOUT_MS) } else { out }
 }
 
-fn sync(version: i16, of: &str, generation: i32, member: StrBytes) -> SyncGroupRequest {
+pub(super) fn sync(version: i16, of: &str, generation: i32, member: StrBytes) -> SyncGroupRequest {
     let assigned = SyncGroupRequestAssignment::default()
         .with_member_id(member.clone())
         .with_assignment(Bytes::from_static(b"assigned"));
@@ -92,9 +92,9 @@ fn await_state(of: &str, state: &str) -> Case {
 }
 
 /// The first version of JoinGroup that assigns a member id before joining.
-const MEMBER_ID_FROM: i16 = 4;
+pub(super) const MEMBER_ID_FROM: i16 = 4;
 /// The first version of JoinGroup with static members.
-const STATIC_FROM: i16 = 5;
+pub(super) const STATIC_FROM: i16 = 5;
 
 pub(super) fn join_group(version: i16, _: &Timestamps) -> Vec<Case> {
     let of = format!("joined-{version}");
@@ -197,9 +197,9 @@ fn join_static(version: i16) -> Vec<Case> {
 }
 
 /// The first version of SyncGroup, and of Heartbeat, with static members.
-const INSTANCE_FROM: i16 = 3;
+pub(super) const INSTANCE_FROM: i16 = 3;
 /// The first version of SyncGroup that names the protocol.
-const PROTOCOL_FROM: i16 = 5;
+pub(super) const PROTOCOL_FROM: i16 = 5;
 
 pub(super) fn sync_group(version: i16, _: &Timestamps) -> Vec<Case> {
     let of = format!("synced-{version}");
@@ -288,7 +288,7 @@ fn two_members(version: i16) -> Vec<Case> {
     cases
 }
 
-fn heartbeat_request(of: &str, generation: i32, member: StrBytes) -> HeartbeatRequest {
+pub(super) fn heartbeat_request(of: &str, generation: i32, member: StrBytes) -> HeartbeatRequest {
     HeartbeatRequest::default().with_group_id(group(of)).with_generation_id(generation).with_member_id(member)
 }
 
@@ -345,19 +345,21 @@ fn static_heartbeats(version: i16) -> Vec<Case> {
 }
 
 /// The first version of LeaveGroup with several members.
-const LEAVE_BATCHED_FROM: i16 = 3;
+pub(super) const LEAVE_BATCHED_FROM: i16 = 3;
+
+pub(super) fn leave_request(version: i16, of: &str, members: &[StrBytes]) -> LeaveGroupRequest {
+    let request = LeaveGroupRequest::default().with_group_id(group(of));
+    if version < LEAVE_BATCHED_FROM {
+        return request.with_member_id(members.first().cloned().unwrap_or_default());
+    }
+    let one = |member: &StrBytes| MemberIdentity::default().with_member_id(member.clone());
+    request.with_members(members.iter().map(one).collect())
+}
 
 pub(super) fn leave_group(version: i16, _: &Timestamps) -> Vec<Case> {
     let of = format!("left-{version}");
     let member = format!("member of {of}");
-    let request = move |of: &str, members: &[StrBytes]| {
-        let request = LeaveGroupRequest::default().with_group_id(group(of));
-        if version < LEAVE_BATCHED_FROM {
-            return request.with_member_id(members.first().cloned().unwrap_or_default());
-        }
-        let one = |member: &StrBytes| MemberIdentity::default().with_member_id(member.clone());
-        request.with_members(members.iter().map(one).collect())
-    };
+    let request = move |of: &str, members: &[StrBytes]| leave_request(version, of, members);
     let by = |what: &str, count: usize| {
         let (of, member) = (of.clone(), member.clone());
         call_with(what, version, move |vars| Ok(request(&of, &vec![vars.text(&member)?; count])))

@@ -7,6 +7,8 @@ mod alterations;
 mod cluster;
 mod common;
 mod configs;
+mod consumers;
+mod denials;
 mod features;
 mod groups;
 mod log;
@@ -24,8 +26,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FindCoordinatorRequest};
 
 pub(super) use common::Timestamps;
+pub(super) use consumers::APIS as CONSUMERS;
+pub(super) use consumers::rights::APIS as CONSUMER_RIGHTS;
 pub(super) use transactions::APIS as TRANSACTIONS;
-pub(super) use transactions::rights::APIS as SINGLE_RIGHTS;
+pub(super) use transactions::rights::APIS as TRANSACTION_RIGHTS;
 
 use super::case::{Case, call};
 use super::value::Value;
@@ -51,7 +55,7 @@ const fn api(key: ApiKey, cases: fn(i16, &Timestamps) -> Vec<Case>) -> Api {
     Api { key, first: 0, cases }
 }
 
-/// The APIs outside transactions, in the order in which they are tested.
+/// The APIs outside transactions and the consumer protocol, in the order in which they are tested.
 pub(super) const APIS: &[Api] = &[
     api(ApiKey::ApiVersions, cluster::api_versions),
     api(ApiKey::Metadata, cluster::metadata),
@@ -101,7 +105,7 @@ pub(super) const APIS: &[Api] = &[
 
 /// The names of all APIs that have cases.
 pub(super) fn names() -> BTreeSet<String> {
-    APIS.iter().chain(TRANSACTIONS).map(Api::name).collect()
+    APIS.iter().chain(CONSUMERS).chain(TRANSACTIONS).map(Api::name).collect()
 }
 
 /// The name of an API.
@@ -125,11 +129,12 @@ pub(super) fn parse_supported_versions(response: &Value) -> BTreeMap<String, (i1
     keys.iter().filter_map(read).collect()
 }
 
-/// Allows everything to clients from 127.0.0.1, nearly everything to those of [`SINGLE_RIGHTS`], and so
-/// nothing to others.
+/// Allows everything to clients from 127.0.0.1, nearly everything to those that lack single rights, and
+/// so nothing to others.
 pub(super) fn grant_rights() -> Vec<Case> {
     let mut cases = vec![security::allow_all_from("127.0.0.1")];
-    cases.extend(transactions::rights::grant());
+    cases.extend(transactions::rights::CLIENTS.grant());
+    cases.extend(consumers::rights::grant());
     cases
 }
 
@@ -157,7 +162,8 @@ mod tests {
     #[test]
     fn every_api_has_cases_with_distinct_names() {
         let times = Timestamps::beginning(2 * AGE_MS);
-        for api in APIS.iter().chain(TRANSACTIONS).chain(SINGLE_RIGHTS) {
+        for api in [APIS, CONSUMERS, TRANSACTIONS, CONSUMER_RIGHTS, TRANSACTION_RIGHTS].into_iter().flatten()
+        {
             let versions = api.key.valid_versions();
             for version in versions.min.max(api.first)..=versions.max {
                 let names: Vec<String> = (api.cases)(version, &times)

@@ -21,18 +21,18 @@ const COMMIT: i16 = 9;
 /// One byte more than the metadata of an offset may have.
 pub(super) const TOO_MUCH_METADATA: usize = 4_097;
 
-fn commit(of: &str, topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitRequest {
+pub(super) fn commit(of: &str, topics: Vec<OffsetCommitRequestTopic>) -> OffsetCommitRequest {
     OffsetCommitRequest::default()
         .with_group_id(group(of))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics)
 }
 
-fn offsets(name: &str, partitions: Vec<OffsetCommitRequestPartition>) -> OffsetCommitRequestTopic {
+pub(super) fn offsets(name: &str, partitions: Vec<OffsetCommitRequestPartition>) -> OffsetCommitRequestTopic {
     OffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(partitions)
 }
 
-fn offset(partition: i32, offset: i64) -> OffsetCommitRequestPartition {
+pub(super) fn offset(partition: i32, offset: i64) -> OffsetCommitRequestPartition {
     OffsetCommitRequestPartition::default()
         .with_partition_index(partition)
         .with_committed_offset(offset)
@@ -54,7 +54,7 @@ pub(super) fn commit_offset(of: &str, name: &str, partition: i32, at: i64) -> Ca
 /// The first version of OffsetCommit with the leader's epoch.
 const EPOCH_FROM: i16 = 6;
 /// The first version of OffsetCommit with static members.
-const INSTANCE_FROM: i16 = 7;
+pub(super) const INSTANCE_FROM: i16 = 7;
 /// The last version of OffsetCommit with a retention time.
 const RETENTION_UNTIL: i16 = 4;
 
@@ -177,6 +177,8 @@ const FETCH_BATCHED_FROM: i16 = 8;
 pub(super) const ALL_FROM: i16 = 2;
 /// The first version of OffsetFetch that can refuse offsets while a transaction has newer ones.
 pub(super) const STABLE_FROM: i16 = 7;
+/// The first version of OffsetFetch that names the member.
+pub(super) const MEMBER_FROM: i16 = 9;
 
 type RequestedTopics<'a> = Option<&'a [(&'a str, &'a [i32])]>;
 
@@ -224,7 +226,7 @@ pub(super) fn offset_fetch(version: i16, _: &Timestamps) -> Vec<Case> {
             call("no groups", version, offset_fetch_of(version, &[])),
         ]);
     }
-    if version >= 9 {
+    if version >= MEMBER_FROM {
         cases.extend(offset_fetch_by_member(version, &of));
     }
     cases
@@ -270,17 +272,19 @@ fn offset_fetch_by_member(version: i16, of: &str) -> Vec<Case> {
     ]
 }
 
+pub(super) fn offset_delete_of(of: &str, topics: &[(&str, &[i32])]) -> OffsetDeleteRequest {
+    let partition = |number: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*number);
+    let one = |(name, partitions): &(&str, &[i32])| {
+        OffsetDeleteRequestTopic::default()
+            .with_name(topic(name))
+            .with_partitions(partitions.iter().map(partition).collect())
+    };
+    OffsetDeleteRequest::default().with_group_id(group(of)).with_topics(topics.iter().map(one).collect())
+}
+
 pub(super) fn offset_delete(version: i16, _: &Timestamps) -> Vec<Case> {
     let (free, full) = (format!("forgotten-{version}"), format!("forgotten-full-{version}"));
-    let request = |of: &str, topics: &[(&str, &[i32])]| {
-        let partition = |number: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*number);
-        let one = |(name, partitions): &(&str, &[i32])| {
-            OffsetDeleteRequestTopic::default()
-                .with_name(topic(name))
-                .with_partitions(partitions.iter().map(partition).collect())
-        };
-        OffsetDeleteRequest::default().with_group_id(group(of)).with_topics(topics.iter().map(one).collect())
-    };
+    let request = offset_delete_of;
     let mut cases = vec![commit_offsets(&free, 7)];
     cases.extend(join_and_sync(&full, &format!("member of {full}")));
     cases.extend([

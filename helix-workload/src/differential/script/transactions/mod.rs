@@ -9,12 +9,10 @@ pub(super) mod rights;
 mod transactor;
 mod writes;
 
-use std::collections::BTreeMap;
-
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
 
 use super::super::case::{Case, call};
-use super::common::{Timestamps, await_leaders, create_topic, text};
+use super::common::{Timestamps, await_leaders, create_topic, in_scene, text, then};
 use super::groups::TRANSACTION;
 use super::{Api, api};
 use transactor::{Claim, Outcome, Transactor, init_request};
@@ -70,15 +68,9 @@ impl Scenes {
         Self { model, count: 0, cases: Vec::new() }
     }
 
-    /// Adds a scene. Its cases are named `SCENE: STEP`, and repeated steps get a number.
+    /// Adds a scene.
     fn add(&mut self, scene: &str, steps: impl FnOnce(&Transactor) -> Vec<Case>) {
-        let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-        for mut case in steps(&self.model.for_partition(self.count)) {
-            let count = seen.entry(case.name.clone()).and_modify(|count| *count += 1).or_insert(1);
-            let number = if *count > 1 { format!(" #{count}") } else { String::new() };
-            case.name = format!("{scene}: {}{number}", case.name);
-            self.cases.push(case);
-        }
+        self.cases.extend(in_scene(scene, steps(&self.model.for_partition(self.count))));
         self.count += 1;
     }
 
@@ -130,8 +122,3 @@ const IMPOSTORS: [(&str, Change); 6] = [
     ("the first epoch", |claim| claim.epoch = 0),
     ("the previous epoch", |claim| claim.epoch -= 1),
 ];
-
-fn then(mut first: Vec<Case>, next: impl IntoIterator<Item = Case>) -> Vec<Case> {
-    first.extend(next);
-    first
-}

@@ -5,6 +5,7 @@ use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest};
 
 use super::super::super::case::{Case, call};
 use super::super::common::{Timestamps, group, text};
+use super::super::consumers::member::Group;
 use super::super::membership::join_and_sync;
 use super::super::offsets::{ALL_FROM, STABLE_FROM, TOO_MUCH_METADATA, commit_offset, offset_fetch_of};
 use super::coordinator::on_older_connection;
@@ -40,6 +41,7 @@ pub(super) fn txn_offset_commit(version: i16, times: &Timestamps) -> Vec<Case> {
         then(then(ready(&producer), [producer.send_offset(3)]), producer.finish(Abort))
     });
     scenes.add("older connection", |producer| on_older_connection(producer, producer.send_offset(3)));
+    scenes.add("consumer group", |producer| stored(in_consumer_group(producer, version), producer));
     if version >= MEMBER_FROM {
         scenes.add("group with a member", |producer| stored(as_member(producer), producer));
         scenes.add("unknown group", |producer| {
@@ -128,6 +130,32 @@ fn as_member(producer: &Transactor) -> Vec<Case> {
         changed(producer, "another group", |request| request.with_group_id(group("not added"))),
     ];
     then(then(join_and_sync(&producer.group, &member), ready(producer)), steps)
+}
+
+fn in_consumer_group(producer: &Transactor, version: i16) -> Vec<Case> {
+    let of = Group::new(&producer.group, "orders", (ApiKey::TxnOffsetCommit, version));
+    let mut cases = then(of.shared(), ready(producer));
+    cases.push(changed(producer, "neither member nor epoch", |request| request));
+    // The epoch is `shift` away from that of the first member.
+    let by = |what, id: &'static str, shift: i32, partition: i32| {
+        let first = of.member("first");
+        producer.send_offsets(what, &[("orders", &[partition])], 3, move |request, vars| {
+            Ok(request.with_member_id(text(id)).with_generation_id(first.epoch(vars)? + shift))
+        })
+    };
+    if version >= MEMBER_FROM {
+        cases.extend([
+            by("by a member", "first", 0, 0),
+            by("the next epoch", "first", 1, 0),
+            by("the previous epoch", "first", -1, 1),
+            by("the previous epoch and a revoked partition", "first", -1, 2),
+            by("an epoch before the partition", "second", -1, 2),
+            by("unknown member", "unknown", 0, 0),
+            by("no member", "", 0, 0),
+            changed(producer, "no epoch", |request| request.with_member_id(text("first"))),
+        ]);
+    }
+    cases
 }
 
 pub(super) fn offset_fetch(version: i16, times: &Timestamps) -> Vec<Case> {

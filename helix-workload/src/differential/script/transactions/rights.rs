@@ -1,15 +1,16 @@
-//! Requests of clients that lack a single right. Each client is known by its address. A client with all rights
-//! prepares each scene and looks at the result.
+//! Requests of clients that lack a single right. A client with all rights prepares each scene and looks at the
+//! result.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::{ApiKey, CreateAclsRequest, FindCoordinatorRequest, ListTransactionsRequest};
+use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListTransactionsRequest};
 
 use super::super::super::case::{Case, call};
 use super::super::common::{Timestamps, text};
+use super::super::denials::{
+    ALL, ALTER, CLUSTER, CLUSTER_ACTION, Clients, DESCRIBE, GROUP, GUARDED, ID, READ, TOPIC, WRITE,
+};
 use super::super::groups::{FIND_BATCHED_FROM, TRANSACTION};
-use super::super::security::{acl, all_acls, allow_all_from};
 use super::super::{Api, api};
 use super::inspection::{list_by_producer, producers};
 use super::offsets::all_offsets;
@@ -18,42 +19,25 @@ use super::transactor::{Protocol, Transactor, describe_request};
 use super::writes::markers;
 use super::{Scenes, then};
 
-/// Rights are denied only for names that begin with this, so a request can mix allowed and denied ones.
-const GUARDED: &str = "guarded";
-
-/// The types of resources.
-const TOPIC: i8 = 2;
-const GROUP: i8 = 3;
-const CLUSTER: i8 = 4;
-const ID: i8 = 5;
-/// The operations.
-const ALL: i8 = 2;
-const READ: i8 = 3;
-const WRITE: i8 = 4;
-const ALTER: i8 = 7;
-const DESCRIBE: i8 = 8;
-const CLUSTER_ACTION: i8 = 9;
-
-/// The permission that overrides all others.
-const DENY: i8 = 2;
-
-/// What each client lacks.
-const LACKS: [(&str, &[(i8, i8)]); 13] = [
-    ("Write on the id", &[(ID, WRITE)]),
-    ("Describe on the id", &[(ID, DESCRIBE)]),
-    ("Write on the topic", &[(TOPIC, WRITE)]),
-    ("Read on the topic", &[(TOPIC, READ)]),
-    ("Describe on the topic", &[(TOPIC, DESCRIBE)]),
-    ("Read on the group", &[(GROUP, READ)]),
-    ("Describe on the group", &[(GROUP, DESCRIBE)]),
-    ("Alter on the cluster", &[(CLUSTER, ALTER)]),
-    ("ClusterAction on the cluster", &[(CLUSTER, CLUSTER_ACTION)]),
-    ("rights on the cluster", &[(CLUSTER, ALL)]),
-    // These show which error comes first.
-    ("rights on the topic", &[(TOPIC, ALL)]),
-    ("rights on group and topic", &[(GROUP, ALL), (TOPIC, ALL)]),
-    ("rights on id, group and topic", &[(ID, ALL), (GROUP, ALL), (TOPIC, ALL)]),
-];
+pub(in super::super) const CLIENTS: Clients = Clients {
+    network: 1,
+    lacks: &[
+        ("Write on the id", &[(ID, WRITE)]),
+        ("Describe on the id", &[(ID, DESCRIBE)]),
+        ("Write on the topic", &[(TOPIC, WRITE)]),
+        ("Read on the topic", &[(TOPIC, READ)]),
+        ("Describe on the topic", &[(TOPIC, DESCRIBE)]),
+        ("Read on the group", &[(GROUP, READ)]),
+        ("Describe on the group", &[(GROUP, DESCRIBE)]),
+        ("Alter on the cluster", &[(CLUSTER, ALTER)]),
+        ("ClusterAction on the cluster", &[(CLUSTER, CLUSTER_ACTION)]),
+        ("rights on the cluster", &[(CLUSTER, ALL)]),
+        // These show which error comes first.
+        ("rights on the topic", &[(TOPIC, ALL)]),
+        ("rights on group and topic", &[(GROUP, ALL), (TOPIC, ALL)]),
+        ("rights on id, group and topic", &[(ID, ALL), (GROUP, ALL), (TOPIC, ALL)]),
+    ],
+};
 
 /// The APIs whose rights are tested one by one.
 pub(in super::super::super) const APIS: &[Api] = &[
@@ -71,40 +55,6 @@ pub(in super::super::super) const APIS: &[Api] = &[
     api(ApiKey::WriteTxnMarkers, write_txn_markers),
 ];
 
-/// The clients' addresses, in the order of [`LACKS`]. All of 127.0.0.0/8 is this machine.
-fn addresses() -> impl Iterator<Item = IpAddr> {
-    (1..=u8::MAX).map(|number| Ipv4Addr::new(127, 0, 1, number).into())
-}
-
-/// Allows each client everything but what it lacks.
-pub(in super::super) fn grant() -> Vec<Case> {
-    let mut cases = Vec::new();
-    for ((_, lacks), address) in LACKS.iter().zip(addresses()) {
-        let host = address.to_string();
-        cases.push(allow_all_from(&host));
-        for (resource, operation) in *lacks {
-            let denial = denial(&host, *resource, *operation);
-            let in_force =
-                all_acls().with_host_filter(Some(text(&host))).with_resource_type_filter(*resource);
-            cases.extend([
-                call("deny", 3, CreateAclsRequest::default().with_creations(vec![denial])),
-                call("until it is denied", 3, in_force.with_permission_type(DENY))
-                    .until("resources[0].acls[0].host", &host),
-            ]);
-        }
-    }
-    cases
-}
-
-fn denial(host: &str, resource: i8, operation: i8) -> AclCreation {
-    const PREFIXED: i8 = 4;
-    let named = match resource {
-        CLUSTER => acl(host, resource, "kafka-cluster"),
-        _ => acl(host, resource, GUARDED).with_resource_pattern_type(PREFIXED),
-    };
-    named.with_operation(operation).with_permission_type(DENY)
-}
-
 /// A scene for each client, whose steps get the client's address.
 fn for_each_client(
     key: ApiKey,
@@ -113,7 +63,7 @@ fn for_each_client(
     steps: impl Fn(&Transactor, IpAddr) -> Vec<Case>,
 ) -> Vec<Case> {
     let mut scenes = Scenes::named(GUARDED, key, version, times);
-    for ((lack, _), address) in LACKS.iter().zip(addresses()) {
+    for (lack, address) in CLIENTS.each() {
         scenes.add(&format!("without {lack}"), |producer| steps(producer, address));
     }
     scenes.into_cases()
