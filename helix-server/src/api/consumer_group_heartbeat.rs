@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors::ApiError;
 use super::rights::Rights;
-use crate::config::group::Assignor;
+use crate::config::assignment::Assignor;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::consumer::call::{Beat, ConsumerHeartbeat, JOINS, PAUSES, Sight};
 use crate::coordinator::groups::consumer::member::{Pattern, by_topic};

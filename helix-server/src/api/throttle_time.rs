@@ -126,6 +126,8 @@ mod tests {
             AddOffsetsToTxn AddOffsetsToTxnResponse,
             EndTxn EndTxnResponse,
             TxnOffsetCommit TxnOffsetCommitResponse,
+            ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse,
+            ConsumerGroupDescribe ConsumerGroupDescribeResponse,
             ListConfigResources ListConfigResourcesResponse,
             DescribeTopicPartitions DescribeTopicPartitionsResponse
         };

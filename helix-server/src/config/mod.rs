@@ -6,6 +6,7 @@
 
 mod access;
 mod address;
+pub mod assignment;
 pub mod authorizer;
 pub mod compaction;
 pub mod describe;

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::assignment::{Assignors, MigrationPolicy};
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
 use super::compaction::ByteRate;
-use super::group::{Assignors, MigrationPolicy};
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::topic;

@@ -76,7 +76,7 @@ async fn unsupported_apis_are_not_listed() {
     let served: ApiVersionsResponse =
         call(connection, ApiKey::ApiVersions, 0, &ApiVersionsRequest::default()).await;
     let served = |api: ApiKey| served.api_keys.iter().any(|one| one.api_key == api as i16);
-    for api in [ApiKey::AlterPartitionReassignments, ApiKey::AddPartitionsToTxn, ApiKey::EndTxn] {
+    for api in [ApiKey::AlterPartitionReassignments, ApiKey::ShareFetch, ApiKey::ShareGroupHeartbeat] {
         assert!(!served(api), "{api:?}");
     }
     node.end().await;

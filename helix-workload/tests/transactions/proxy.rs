@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
 
-use helix_workload::cluster::{Cluster, DEADLINE, free_ports};
+use helix_workload::cluster::{Cluster, DEADLINE};
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -49,15 +49,15 @@ impl Proxies {
     /// Makes the nodes advertise the proxies from their next start on.
     pub(crate) fn start(cluster: &mut Cluster) -> io::Result<Self> {
         let mut proxies = Self { addresses: Vec::new(), trap: Trap::default() };
-        let nodes = cluster.ids();
-        for (port, node) in free_ports(nodes.len()).map_err(io::Error::other)?.into_iter().zip(nodes) {
-            let (address, target) = (format!("127.0.0.1:{port}"), cluster.kafka_address(node));
+        for node in cluster.ids() {
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            let (address, target) = (listener.local_addr()?.to_string(), cluster.kafka_address(node));
             let settings = [("listeners", &target), ("advertised.listeners", &address)];
             cluster.set_settings(
                 node,
                 settings.map(|(name, at)| (name.into(), format!("PLAINTEXT://{at}"))).into(),
             );
-            let (listener, trap) = (TcpListener::bind(&address)?, Arc::clone(&proxies.trap));
+            let trap = Arc::clone(&proxies.trap);
             thread::spawn(move || {
                 for client in listener.incoming().flatten() {
                     let (target, trap) = (target.clone(), Arc::clone(&trap));

@@ -8,7 +8,7 @@ use super::classic::membership::Membership;
 use super::classic::membership::State;
 use super::committed::{CommittedOffset, OffsetKey};
 use super::consumer::members::Members;
-use super::consumer::writes::Consumers;
+use super::consumer::state::Consumers;
 use super::pending::PendingOffsets;
 use super::records::StoredGroup;
 use super::undecided::Undecided;

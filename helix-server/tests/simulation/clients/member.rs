@@ -326,6 +326,13 @@ impl Member {
     }
 
     fn check(&self, code: i16, what: &str) -> Result<(), Lost> {
+        tracing::debug!(
+            member = &*self.id,
+            generation = self.generation,
+            what,
+            code,
+            "a member has a response"
+        );
         match ResponseError::try_from_code(code) {
             None => Ok(()),
             Some(ResponseError::RebalanceInProgress | ResponseError::StaleMemberEpoch) => {

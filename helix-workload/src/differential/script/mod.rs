@@ -4,6 +4,7 @@
 //! groups, named after it; [`before_all`] creates everything that they share.
 
 mod alterations;
+mod api;
 mod cluster;
 mod common;
 mod configs;
@@ -25,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, FindCoordinatorRequest};
 
+pub(super) use api::Api;
 pub(super) use common::Timestamps;
 pub(super) use consumers::APIS as CONSUMERS;
 pub(super) use consumers::rights::APIS as CONSUMER_RIGHTS;
@@ -33,27 +35,9 @@ pub(super) use transactions::rights::APIS as TRANSACTION_RIGHTS;
 
 use super::case::{Case, call};
 use super::value::Value;
+use api::api;
+pub(super) use api::name;
 use common::{await_leaders, create_topic, text};
-
-/// An API that the script tests.
-#[derive(Debug)]
-pub(super) struct Api {
-    key: ApiKey,
-    /// The first version to test: a broker may list versions that it refuses.
-    pub(super) first: i16,
-    /// Returns the cases for one version.
-    pub(super) cases: fn(i16, &Timestamps) -> Vec<Case>,
-}
-
-impl Api {
-    pub(super) fn name(&self) -> String {
-        name(self.key)
-    }
-}
-
-const fn api(key: ApiKey, cases: fn(i16, &Timestamps) -> Vec<Case>) -> Api {
-    Api { key, first: 0, cases }
-}
 
 /// The APIs outside transactions and the consumer protocol, in the order in which they are tested.
 pub(super) const APIS: &[Api] = &[
@@ -106,11 +90,6 @@ pub(super) const APIS: &[Api] = &[
 /// The names of all APIs that have cases.
 pub(super) fn names() -> BTreeSet<String> {
     APIS.iter().chain(CONSUMERS).chain(TRANSACTIONS).map(Api::name).collect()
-}
-
-/// The name of an API.
-pub(super) fn name(key: ApiKey) -> String {
-    format!("{key:?}")
 }
 
 /// Requests the supported versions of all APIs.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::member::{Assignment, Partitions, Pattern, Subscription};
-use crate::config::group::{Assignor, GroupSettings};
+use crate::config::assignment::Assignor;
+use crate::config::group::GroupSettings;
 use crate::controller::image::ClusterImage;
 
 /// The epoch with which a member joins.

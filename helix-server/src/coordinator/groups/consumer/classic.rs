@@ -7,7 +7,7 @@ use super::call::Cluster;
 use super::embedded::{self, PROTOCOL_TYPE};
 use super::member::{Classic, Subscription};
 use super::members::{Member, Members};
-use crate::config::group::MigrationPolicy;
+use crate::config::assignment::MigrationPolicy;
 use crate::coordinator::groups::call::{
     GroupError, Heartbeat, JoinGroup, JoinRefused, JoinResult, Joined, LeavingMember, LeftMember, SyncGroup,
     SyncResult, Synced,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::config::group::Assignor;
+use crate::config::assignment::Assignor;
 
 /// A topic's id and a number.
 pub(crate) type Partition = (Uuid, i32);

@@ -17,5 +17,6 @@ pub(super) mod members;
 mod migrate;
 pub(super) mod records;
 mod route;
+pub(super) mod state;
 mod target;
-pub(super) mod writes;
+mod writes;

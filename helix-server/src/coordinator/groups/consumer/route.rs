@@ -2,7 +2,7 @@
 
 use super::call::{Beat, ConsumerHeartbeat, JOINS};
 use super::members::Members;
-use super::writes::Respond;
+use super::state::Respond;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupCall, GroupError, JoinGroup, JoinRefused, JoinResult, Reply};
 use crate::coordinator::groups::continuation::{Action, Continuation};

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use super::super::consumer::call::LEAVES;
 use super::consumers::Client;
 use super::*;
-use crate::config::group::MigrationPolicy;
+use crate::config::assignment::MigrationPolicy;
 
 fn embedded(message: &impl Encodable) -> Bytes {
     let mut out = BytesMut::from(&3_i16.to_be_bytes()[..]);

@@ -19,7 +19,8 @@ use super::super::membership::{
 };
 use super::inspection::describe_as_classic;
 use super::member::{ALL, Group, KEPT, LEAVES};
-use super::{Scene, offsets, play};
+use super::offsets;
+use super::scenes::{Scene, play};
 
 /// The version of subscriptions and assignments that Java consumers send.
 const EMBEDDED: i16 = 3;

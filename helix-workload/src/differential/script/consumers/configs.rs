@@ -9,7 +9,7 @@ use super::super::alterations::{
 use super::super::common::{Timestamps, then};
 use super::super::configs::{GROUP, request, resource};
 use super::member::Group;
-use super::{Scene, play};
+use super::scenes::{Scene, play};
 
 const SESSION: &str = "consumer.session.timeout.ms";
 const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";

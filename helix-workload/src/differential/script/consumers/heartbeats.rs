@@ -7,7 +7,8 @@ use super::super::common::{Timestamps, create_topic, group, text, then, topic};
 use super::super::membership::TIMEOUT_MS;
 use super::super::offsets::commit_offset;
 use super::member::{ALL, Group, KEPT, LEAVES, Member, PAUSES};
-use super::{Scene, classic, offsets, play};
+use super::scenes::{Scene, play};
+use super::{classic, offsets};
 
 /// The first version with patterns, and in which a member chooses its id.
 pub(super) const PATTERNS_FROM: i16 = 1;

@@ -8,7 +8,7 @@ use super::super::groups::{STATES_FROM, TYPES_FROM};
 use super::classic::Classic;
 use super::member::{Group, LEAVES, describe_request};
 use super::offsets::{self, with_offsets};
-use super::{Scene, play};
+use super::scenes::{Scene, play};
 
 pub(super) fn consumer_group_describe(version: i16, _: &Timestamps) -> Vec<Case> {
     let scenes: [Scene; 7] = [

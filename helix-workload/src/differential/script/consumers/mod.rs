@@ -7,13 +7,11 @@ mod inspection;
 pub(super) mod member;
 mod offsets;
 pub(super) mod rights;
+mod scenes;
 
 use kafka_protocol::messages::ApiKey;
 
-use super::super::case::Case;
-use super::common::in_scene;
-use super::{Api, api};
-use member::Group;
+use super::api::{Api, api};
 
 /// The APIs that concern these groups, in the order in which they are tested.
 pub(in super::super) const APIS: &[Api] = &[
@@ -35,15 +33,3 @@ pub(in super::super) const APIS: &[Api] = &[
     api(ApiKey::AlterConfigs, configs::alter_configs),
     api(ApiKey::IncrementalAlterConfigs, configs::incremental_alter_configs),
 ];
-
-/// A name, and the steps for a new group.
-type Scene = (&'static str, fn(&Group) -> Vec<Case>);
-
-/// The cases of these scenes for one version of an API.
-fn play(api: ApiKey, version: i16, scenes: &[Scene]) -> Vec<Case> {
-    let cases = scenes.iter().enumerate().flat_map(|(number, (scene, steps))| {
-        let group = Group::new(&format!("consumers-{api:?}-{version}-{number}"), "orders", (api, version));
-        in_scene(scene, steps(&group))
-    });
-    cases.collect()
-}

@@ -10,7 +10,7 @@ use super::super::offsets::{
 };
 use super::classic::Classic;
 use super::member::{Group, LEAVES, Member};
-use super::{Scene, play};
+use super::scenes::{Scene, play};
 
 fn request(of: &Group, partitions: &[i32]) -> OffsetCommitRequest {
     commit(&of.id, vec![offsets(&of.topic, partitions.iter().map(|number| offset(*number, 3)).collect())])

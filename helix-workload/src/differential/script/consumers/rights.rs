@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use kafka_protocol::messages::{ApiKey, ListGroupsRequest};
 
 use super::super::super::case::{Case, call};
+use super::super::api::{Api, api};
 use super::super::common::{Timestamps, create_topic, in_scene, then};
 use super::super::denials::{
     ALL, ALTER_CONFIGS, CLUSTER, Clients, DELETE, DESCRIBE, DESCRIBE_CONFIGS, GROUP, GUARDED, READ, TOPIC,
 };
-use super::super::{Api, api};
 use super::heartbeats::{PATTERNS_FROM, subscribing};
 use super::member::{Group, LEAVES, describe_request};
 use super::{configs, inspection, offsets};

@@ -3,11 +3,11 @@
 use kafka_protocol::messages::{ApiKey, ProducerId};
 
 use super::super::super::case::{Case, call};
-use super::super::common::Timestamps;
+use super::super::common::{Timestamps, then};
 use super::super::produce::PRODUCER_FROM;
+use super::scenes::{STATES, Scenes};
 use super::transactor::Outcome::{Abort, Commit};
 use super::transactor::{Partitions, Protocol, TIMEOUT_MS, Transactor, init_request};
-use super::{STATES, Scenes, then};
 
 pub(super) fn init_producer_id(version: i16, times: &Timestamps) -> Vec<Case> {
     let mut scenes = Scenes::new(ApiKey::InitProducerId, version, times);

@@ -4,9 +4,9 @@ use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::{ApiKey, DescribeProducersRequest, ListTransactionsRequest, ProducerId};
 
 use super::super::super::case::{Case, call};
-use super::super::common::{Timestamps, text, topic};
+use super::super::common::{Timestamps, text, then, topic};
+use super::scenes::{STATES, Scenes};
 use super::transactor::{Protocol, Transactor, describe_request};
-use super::{STATES, Scenes, then};
 
 /// The first version of ListTransactions that filters by duration.
 const DURATION_FROM: i16 = 1;

@@ -6,16 +6,17 @@ mod inspection;
 mod offsets;
 mod reads;
 pub(super) mod rights;
+mod scenes;
 mod transactor;
 mod writes;
 
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
 
 use super::super::case::{Case, call};
-use super::common::{Timestamps, await_leaders, create_topic, in_scene, text, then};
+use super::api::{Api, api};
+use super::common::{await_leaders, text};
 use super::groups::TRANSACTION;
-use super::{Api, api};
-use transactor::{Claim, Outcome, Transactor, init_request};
+use transactor::init_request;
 
 /// The APIs in transactions, in the order in which they are tested.
 pub(in super::super) const APIS: &[Api] = &[
@@ -48,77 +49,3 @@ pub(super) fn before_all() -> Vec<Case> {
         loaded("b"),
     ]
 }
-
-/// The scenes for one version of an API.
-struct Scenes {
-    /// What the transactors of all scenes have in common.
-    model: Transactor,
-    count: i32,
-    cases: Vec<Case>,
-}
-
-impl Scenes {
-    fn new(api: ApiKey, version: i16, times: &Timestamps) -> Self {
-        Self::named("txn", api, version, times)
-    }
-
-    /// The names of the topic, the groups and the transactional ids begin with `prefix`.
-    fn named(prefix: &str, api: ApiKey, version: i16, times: &Timestamps) -> Self {
-        let model = Transactor::new(&format!("{prefix}-{api:?}-{version}"), api, version, times);
-        Self { model, count: 0, cases: Vec::new() }
-    }
-
-    /// Adds a scene.
-    fn add(&mut self, scene: &str, steps: impl FnOnce(&Transactor) -> Vec<Case>) {
-        self.cases.extend(in_scene(scene, steps(&self.model.for_partition(self.count))));
-        self.count += 1;
-    }
-
-    /// Adds a scene for each state. In it, the request is sent by every impostor and then by the producer.
-    fn in_every_state(&mut self, request: impl Fn(&Transactor) -> Case) {
-        self.in_every_state_as("", request);
-    }
-
-    /// The same for one of several requests; `suffix` follows the name of the state.
-    fn in_every_state_as(&mut self, suffix: &str, request: impl Fn(&Transactor) -> Case) {
-        for (state, reach) in STATES {
-            self.add(&format!("{state}{suffix}"), |producer| {
-                let mut cases = reach(producer);
-                cases.extend(IMPOSTORS.map(|(what, change)| request(&producer.claiming(what, change))));
-                cases.push(request(producer));
-                cases.push(producer.describe());
-                cases
-            });
-        }
-    }
-
-    fn into_cases(self) -> Vec<Case> {
-        let mut cases = create_topic(&self.model.topic, self.count, &[]);
-        cases.extend(self.cases);
-        cases
-    }
-}
-
-type Steps = fn(&Transactor) -> Vec<Case>;
-
-/// The states of a transactional id, and the steps to each.
-const STATES: [(&str, Steps); 6] = [
-    ("nothing begun", Transactor::started),
-    ("open", Transactor::opened),
-    ("committed", |producer| then(producer.opened(), producer.finish(Outcome::Commit))),
-    ("aborted", |producer| then(producer.opened(), producer.finish(Outcome::Abort))),
-    ("replaced", |producer| then(producer.opened(), [producer.successor().init()])),
-    ("timed out", Transactor::timed_out),
-];
-
-type Change = fn(&mut Claim);
-
-/// Requests that name the producer wrongly.
-const IMPOSTORS: [(&str, Change); 6] = [
-    ("an empty transactional id", |claim| claim.id = String::new()),
-    ("an unknown transactional id", |claim| claim.id += "-unknown"),
-    ("another producer id", |claim| claim.producer_id += 987_654),
-    ("a far epoch", |claim| claim.epoch += 100),
-    ("the first epoch", |claim| claim.epoch = 0),
-    ("the previous epoch", |claim| claim.epoch -= 1),
-];

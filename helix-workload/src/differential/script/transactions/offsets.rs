@@ -4,14 +4,14 @@ use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestP
 use kafka_protocol::messages::{ApiKey, TxnOffsetCommitRequest};
 
 use super::super::super::case::{Case, call};
-use super::super::common::{Timestamps, group, text};
+use super::super::common::{Timestamps, group, text, then};
 use super::super::consumers::member::Group;
 use super::super::membership::join_and_sync;
 use super::super::offsets::{ALL_FROM, STABLE_FROM, TOO_MUCH_METADATA, commit_offset, offset_fetch_of};
 use super::coordinator::on_older_connection;
+use super::scenes::{IMPOSTORS, Scenes};
 use super::transactor::Outcome::{Abort, Commit};
 use super::transactor::{Partitions, Transactor};
-use super::{IMPOSTORS, Scenes, then};
 
 /// The first version of TxnOffsetCommit with the leader's epoch.
 const EPOCH_FROM: i16 = 2;

@@ -4,12 +4,12 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{ApiKey, BrokerId, ListOffsetsRequest};
 
 use super::super::super::case::{Case, call};
-use super::super::common::{Timestamps, topic};
+use super::super::common::{Timestamps, then, topic};
 use super::super::log::{FetchCases, LIST_ISOLATION_FROM};
 use super::super::produce::write_records;
+use super::scenes::Scenes;
 use super::transactor::Outcome::{Abort, Commit};
 use super::transactor::{Protocol, Transactor};
-use super::{Scenes, then};
 
 const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;

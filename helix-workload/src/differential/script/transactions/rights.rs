@@ -6,18 +6,18 @@ use std::net::{IpAddr, Ipv4Addr};
 use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ListTransactionsRequest};
 
 use super::super::super::case::{Case, call};
-use super::super::common::{Timestamps, text};
+use super::super::api::{Api, api};
+use super::super::common::{Timestamps, text, then};
 use super::super::denials::{
     ALL, ALTER, CLUSTER, CLUSTER_ACTION, Clients, DESCRIBE, GROUP, GUARDED, ID, READ, TOPIC, WRITE,
 };
 use super::super::groups::{FIND_BATCHED_FROM, TRANSACTION};
-use super::super::{Api, api};
 use super::inspection::{list_by_producer, producers};
 use super::offsets::all_offsets;
+use super::scenes::Scenes;
 use super::transactor::Outcome::{Abort, Commit};
 use super::transactor::{Protocol, Transactor, describe_request};
 use super::writes::markers;
-use super::{Scenes, then};
 
 pub(in super::super) const CLIENTS: Clients = Clients {
     network: 1,

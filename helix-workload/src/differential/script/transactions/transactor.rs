@@ -14,10 +14,10 @@ use kafka_protocol::protocol::Request;
 
 use super::super::super::case::{Case, call, call_with};
 use super::super::super::variables::{MissingVariable, Variables};
-use super::super::common::{Timestamps, group, text, topic};
+use super::super::common::{Timestamps, group, text, then, topic};
 use super::super::produce::ProduceCases;
 use super::super::records::{Batch, Producer};
-use super::{Change, then};
+use super::scenes::Change;
 
 /// Long enough that no transaction times out during the script; the most that brokers allow.
 pub(super) const TIMEOUT_MS: i32 = 900_000;

@@ -4,10 +4,10 @@ use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, Wri
 use kafka_protocol::messages::{ApiKey, ProducerId, WriteTxnMarkersRequest};
 
 use super::super::super::case::{Case, call};
-use super::super::common::{Timestamps, topic};
+use super::super::common::{Timestamps, then, topic};
+use super::scenes::{IMPOSTORS, STATES, Scenes};
 use super::transactor::Outcome::{self, Abort, Commit};
 use super::transactor::{Partitions, Protocol, Transactor};
-use super::{IMPOSTORS, STATES, Scenes, then};
 
 pub(super) fn produce(version: i16, times: &Timestamps) -> Vec<Case> {
     let mut scenes = Scenes::new(ApiKey::Produce, version, times);

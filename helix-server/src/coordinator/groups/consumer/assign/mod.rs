@@ -8,7 +8,7 @@ mod uniform;
 
 use std::collections::BTreeSet;
 
-use crate::config::group::Assignor;
+use crate::config::assignment::Assignor;
 
 /// A set of racks, one bit each.
 pub(super) type Racks = u64;
