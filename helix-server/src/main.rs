@@ -68,6 +68,8 @@ fn main() -> ExitCode {
 
 fn fail(error: &dyn std::error::Error) -> ExitCode {
     // If stderr is closed, the exit status still reports the failure.
+    // An error may quote a name that a client has chosen, which must not control the terminal.
+    let error = error.to_string().replace(|it: char| it.is_control() && !matches!(it, '\n' | '\t'), "?");
     let _written = writeln!(std::io::stderr(), "helix-server: {error}");
     ExitCode::FAILURE
 }

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{
 
 use super::context::{Context, Services};
 use super::response_budget::part_bytes;
+use crate::controller::internal_topics::{TRANSACTIONS_TOPIC, is_internal};
 use crate::coordinator::transactions::call::TransactionCall;
 use crate::coordinator::transactions::state::{Member, Transaction};
 
@@ -36,15 +37,17 @@ async fn describe(services: &Services, id: &str) -> Result<TransactionState, Res
     if id.is_empty() {
         return Err(ResponseError::InvalidRequest);
     }
-    let found = match services.broker.has_transactions() {
-        true => {
-            services
-                .transactions
-                .call_confirmed(id, |reply| TransactionCall::Describe(id.to_owned(), reply))
-                .await?
-        }
-        false => None,
-    };
+    // Before the first transaction there are no coordinators.
+    let found =
+        match services.broker.image().topic_named(TRANSACTIONS_TOPIC).is_some_and(|it| is_internal(it)) {
+            true => {
+                services
+                    .transactions
+                    .call_confirmed(id, |reply| TransactionCall::Describe(id.to_owned(), reply))
+                    .await?
+            }
+            false => None,
+        };
     found.map(shape).ok_or(ResponseError::TransactionalIdNotFound)
 }
 

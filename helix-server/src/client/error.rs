@@ -110,6 +110,9 @@ fn reason(error: ResponseError) -> String {
         ResponseError::TransactionalIdAuthorizationFailed => {
             "you lack the right to do this with the transactional id"
         }
+        ResponseError::GroupSubscribedToTopic => {
+            "the group has members that read this topic: stop them first"
+        }
         ResponseError::CoordinatorNotAvailable => {
             "its coordinator is not available: start the nodes that are down"
         }

@@ -74,6 +74,8 @@ async fn operators_see_targets_and_set_the_intervals_of_a_group() {
     assert_eq!((&b["assignment"], &b["target"]), (&json!({}), &json!({ "orders": [1] })));
     let row = &answered(&node, "groups", json!({})).await["rows"][0];
     assert_eq!((&row["protocol"], &row["members"]), (&json!("consumer"), &json!(2)));
+    let unknown = run(&node, &["groups", "describe", "sh\u{1b}[2Jop"]).unwrap_err();
+    assert!(unknown.contains("sh?[2Jop") && !unknown.contains('\u{1b}'), "{unknown:?}");
     let moving = &run(&node, &["groups", "describe", "shop"]).unwrap()["offsets"][1];
     assert_eq!((&moving["member"], &moving["target"]), (&json!("a"), &json!("b")));
     node.end().await;

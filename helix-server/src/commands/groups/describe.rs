@@ -99,7 +99,13 @@ impl Described {
 impl fmt::Display for Described {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let GroupState { state, members, .. } = &self.state;
-        write!(f, "{}: {state}, members: {}\n{}", self.name, members.len(), self.offsets)
+        write!(
+            f,
+            "{}: {state}, members: {}\n{}",
+            self.name.replace(char::is_control, "?"),
+            members.len(),
+            self.offsets
+        )
     }
 }
 

@@ -16,7 +16,8 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     let mut table = Table::new(&["group", "state", "protocol"]);
     for (name, group) in groups {
         let protocol = [&group.group_type, &group.protocol_type].map(|text| text.as_str());
-        let protocol: Vec<&str> = protocol.into_iter().filter(|text| !text.is_empty()).collect();
+        let mut protocol: Vec<&str> = protocol.into_iter().filter(|text| !text.is_empty()).collect();
+        protocol.dedup();
         table.row([name.into(), group.group_state.as_str().into(), protocol.join(" ").into()]);
     }
     output.table(&table)?;

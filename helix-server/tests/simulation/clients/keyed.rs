@@ -72,6 +72,7 @@ impl Keyed {
         }
         for place in 0..self.node_count {
             while !self.ledger.has_lost(&partition()) && !self.is_done(place).await {
+                tracing::debug!(place, "a replica of the table is not compacted yet");
                 self.pause(500).await;
             }
         }

@@ -121,6 +121,7 @@ impl Member {
             }
             self.pause(200).await;
         }
+        tracing::debug!(member = &*self.id, "a member has finished");
         // The others miss a member that does not leave for one session timeout.
         if self.nodes.random(|random| random.random_bool(0.5)) {
             let left = self.leave().await;
