@@ -57,7 +57,8 @@ async fn abort(
     let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
     let hanging = standing.open.ok_or(ResponseError::InvalidTxnState)?;
     let age_ms = broker.env().unix_ms().saturating_sub(standing.since_ms);
-    // In this order: a transaction that ends in between has got its marker, and then the one below ends nothing.
+    // In this order: a transaction that ends in between has got its marker, and then the one below ends
+    // nothing.
     if age_ms <= broker.config().transaction_max_timeout_ms.into()
         && context.transactions().may_be_open(producer.id).await
     {

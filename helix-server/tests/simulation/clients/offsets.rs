@@ -28,7 +28,8 @@ struct GroupHistory {
     /// The highest offset by partition that any member knows to be committed, from its own commit or from a
     /// response.
     committed: BTreeMap<i32, i64>,
-    /// By partition, when members certainly had it: from the step that gave it to them, to the one in which they
+    /// By partition, when members certainly had it: from the step that gave it to them, to the one in which
+    /// they
     /// sent their last accepted commit.
     held: BTreeMap<i32, BTreeMap<u64, (u64, String)>>,
     /// The partitions with a commit since the faults have ended.

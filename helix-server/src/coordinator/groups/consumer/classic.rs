@@ -130,7 +130,8 @@ impl Members {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        // It learns nothing later unless it joins again, so it must not miss a topic that this node doesn't know yet.
+        // It learns nothing later unless it joins again, so it must not miss a topic that this node doesn't
+        // know yet.
         if cluster.metadata_index < self.epochs.metadata_index
             && member.assignment.assigned.keys().any(|(id, _)| cluster.image.topic(*id).is_none())
         {
