@@ -66,7 +66,9 @@ impl From<&AppendError> for ApiError {
                 ResponseError::InvalidProducerIdMapping.code()
             }
             AppendError::Transaction(TransactionRefusal::EmptyId) => ResponseError::InvalidRequest.code(),
-            AppendError::Transaction(_) => ResponseError::InvalidTxnState.code(),
+            AppendError::TransactionsUnsupported | AppendError::Transaction(_) => {
+                ResponseError::InvalidTxnState.code()
+            }
         };
         Self { code, message: Some(error.to_string()) }
     }

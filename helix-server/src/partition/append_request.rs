@@ -120,6 +120,9 @@ pub enum AppendError {
     /// `acks` is not -1, 0 or 1.
     #[error("acks must be -1, 0 or 1")]
     InvalidRequiredAcks,
+    /// Never returned. It stays for programs that name it.
+    #[error("transactional batches are not supported by this version")]
+    TransactionsUnsupported,
     /// The batch does not fit the transactions of its producer.
     #[error(transparent)]
     Transaction(#[from] TransactionRefusal),
