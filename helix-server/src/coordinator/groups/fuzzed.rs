@@ -16,5 +16,9 @@ pub fn read_group_bytes(key: &[u8], value: &[u8]) -> [bool; 3] {
         Ok(Key::Unknown) | Err(_) => false,
     };
     let image = ClusterImage::empty();
-    [is_record, embedded::subscription(value, &image).is_ok(), embedded::assignment(value, &image).is_ok()]
+    [
+        is_record,
+        embedded::subscription(value, &image).is_ok(),
+        embedded::assignment(value, "", &image).is_ok(),
+    ]
 }

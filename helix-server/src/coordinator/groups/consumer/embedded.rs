@@ -13,6 +13,8 @@ pub(super) const PROTOCOL_TYPE: &str = "consumer";
 /// First version of a subscription with the owned partitions, and with the rack.
 const OWNED_FROM: i16 = 1;
 const RACK_FROM: i16 = 3;
+/// Their data is only a member's previous assignment. librdkafka repeats it in the next one.
+const STICKY_ASSIGNORS: [&str; 2] = ["sticky", "cooperative-sticky"];
 
 /// A ConsumerProtocolSubscription.
 pub(in super::super) struct Subscribed {
@@ -37,17 +39,21 @@ pub(in super::super) fn subscription(mut bytes: &[u8], image: &ClusterImage) -> 
     Ok(Subscribed { topics, owned, rack })
 }
 
-/// The partitions of a ConsumerProtocolAssignment.
+/// The partitions of a ConsumerProtocolAssignment that this assignor has made.
 ///
 /// # Errors
 /// If it is malformed, or has data of an assignor that the broker can't replace.
-pub(in super::super) fn assignment(mut bytes: &[u8], image: &ClusterImage) -> Result<Partitions, String> {
+pub(in super::super) fn assignment(
+    mut bytes: &[u8],
+    assignor: &str,
+    image: &ClusterImage,
+) -> Result<Partitions, String> {
     if bytes.is_empty() {
         return Ok(Partitions::new());
     }
     let _version = bytes.try_get_i16().map_err(short)?;
     let partitions = partitions(&mut bytes, image)?;
-    if user_data(&mut bytes)?.is_empty() {
+    if user_data(&mut bytes)?.is_empty() || STICKY_ASSIGNORS.contains(&assignor) {
         Ok(partitions)
     } else {
         Err("it has data of the client's own assignor".to_owned())

@@ -21,13 +21,13 @@ impl Members {
         let epoch = if classic.members.is_empty() { 1 } else { classic.generation.max(1) };
         let epochs = Epochs { group: epoch, target: epoch, since_ms: now.unix_ms, ..Epochs::default() };
         let (mut members, mut taken) = (Self::new(epochs, now), Partitions::new());
-        let mut converted = Vec::new();
+        let (mut converted, assignor) = (Vec::new(), classic.protocol.as_deref().unwrap_or_default());
         // The others have nothing yet, and join again.
         for member in classic.members.values().filter(|it| !it.is_new || !it.assignment.is_empty()) {
             let unreadable =
                 |reason| format!("what member {} has sent can't be converted: {reason}", member.id);
             let (subscription, owned) = subscription_of(member, image).map_err(unreadable)?;
-            let mut target = embedded::assignment(&member.assignment, image).map_err(unreadable)?;
+            let mut target = embedded::assignment(&member.assignment, assignor, image).map_err(unreadable)?;
             target.retain(|partition| taken.insert(*partition));
             converted.push((&member.id, subscription, target, owned));
         }

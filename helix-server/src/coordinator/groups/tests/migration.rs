@@ -30,10 +30,14 @@ impl World {
                 .with_topics(vec!["topic".into()])
                 .with_owned_partitions(vec![owned]),
         );
-        let answer = self.join(JoinGroup {
+        self.join_with(JoinGroup {
             protocols: vec![Protocol { name: "sticky".to_owned(), metadata }],
             ..joining("client", member)
-        });
+        })
+    }
+
+    fn join_with(&mut self, request: JoinGroup) -> Joined {
+        let answer = self.join(request);
         self.commit();
         self.wait_ms(3000);
         answer.joined()
@@ -44,7 +48,11 @@ impl World {
         let own = consumer_protocol_assignment::TopicPartition::default()
             .with_topic(TopicName("topic".into()))
             .with_partitions(own.to_vec());
-        let own = embedded(&ConsumerProtocolAssignment::default().with_assigned_partitions(vec![own]));
+        self.sync_as(joined, &ConsumerProtocolAssignment::default().with_assigned_partitions(vec![own]))
+    }
+
+    fn sync_as(&mut self, joined: &Joined, own: &ConsumerProtocolAssignment) -> Vec<i32> {
+        let own = embedded(own);
         let (group, member, assignments) =
             (GROUP.to_owned(), joined.member.clone(), vec![(joined.member.clone(), own)]);
         let request = SyncGroup {
@@ -151,4 +159,19 @@ fn a_group_without_members_takes_either_protocol() {
     let _left = world.send_beat(&Client { epoch: LEAVES, ..new });
     let joined = world.join_owning("", &[]);
     assert_eq!((joined.leader, world.kind(), world.committed("topic")), (joined.member, "classic", Some(7)));
+}
+
+#[test]
+fn data_in_an_assignment_prevents_a_conversion_unless_the_assignor_is_a_sticky_one() {
+    for (assignor, is_converted) in [("cooperative-sticky", true), ("stream", false)] {
+        let mut world = World::with_topic();
+        let metadata = embedded(&ConsumerProtocolSubscription::default().with_topics(vec!["topic".into()]));
+        let protocols = vec![Protocol { name: assignor.to_owned(), metadata }];
+        let joined = world.join_with(JoinGroup { protocols, ..joining("client", "") });
+        let assignment = ConsumerProtocolAssignment::default().with_user_data(Some("earlier".into()));
+        world.sync_as(&joined, &assignment);
+        let outcome = world.beat(&mut Client::named("new"));
+        assert_eq!(matches!(outcome, Err(GroupError::NotConverted(_))), !is_converted, "{assignor}");
+        assert_eq!(world.kind() == "consumer", is_converted, "{assignor}");
+    }
 }
