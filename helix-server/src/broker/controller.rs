@@ -73,8 +73,8 @@ impl Controller {
         cluster: ClusterLink,
         applied: watch::Receiver<Index>,
     ) -> Self {
-        let shared =
-            ControllerContext { env, me, leaders, shards, cluster, applied, calls: Calls::default() };
+        let calls = Calls::new(&env);
+        let shared = ControllerContext { env, me, leaders, shards, cluster, applied, calls };
         Self { shared: Arc::new(shared) }
     }
 

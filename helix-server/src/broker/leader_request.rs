@@ -132,7 +132,7 @@ impl LeaderRequests {
         partitions: Arc<PartitionTable>,
         ready: Arc<ReadyClock>,
     ) -> Self {
-        let calls = Calls::default();
+        let calls = Calls::new(&env);
         let context = RequestContext { env, node, shards, cluster, image, partitions, ready, calls };
         Self { shared: Arc::new(context) }
     }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
+use crate::env::Env;
 use crate::ids::NodeId;
 use crate::peers::NotSent;
 use crate::peers::codec::user_call::{UserCallMessage, UserCallPart, UserRequest};
@@ -75,9 +76,8 @@ pub(crate) enum UserCallError {
 }
 
 impl UserCalls {
-    /// `process` is a random number for each process of a node.
-    pub(crate) fn new(cluster: ClusterLink, process: u64) -> Self {
-        Self { cluster, calls: Calls::numbered_after(process), callers: Mutex::default() }
+    pub(crate) fn new(cluster: ClusterLink, env: &Env) -> Self {
+        Self { cluster, calls: Calls::new(env), callers: Mutex::default() }
     }
 
     /// Whether a node is connected whose release doesn't know such requests.
@@ -161,7 +161,7 @@ mod tests {
     #[tokio::test]
     async fn a_request_ends_when_its_caller_is_gone() {
         let me = Member { node: NodeId(1), disk: ReplicaId(1), supported: SupportedLevels::default() };
-        let calls = UserCalls::new(ClusterLink::new(None, me), 0);
+        let calls = UserCalls::new(ClusterLink::new(None, me), &Env::real());
         let (mut first, mut second) = (calls.begin(NodeId(2), 7), calls.begin(NodeId(2), 8));
         calls.abandon(NodeId(2), 7);
         assert_eq!(first.while_waiting(pending::<()>()).await, None);

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::env::Env;
 use crate::ids::NodeId;
 
 /// Pending calls of one kind.
@@ -22,12 +23,6 @@ struct Waiting<'a, T> {
     id: u64,
 }
 
-impl<T> Default for Calls<T> {
-    fn default() -> Self {
-        Self::numbered_after(0)
-    }
-}
-
 impl<T> Drop for Waiting<'_, T> {
     fn drop(&mut self) {
         self.calls.waiting.lock().remove(&self.id);
@@ -35,10 +30,10 @@ impl<T> Drop for Waiting<'_, T> {
 }
 
 impl<T> Calls<T> {
-    /// The first call gets the number after this one. With a random number for each process, no call gets the
-    /// response to a call that this node made before a restart.
-    pub(crate) fn numbered_after(last: u64) -> Self {
-        Self { waiting: Mutex::default(), last: AtomicU64::new(last) }
+    /// The numbers begin at a random one, so that no call gets the response to a call that this node made
+    /// before a restart.
+    pub(crate) fn new(env: &Env) -> Self {
+        Self { waiting: Mutex::default(), last: AtomicU64::new(env.random_u64()) }
     }
 
     /// Calls a node. `send` gets the number for the request, and returns whether it could send it. `None` if
@@ -80,11 +75,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_reaches_its_caller_if_the_called_node_sends_it() {
-        let calls = Calls::default();
+        let calls = Calls::new(&Env::real());
         let until = Instant::now() + Duration::from_secs(60);
         let response = calls.call(CALLED, until, |id| {
             calls.respond(NodeId(3), id, "from another node");
-            calls.respond(CALLED, id + 1, "to another call");
+            calls.respond(CALLED, id.wrapping_add(1), "to another call");
             calls.respond(CALLED, id, "right");
             calls.respond(CALLED, id, "repeated");
             true
@@ -94,11 +89,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_call_that_ends_without_a_response_leaves_nothing() {
-        let calls = Calls::<()>::default();
+        let calls = Calls::<()>::new(&Env::real());
         let until = Instant::now() + Duration::from_secs(1);
         assert_eq!(calls.call(CALLED, until, |_| true).await, None);
         assert_eq!(calls.call(CALLED, until, |_| false).await, None);
         drop(calls.call(CALLED, until, |_| true));
         assert!(calls.waiting.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restarted_node_does_not_take_the_response_to_its_earlier_call() {
+        let (before, after) = (Calls::<()>::new(&Env::real()), Calls::new(&Env::real()));
+        let (mut earlier, until) = (0, Instant::now() + Duration::from_secs(1));
+        let unanswered = |id| {
+            earlier = id;
+            false
+        };
+        before.call(CALLED, until, unanswered).await;
+        let response = after.call(CALLED, until, |id| {
+            after.respond(CALLED, earlier, "to the earlier process");
+            after.respond(CALLED, id, "right");
+            true
+        });
+        assert_eq!(response.await, Some("right"));
     }
 }

@@ -94,7 +94,7 @@ pub(super) fn gather(
         wal: wal.clone(),
         repairs: engine.repairs.clone(),
         leader_requests: engine.leader_requests.clone(),
-        user_calls: UserCalls::new(engine.cluster.clone(), parts.process),
+        user_calls: UserCalls::new(engine.cluster.clone(), &parts.env),
         chosen: ChosenReplicas::default(),
         budgets: Budgets {
             produce_arrivals: Arrivals::new(memory.produce_bytes / ARRIVALS_SHARE),

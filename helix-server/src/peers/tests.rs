@@ -522,7 +522,7 @@ fn a_node_hears_that_nobody_waits_for_its_response() {
     two.wait_until_connected();
     let (handle, supported) = (Arc::new(one.handle), SupportedLevels::default());
     let me = Member { node: NodeId(1), disk: replica(1), supported };
-    let calls = UserCalls::new(ClusterLink::new(Some(Arc::clone(&handle)), me), u64::MAX);
+    let calls = UserCalls::new(ClusterLink::new(Some(Arc::clone(&handle)), me), &Env::real());
     let request = UserRequest {
         user: "alice".to_owned(),
         host: String::new(),
@@ -541,8 +541,9 @@ fn a_node_hears_that_nobody_waits_for_its_response() {
             _ => None,
         })
     };
-    assert_eq!(received(), (0, UserCallPart::Request(request)));
-    assert_eq!(received(), (0, UserCallPart::Abandoned));
+    let (id, first) = received();
+    assert_eq!(first, UserCallPart::Request(request));
+    assert_eq!(received(), (id, UserCallPart::Abandoned));
     net.runtime.block_on(handle.shutdown());
     net.stop(&two);
 }

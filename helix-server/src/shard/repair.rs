@@ -83,8 +83,8 @@ impl std::fmt::Debug for Repairs {
 
 impl Repairs {
     pub(crate) fn new(parts: RepairParts) -> Self {
-        let inner =
-            Inner { parts, known: Mutex::default(), reported: Notify::new(), calls: Calls::default() };
+        let calls = Calls::new(&parts.env);
+        let inner = Inner { parts, known: Mutex::default(), reported: Notify::new(), calls };
         Self { inner: Arc::new(inner) }
     }
 

@@ -99,7 +99,7 @@ struct Inner {
 
 impl Fills {
     pub(crate) fn new(parts: CompactionParts, cluster: ClusterLink, leaders: Arc<LeaderTable>) -> Self {
-        let calls = Calls::numbered_after(parts.env.random_u64());
+        let calls = Calls::new(&parts.env);
         let (wanted, requested) = (Mutex::default(), Mutex::default());
         Self(Arc::new(Inner { parts, cluster, leaders, wanted, added: Notify::new(), calls, requested }))
     }
