@@ -31,6 +31,7 @@ pub mod partition;
 mod pattern;
 pub mod peers;
 mod pieces;
+pub mod schemas;
 mod secrets;
 pub mod security;
 pub mod shard;

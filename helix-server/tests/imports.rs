@@ -24,7 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["peers"],
     &["partition"],
     &["wire"],
-    &["ops", "env", "durable"],
+    &["ops", "env", "durable", "schemas"],
     &["config", "security"],
     &[
         "budget",

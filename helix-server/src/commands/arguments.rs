@@ -2,6 +2,7 @@
 
 use clap::ArgGroup;
 
+use crate::config::units;
 use crate::security::scram::ScramHash;
 
 /// Arguments of which at least one must be given.
@@ -16,6 +17,12 @@ pub(super) fn assignment(text: &str) -> Result<(String, String), &'static str> {
         return Err("the name is missing: write NAME=VALUE");
     }
     Ok((name.trim().to_owned(), value.to_owned()))
+}
+
+/// Reads a configuration as `NAME=VALUE`. A duration or size such as `7d` becomes a number.
+pub(super) fn configuration(text: &str) -> Result<(String, String), String> {
+    let (name, value) = assignment(text)?;
+    units::plain_value(&name, &value).map(|value| (name, value))
 }
 
 /// Reads the name of a SCRAM mechanism.

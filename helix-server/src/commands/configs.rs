@@ -4,13 +4,14 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 
-use super::arguments::assignment;
+use super::arguments::configuration;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::{Change, Output};
 use super::table::Table;
 use crate::client::cluster::Cluster;
 use crate::client::configs::Resource;
+use crate::config::units::with_unit;
 use crate::secrets::is_secret;
 
 /// The arguments of `configs`.
@@ -36,8 +37,8 @@ enum Action {
     Set {
         #[command(flatten)]
         of: Of,
-        /// The configurations
-        #[arg(value_name = "NAME=VALUE", required = true, value_parser = assignment)]
+        /// The configurations. Durations and sizes may have a unit, as in 7d or 1GiB
+        #[arg(value_name = "NAME=VALUE", required = true, value_parser = configuration)]
         configs: Vec<(String, String)>,
     },
     /// Give configurations their default values again
@@ -132,16 +133,22 @@ impl ConfigsArgs {
 
 async fn describe(of: &Of, all: bool, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
     let resource = of.existing(cluster).await?;
-    let mut table = Table::new(&["name", "value", "source", "read_only"]);
+    let mut table = Table::new(&["name", "value", "source", "read_only", "with_unit"]);
     for config in cluster.configs(&resource).await? {
         if all || config.is_own {
+            let readable = config.value.as_deref().and_then(|value| with_unit(&config.name, value));
             table.row([
                 config.name.into(),
                 config.value.into(),
                 config.source.into(),
                 config.is_read_only.into(),
+                readable.into(),
             ]);
         }
+    }
+    match output.is_json() {
+        true => table.drop_last_column(),
+        false => table.drop_last_column_if_empty(),
     }
     Ok(output.table(&table)?)
 }

@@ -9,9 +9,10 @@ use super::failure::Failure;
 use super::output::Output;
 use super::position::{Position, limits};
 use super::progress::Progress;
-use super::record_format::{Field, as_json, write_fields};
+use super::record_format::{Field, write_fields};
 use crate::client::consumer::Consumer;
 use crate::client::offsets::{Isolation, LATEST, Offsets};
+use crate::partition::batch::export;
 
 /// The arguments of `consume`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -74,7 +75,7 @@ impl ConsumeArgs {
                 let wanted = records.iter().filter(|record| self.follow || record.offset < end);
                 for record in wanted.take(usize::try_from(left).unwrap_or(usize::MAX)) {
                     if output.is_json() {
-                        writeln!(output.writer(), "{}", as_json(&self.topic, partition, record))?;
+                        writeln!(output.writer(), "{}", export::to_json(&self.topic, partition, record))?;
                     } else {
                         write_fields(output.writer(), &self.print, &self.null, partition, record)?;
                     }

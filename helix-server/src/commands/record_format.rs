@@ -3,7 +3,6 @@
 use std::io::{self, Write};
 
 use clap::ValueEnum;
-use serde_json::{Value, json};
 
 use super::time;
 use crate::partition::batch::codec::Record;
@@ -55,23 +54,6 @@ pub(super) fn write_fields(
     out.write_all(b"\n")
 }
 
-/// A record with all its fields. Bytes that are not UTF-8 become replacement characters.
-pub(super) fn as_json(topic: &str, partition: i32, record: &Record) -> Value {
-    let text = |bytes: &Option<bytes::Bytes>| {
-        bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-    };
-    let headers = record.headers.iter().map(|(name, value)| json!({ "name": name, "value": text(value) }));
-    json!({
-        "topic": topic,
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp_ms": record.timestamp_ms,
-        "key": text(&record.key),
-        "value": text(&record.value),
-        "headers": headers.collect::<Vec<_>>(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -90,12 +72,5 @@ mod tests {
         let fields = [Field::Offset, Field::Time, Field::Key, Field::Headers, Field::Value];
         write_fields(&mut out, &fields, "-", 2, &record()).unwrap();
         assert_eq!(out, b"5\t1970-01-01T00:00:00.000Z\t-\ta=1,b=\tv\xFF\n");
-    }
-
-    #[test]
-    fn json_tells_missing_from_empty() {
-        let value = as_json("orders", 2, &record());
-        assert_eq!((&value["key"], &value["value"]), (&Value::Null, &json!("v\u{FFFD}")));
-        assert_eq!(value["headers"], json!([{"name": "a", "value": "1"}, {"name": "b", "value": null}]));
     }
 }

@@ -27,9 +27,14 @@ impl Table {
 
     /// For a column of warnings, which most tables don't need.
     pub(super) fn drop_last_column_if_empty(&mut self) {
-        if let Some((_, others)) = self.columns.split_last()
-            && self.rows.iter().all(|row| row.last().is_some_and(Value::is_null))
-        {
+        if self.rows.iter().all(|row| row.last().is_some_and(Value::is_null)) {
+            self.drop_last_column();
+        }
+    }
+
+    /// For a column that only people need.
+    pub(super) fn drop_last_column(&mut self) {
+        if let Some((_, others)) = self.columns.split_last() {
             self.columns = others;
             self.rows.iter_mut().for_each(|row| row.truncate(others.len()));
         }

@@ -30,6 +30,7 @@ pub mod memory;
 mod note;
 mod properties;
 mod properties_file;
+mod registry_url;
 mod resolve;
 mod security;
 mod settings;
@@ -38,7 +39,7 @@ pub mod topic;
 mod topic_defaults;
 mod topic_table;
 mod translate;
-mod units;
+pub(crate) mod units;
 mod value;
 
 pub use address::{AddressError, HostPort, Peer, parse_peers};
@@ -49,6 +50,7 @@ pub use given::{Given, Source, parse_assignment};
 pub use note::Note;
 pub use properties::{BrokerConfig, PROPERTIES, Property};
 pub(crate) use properties_file::read_properties;
+pub use registry_url::RegistryUrl;
 pub use resolve::{Gathered, resolve};
 pub use settings::{SETTINGS, ServerConfig, Setting};
 pub use value::{

@@ -10,6 +10,7 @@ use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUser
 use super::compaction::ByteRate;
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
+use super::registry_url::RegistryUrl;
 use super::topic;
 use super::topic_defaults::TopicDefaults;
 use super::value::{CompressionType, GzipLevel, NOT_SET, ReplicaSelector, TimestampType, Value};
@@ -394,6 +395,10 @@ properties! {
     "helix.console.changes" => console_changes: bool = false, "", None;
     /// Further host names under which browsers open the console, for example that of a proxy.
     "helix.console.hosts" => console_hosts: HostNames = HostNames::default(), "", None;
+    /// A Confluent-compatible schema registry, with which the console decodes Avro, Protobuf and JSON Schema.
+    "helix.console.schema.registry.url" => console_registry_url: Option<RegistryUrl> = None, "", None;
+    /// A file with `USER:PASSWORD` for that registry. A change needs no restart.
+    "helix.console.schema.registry.credentials.file" => console_registry_credentials: Option<PathBuf> = None, "", None;
     /// The users who may log in: a file with lines that `helix-server user NAME` prints. A changed file is in
     /// force after ten seconds.
     "helix.users.file" => users_file: Option<PathBuf> = None, "", None;

@@ -1,5 +1,4 @@
-//! Parses durations and sizes with units: `7d`, `512KiB`. The plain number, as in Kafka, is what is stored
-//! and shown.
+//! Parses durations and sizes with units: `7d`, `512KiB`. The plain number, as in Kafka, is what is stored.
 
 use std::borrow::Cow;
 
@@ -93,9 +92,56 @@ impl Quantity {
     }
 }
 
+/// The value of a configuration as Kafka's protocol needs it: `7d` becomes a number. Others stay as they are.
+///
+/// # Errors
+/// If the unit is ambiguous, or the result is not a whole number.
+pub(crate) fn plain_value(name: &str, text: &str) -> Result<String, String> {
+    let Some(quantity) = Quantity::by(name) else { return Ok(text.to_owned()) };
+    let plain = quantity.plain(text.trim()).map_err(|reason| format!("{name}={text}: {reason}"))?;
+    let has_unknown_unit = plain.starts_with(|c: char| c.is_ascii_digit()) && plain.parse::<f64>().is_err();
+    if has_unknown_unit {
+        return Err(format!("{name}={text}: it must be a whole number; {}", quantity.example()));
+    }
+    Ok(plain.into_owned())
+}
+
+/// A plain value in the largest unit that loses nothing, if that is larger than the unit of its name.
+pub(crate) fn with_unit(name: &str, value: &str) -> Option<String> {
+    let (shown, known, own): (&[&str], _, _) = match Quantity::by(name)? {
+        Quantity::Time(own_ms) => (&["d", "h", "min", "s"], TIMES, own_ms),
+        Quantity::Bytes => (&["TiB", "GiB", "MiB", "TB", "GB", "MB", "KiB", "kB"], SIZES, 1),
+    };
+    let total = value.parse::<i64>().ok().filter(|number| *number > 0)?.checked_mul(own)?;
+    shown.iter().find_map(|unit| {
+        let (_, factor) = known.iter().find(|(known, _)| known.eq_ignore_ascii_case(unit))?;
+        (*factor > own && total % factor == 0).then(|| format!("{}{unit}", total / factor))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_are_shown_with_units_that_read_back() {
+        for (name, plain, shown) in [
+            ("retention.ms", "604800000", "7d"),
+            ("retention.ms", "5400000", "90min"),
+            ("log.retention.hours", "168", "7d"),
+            ("segment.bytes", "1073741824", "1GiB"),
+            ("retention.bytes", "2000000000", "2GB"),
+        ] {
+            assert_eq!(with_unit(name, plain).as_deref(), Some(shown));
+            assert_eq!(plain_value(name, shown).as_deref(), Ok(plain));
+        }
+        for (name, plain) in
+            [("retention.ms", "-1"), ("max.message.bytes", "1048588"), ("a.hours", "5"), ("a", "0")]
+        {
+            assert_eq!((with_unit(name, plain), plain_value(name, plain)), (None, Ok(plain.to_owned())));
+        }
+        assert!(plain_value("retention.ms", "7 days").expect_err("unknown").contains("7d"));
+    }
 
     #[test]
     fn units_become_plain_numbers() {

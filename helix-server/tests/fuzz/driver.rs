@@ -23,6 +23,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::credentials::TARGET,
         targets::coordinator_records::TARGET,
         targets::node_files::TARGET,
+        targets::schemas::TARGET,
     ])
 });
 

@@ -52,3 +52,8 @@ fn credentials() {
 fn coordinator_records() {
     replay(&targets::coordinator_records::TARGET);
 }
+
+#[test]
+fn schemas() {
+    replay(&targets::schemas::TARGET);
+}

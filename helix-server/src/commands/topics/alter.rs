@@ -7,7 +7,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use crate::client::cluster::{Cluster, topic_name};
 use crate::client::configs::Resource;
 use crate::client::error::{ClientError, check};
-use crate::commands::arguments::{assignment, at_least_one};
+use crate::commands::arguments::{at_least_one, configuration};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
 
@@ -21,8 +21,8 @@ pub(super) struct AlterArgs {
     /// Add this many partitions. New records with a key may then go to another partition than earlier ones
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     add_partitions: Option<i32>,
-    /// Set a configuration, for instance retention.ms=86400000; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
+    /// Set a configuration, for instance retention.ms=7d; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = configuration)]
     config: Vec<(String, String)>,
     /// Give a configuration its default value again; can be repeated
     #[arg(long, value_name = "NAME")]

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::client::cluster::{Cluster, text, topic_name};
 use crate::client::error::check;
-use crate::commands::arguments::assignment;
+use crate::commands::arguments::configuration;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
 
@@ -25,8 +25,8 @@ pub(super) struct CreateArgs {
     /// The number of replicas of each partition [default: that of the cluster]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A configuration of the topics, for instance retention.ms=86400000; can be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = assignment)]
+    /// A configuration of the topics, for instance retention.ms=7d; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = configuration)]
     config: Vec<(String, String)>,
     /// Succeed if a topic exists already
     #[arg(long)]

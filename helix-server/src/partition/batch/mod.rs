@@ -8,6 +8,7 @@
 pub(crate) mod codec;
 mod compression;
 mod error;
+pub(crate) mod export;
 mod inspect;
 mod lookup;
 mod marker;

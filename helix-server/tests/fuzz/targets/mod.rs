@@ -8,3 +8,4 @@ pub(crate) mod logins;
 pub(crate) mod node_files;
 pub(crate) mod peer_frames;
 pub(crate) mod record_batches;
+pub(crate) mod schemas;

@@ -1,0 +1,292 @@
+//! Gets schemas from a Confluent-compatible registry, and caches them.
+
+use std::collections::{HashMap, VecDeque};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::StatusCode;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tokio::time::{Instant, timeout};
+
+use super::schema::Schema;
+use super::source::{SchemaError, Source};
+use crate::config::{BrokerConfig, RegistryUrl};
+use crate::security::http_client::{HttpCall, HttpError};
+use crate::text_file;
+
+/// For a schema with all its references.
+const TIME_LIMIT: Duration = Duration::from_secs(3);
+/// How long a failure is remembered.
+const PAUSE: Duration = Duration::from_secs(10);
+const MAX_REFERENCES: usize = 64;
+/// The cache counts the text of schemas, and at least this for each id.
+const MIN_ENTRY_BYTES: usize = 2 << 10;
+const MAX_SCHEMA_BYTES: usize = 1 << 20;
+const MAX_CACHE_BYTES: usize = 4 << 20;
+
+type Found = Result<Arc<Schema>, SchemaError>;
+
+/// A registry. It is asked once for each schema.
+pub struct Registry {
+    url: RegistryUrl,
+    /// `USER:PASSWORD`.
+    user_info: Option<String>,
+    /// A file with the same, read for each request.
+    credentials_file: Option<PathBuf>,
+    cache: Mutex<Cache>,
+}
+
+impl fmt::Debug for Registry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Registry").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+/// A schema as the registry sends it.
+#[derive(Deserialize)]
+struct Stored {
+    #[serde(rename = "schemaType")]
+    kind: Option<String>,
+    schema: String,
+    references: Option<Vec<Reference>>,
+}
+
+#[derive(Deserialize)]
+struct Reference {
+    name: String,
+    subject: String,
+    version: i32,
+}
+
+/// Why a schema is missing.
+enum Missing {
+    /// Other schemas would fail too.
+    Outage(String),
+    Unusable(String),
+}
+
+impl Registry {
+    /// A registry at this address. `user_info` is `USER:PASSWORD` for basic authentication.
+    #[must_use]
+    pub fn new(url: RegistryUrl, user_info: Option<String>) -> Self {
+        Self { url, user_info, credentials_file: None, cache: Mutex::default() }
+    }
+
+    /// The console's registry, if it has one.
+    #[must_use]
+    pub fn of_config(config: &BrokerConfig) -> Option<Self> {
+        let credentials_file = config.console_registry_credentials.clone();
+        Some(Self { credentials_file, ..Self::new(config.console_registry_url.clone()?, None) })
+    }
+
+    /// What [`Self::schema`] would return without asking the registry, if anything.
+    pub fn cached(&self, id: u32) -> Option<Found> {
+        self.cache.lock().get(id)
+    }
+
+    /// The schema with this id. It takes three seconds at most, and no time while the registry is down.
+    ///
+    /// # Errors
+    /// If the registry doesn't send it, or it is not valid.
+    pub async fn schema(&self, id: u32) -> Found {
+        if let Some(found) = self.cached(id) {
+            return found;
+        }
+        let late = || Missing::Outage(format!("no response in {} seconds", TIME_LIMIT.as_secs()));
+        let fetched = timeout(TIME_LIMIT, self.fetch(id)).await.unwrap_or_else(|_| Err(late()));
+        let mut cache = self.cache.lock();
+        match fetched {
+            Ok((schema, bytes)) => cache.insert(id, Ok(Arc::new(schema)), bytes),
+            Err(Missing::Unusable(reason)) => {
+                cache.insert(id, Err(SchemaError::new(format_args!("schema {id}: {reason}"))), 0)
+            }
+            Err(Missing::Outage(reason)) => {
+                let error =
+                    SchemaError::new(format_args!("can't use the schema registry {}: {reason}", self.url));
+                cache.outage = Some((Instant::now() + PAUSE, error.clone()));
+                Err(error)
+            }
+        }
+    }
+
+    /// A schema, and the bytes of its texts.
+    async fn fetch(&self, id: u32) -> Result<(Schema, usize), Missing> {
+        let root = self.get(&format!("schemas/ids/{id}")).await?;
+        let kind = root.kind.as_deref().unwrap_or("AVRO");
+        // JSON can be read without its schema.
+        let mut wanted = root.references.filter(|_| kind != "JSON").unwrap_or_default();
+        let (mut references, mut bytes) = (Vec::<Source>::new(), root.schema.len());
+        while let Some(Reference { name, subject, version }) = wanted.pop() {
+            if references.iter().any(|known| known.name == name) {
+                continue;
+            }
+            let stored = self.get(&format!("subjects/{}/versions/{version}", encoded(&subject))).await?;
+            bytes += stored.schema.len();
+            wanted.extend(stored.references.unwrap_or_default());
+            references.push(Source { name, text: stored.schema });
+            if references.len() > MAX_REFERENCES
+                || wanted.len() > MAX_REFERENCES.pow(2)
+                || bytes > MAX_SCHEMA_BYTES
+            {
+                return Err(Missing::Unusable("its references are too many, or too large".to_owned()));
+            }
+        }
+        let schema = Schema::parse(kind, &root.schema, &references);
+        Ok((schema.map_err(|error| Missing::Unusable(error.to_string()))?, bytes))
+    }
+
+    async fn get(&self, path: &str) -> Result<Stored, Missing> {
+        let url = format!("{}/{path}", self.url);
+        let call = HttpCall { url: &url, authorization: self.authorization()?, ..HttpCall::default() };
+        let body = call.send().await.map_err(|error| match error {
+            HttpError::Status(StatusCode::NOT_FOUND) => {
+                Missing::Unusable(format!("there is nothing at {url}"))
+            }
+            HttpError::Status(StatusCode::FORBIDDEN) => {
+                Missing::Unusable(format!("access to {url} is denied"))
+            }
+            HttpError::Status(StatusCode::UNAUTHORIZED) => {
+                Missing::Outage("it needs a valid user and password".to_owned())
+            }
+            other => Missing::Outage(other.to_string()),
+        })?;
+        serde_json::from_slice(&body).map_err(|_| Missing::Outage("its response is not a schema".to_owned()))
+    }
+
+    fn authorization(&self) -> Result<Option<String>, Missing> {
+        let read = |path: &PathBuf| {
+            let text = text_file::read(path);
+            text.map_err(|error| Missing::Outage(format!("can't read {}: {error}", path.display())))
+        };
+        let user_info =
+            self.credentials_file.as_ref().map(read).transpose()?.or_else(|| self.user_info.clone());
+        Ok(user_info.map(|text| format!("Basic {}", STANDARD.encode(text.trim_end_matches(['\r', '\n'])))))
+    }
+}
+
+/// A subject as a part of a path. Those of Protobuf's imports have slashes.
+fn encoded(subject: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    subject.bytes().map(encode).collect()
+}
+
+/// Forgets the oldest schemas when it is full.
+#[derive(Default)]
+struct Cache {
+    entries: HashMap<u32, Entry>,
+    order: VecDeque<u32>,
+    bytes: usize,
+    /// Until when the registry is left alone, and why.
+    outage: Option<(Instant, SchemaError)>,
+}
+
+struct Entry {
+    found: Found,
+    bytes: usize,
+    since: Instant,
+}
+
+impl Cache {
+    fn get(&self, id: u32) -> Option<Found> {
+        let entry =
+            self.entries.get(&id).filter(|entry| entry.found.is_ok() || entry.since.elapsed() < PAUSE);
+        let outage = || self.outage.as_ref().filter(|(until, _)| Instant::now() < *until);
+        entry.map(|entry| entry.found.clone()).or_else(|| outage().map(|(_, error)| Err(error.clone())))
+    }
+
+    fn insert(&mut self, id: u32, found: Found, bytes: usize) -> Found {
+        let entry = Entry { found: found.clone(), bytes: bytes.max(MIN_ENTRY_BYTES), since: Instant::now() };
+        self.bytes += entry.bytes;
+        match self.entries.insert(id, entry) {
+            Some(earlier) => self.bytes -= earlier.bytes,
+            None => self.order.push_back(id),
+        }
+        while self.bytes > MAX_CACHE_BYTES
+            && let Some(oldest) = self.order.pop_front()
+        {
+            self.bytes -= self.entries.remove(&oldest).map_or(0, |entry| entry.bytes);
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::http::{HeaderMap, Uri};
+    use serde_json::json;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    async fn listen() -> (TcpListener, RegistryUrl) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+        (listener, url)
+    }
+
+    /// Has a schema with a reference that has another one, for the user `a` with the password `b`.
+    async fn respond(uri: Uri, headers: HeaderMap) -> Result<String, StatusCode> {
+        headers
+            .get("authorization")
+            .filter(|value| *value == "Basic YTpi")
+            .ok_or(StatusCode::UNAUTHORIZED)?;
+        let holder = |name: &str, of: &str| {
+            let schema = json!({"type": "record", "name": name, "fields": [{"name": "it", "type": of}]});
+            let references = json!([{"name": of, "subject": format!("of/{of}"), "version": 1}]);
+            json!({"schema": schema.to_string(), "references": references}).to_string()
+        };
+        match uri.path() {
+            "/schemas/ids/1" => Ok(holder("a.A", "b.B")),
+            "/subjects/of%2Fb.B/versions/1" => Ok(holder("b.B", "b.C")),
+            "/subjects/of%2Fb.C/versions/1" => {
+                Ok(json!({"schema": r#"{"type":"enum","name":"b.C","symbols":["X"]}"#}).to_string())
+            }
+            _ => Err(StatusCode::NOT_FOUND),
+        }
+    }
+
+    #[tokio::test]
+    async fn schemas_are_fetched_with_their_references_and_cached() {
+        let (listener, url) = listen().await;
+        tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+        let registry = Registry::new(url.clone(), Some("a:b\n".to_owned()));
+        assert!(registry.cached(1).is_none());
+        assert!(registry.schema(2).await.unwrap_err().to_string().contains("nothing at"));
+        registry.schema(1).await.unwrap();
+        let mut json = Vec::new();
+        registry.cached(1).unwrap().unwrap().write_json(&[0, 0, 0, 0, 1, 0], &mut json).unwrap();
+        assert_eq!(json, br#"{"it":{"it":"X"}}"#);
+        let refused = Registry::new(url, None).schema(1).await.unwrap_err();
+        assert!(refused.to_string().contains("user and password"), "{refused}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_registry_is_left_alone_for_a_while() {
+        let (_listener, url) = listen().await;
+        let registry = Registry::new(url, None);
+        let error = registry.schema(1).await.unwrap_err();
+        assert!(error.to_string().contains("no response"), "{error}");
+        assert_eq!(registry.cached(2).unwrap().unwrap_err(), error);
+        tokio::time::advance(PAUSE).await;
+        assert!(registry.cached(1).is_none());
+    }
+
+    #[tokio::test]
+    async fn the_cache_is_bounded() {
+        let mut cache = Cache::default();
+        for id in (0..5000).flat_map(|id| [id, id]) {
+            cache.insert(id, Err(SchemaError::too_large()), 0).unwrap_err();
+        }
+        assert_eq!([cache.entries.len(), cache.order.len()], [MAX_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
+        assert!(cache.get(0).is_none() && cache.get(4999).is_some());
+    }
+}

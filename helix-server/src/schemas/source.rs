@@ -1,0 +1,59 @@
+//! What all formats share: the text of a schema, errors and limits.
+
+use thiserror::Error;
+
+/// Limits the stack for schemas and records.
+pub(super) const MAX_DEPTH: usize = 64;
+
+/// The text of a schema, under the name by which others refer to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Source {
+    /// The name of an Avro type, or of a Protobuf file.
+    pub name: String,
+    /// The schema.
+    pub text: String,
+}
+
+/// Why a key or value can't be decoded, in words for users.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct SchemaError(String);
+
+impl SchemaError {
+    /// Libraries may quote a whole schema, and errors are cached.
+    const MAX_CHARACTERS: usize = 400;
+
+    pub(super) fn new(reason: impl std::fmt::Display) -> Self {
+        Self(reason.to_string().chars().take(Self::MAX_CHARACTERS).collect())
+    }
+
+    pub(super) fn mismatch(reason: impl std::fmt::Display) -> Self {
+        Self::new(format_args!("the bytes don't match their schema: {reason}"))
+    }
+
+    pub(super) fn too_deep() -> Self {
+        Self::new(format_args!("it is nested more than {MAX_DEPTH} levels deep"))
+    }
+
+    pub(super) fn too_large() -> Self {
+        Self::new("it is too large to decode")
+    }
+}
+
+/// The most JSON for a record of this size. Without a limit, a few bytes could stand for billions of nulls.
+pub(super) fn max_json_bytes(record_bytes: usize) -> usize {
+    record_bytes.saturating_mul(256).saturating_add(64 << 10).min(8 << 20)
+}
+
+/// Takes a zigzag varint.
+pub(super) fn take_long(bytes: &mut &[u8]) -> Result<i64, SchemaError> {
+    let mut value = 0_u64;
+    for (at, byte) in bytes.iter().take(10).enumerate() {
+        value |= u64::from(byte & 0x7F) << (7 * at);
+        if byte & 0x80 == 0 {
+            *bytes = &bytes[at + 1..];
+            return Ok((value >> 1) as i64 ^ -((value & 1) as i64));
+        }
+    }
+    Err(SchemaError::mismatch("a number has no end"))
+}
