@@ -367,12 +367,25 @@ pub fn parse_with_environment(
     })
 }
 
-/// The script that completes commands in a shell.
+/// The script that completes commands in a shell, also for `helix`, the short name that packages install.
 #[must_use]
 pub fn completions(shell: Shell) -> Vec<u8> {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), env!("CARGO_PKG_NAME"), &mut script);
-    script
+    const NAME: &str = env!("CARGO_PKG_NAME");
+    let generate = |name: &str| {
+        let mut script = Vec::new();
+        clap_complete::generate(shell, &mut Cli::command(), name, &mut script);
+        String::from_utf8_lossy(&script).into_owned()
+    };
+    let script = match shell {
+        // With a hyphen in the program's name, clap's script finds no subcommand.
+        Shell::Bash => generate("helix") + &format!("complete -F _helix -o bashdefault -o default {NAME}\n"),
+        Shell::Zsh => generate(NAME)
+            .replace(&format!("#compdef {NAME}"), &format!("#compdef {NAME} helix"))
+            .replace(&format!("compdef _{NAME} {NAME}"), &format!("compdef _{NAME} {NAME} helix")),
+        Shell::Fish => generate(NAME) + &format!("complete -c helix --wraps {NAME}\n"),
+        _ => generate(NAME),
+    };
+    script.into_bytes()
 }
 
 /// Writes a manual page for each command into a folder.

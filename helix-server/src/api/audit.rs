@@ -118,7 +118,11 @@ impl Administrative for AlterUserScramCredentialsRequest {
 
     fn log_changes(&self, response: &AlterUserScramCredentialsResponse, client: &Session, _: &ClusterImage) {
         for result in response.results.iter().filter(|result| result.error_code == 0) {
-            log!(client, "user changed", changed = shortened(&result.user));
+            if self.upsertions.iter().any(|one| one.name == result.user) {
+                log!(client, "user changed", changed = shortened(&result.user));
+            } else {
+                log!(client, "credential of a user deleted", changed = shortened(&result.user));
+            }
         }
     }
 }

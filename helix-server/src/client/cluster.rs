@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    ApiVersionsResponse, FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName,
+    ApiVersionsResponse, DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
+    TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
@@ -123,7 +125,7 @@ impl Cluster {
     }
 
     /// Sends these nodes a request each, all at once. It waits only briefly, and only once, for a silent node.
-    pub(super) async fn each<R: Request>(
+    pub(crate) async fn each<R: Request>(
         &mut self,
         requests: Vec<(i32, R)>,
         versions: RangeInclusive<i16>,
@@ -212,6 +214,28 @@ impl Cluster {
         &self.nodes
     }
 
+    /// Remembers the address of a node until the next metadata.
+    pub(super) fn add_node(&mut self, node: i32, address: HostPort) {
+        self.nodes.insert(node, address);
+    }
+
+    /// The nodes that the cluster counts as down. Older brokers don't tell.
+    pub(crate) async fn fenced(&mut self) -> Vec<DescribeClusterBroker> {
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
+        let brokers = self.any(&request, 2..=2).await.map(|response| response.brokers).unwrap_or_default();
+        brokers.into_iter().filter(|broker| broker.is_fenced).collect()
+    }
+
+    /// Names them, if there are any: `nodes 2 and 3 are down`.
+    pub(crate) async fn down_nodes(&mut self) -> Option<String> {
+        let ids: Vec<String> =
+            self.fenced().await.iter().map(|broker| broker.broker_id.0.to_string()).collect();
+        Some(match ids.split_last()? {
+            (only, []) => format!("node {only} is down"),
+            (last, others) => format!("nodes {} and {last} are down", others.join(", ")),
+        })
+    }
+
     /// The node that changes the metadata.
     pub(crate) fn controller_id(&self) -> i32 {
         self.controller
@@ -252,15 +276,23 @@ impl Cluster {
             Key::Transaction(id) => (id, 1, 1),
         };
         let request = FindCoordinatorRequest::default().with_key(text(name)).with_key_type(key_type);
-        let mut retry = Retry::new();
+        let (mut retry, election) = (Retry::new(), Retry::brief());
         loop {
             let response = self.any(&request, oldest_version..=3).await?;
             let Err(error) = check(&key.to_string(), response.error_code, response.error_message.as_ref())
             else {
                 let port = u16::try_from(response.port).unwrap_or_default();
-                self.nodes.insert(response.node_id.0, HostPort::new(response.host.as_str(), port));
+                self.add_node(response.node_id.0, HostPort::new(response.host.as_str(), port));
                 return Ok(response.node_id.0);
             };
+            if election.is_over()
+                && error.kafka_error() == Some(ResponseError::CoordinatorNotAvailable)
+                && let Some(down) = self.down_nodes().await
+            {
+                return Err(ClientError::Unavailable(format!(
+                    "{key}: its coordinator is not available while {down}"
+                )));
+            }
             let is_retriable = error.is_retriable();
             retry.after(error, is_retriable).await?;
         }

@@ -26,6 +26,9 @@ pub enum ClientError {
         /// The reason, with a hint.
         reason: String,
     },
+    /// A leader or coordinator is still missing after all attempts.
+    #[error("{0}")]
+    Unavailable(String),
     /// The cluster refuses.
     #[error("{message}")]
     Refused {
@@ -77,7 +80,7 @@ impl ClientError {
                     | ReplicaNotAvailable
                     | UnknownLeaderEpoch
             ),
-            Self::Usage(_) | Self::Broken { .. } => false,
+            Self::Usage(_) | Self::Unavailable(_) | Self::Broken { .. } => false,
         }
     }
 
@@ -125,6 +128,9 @@ fn reason(error: ResponseError) -> String {
         ResponseError::NonEmptyGroup => "the group has members: stop its consumers first",
         ResponseError::UnknownMemberId | ResponseError::IllegalGeneration => {
             "the group has members again: stop its consumers first"
+        }
+        ResponseError::InconsistentGroupProtocol => {
+            "its members don't assign partitions by `range`: stop them, or use another group"
         }
         ResponseError::GroupIdNotFound => "there is no such group",
         ResponseError::SecurityDisabled => "the cluster has no authorizer, so everyone may do everything",

@@ -1,20 +1,15 @@
 //! Finds the last records of partitions. Markers and aborted records may follow them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
-use super::cluster::{Cluster, topic_name};
+use super::cluster::Cluster;
 use super::consumer::{fetch_request, records_of};
 use super::error::ClientError;
 use super::offsets::{Isolation, Offsets};
 use super::topics::TopicPartition;
 use crate::partition::last_record::{Batches, Search};
-
-/// The right to read, among a topic's authorized operations.
-const READ_BIT: i32 = 1 << 3;
 
 impl Cluster {
     /// For each partition, the offset after its last record, searched from `ends` back to `from`. The end stays
@@ -29,30 +24,13 @@ impl Cluster {
         let mut searches: BTreeMap<TopicPartition, Search> = ends.iter().filter_map(search).collect();
         let unfinished = searches.iter().filter(|(_, search)| search.wanted().is_some());
         let unfinished: Vec<TopicPartition> = unfinished.map(|(key, _)| key.clone()).collect();
-        let unfinished = self.readable(unfinished).await;
         if !unfinished.is_empty() {
-            for (leader, partitions) in self.leaders(&unfinished).await? {
+            let unfinished = self.readable(unfinished).await;
+            for (leader, partitions) in self.leaders_now(&unfinished).await?.0 {
                 self.search_on(leader, partitions, &mut searches).await?;
             }
         }
         Ok(searches.into_iter().map(|(key, search)| (key, search.records_end())).collect())
-    }
-
-    /// Leaves out what the user may not read. Brokers would log each attempt as denied.
-    async fn readable(&mut self, mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
-        let names: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
-        let topics =
-            names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
-        let request = MetadataRequest::default()
-            .with_topics(Some(topics.collect()))
-            .with_allow_auto_topic_creation(false)
-            .with_include_topic_authorized_operations(true);
-        // Brokers without these versions refuse the read instead.
-        let topics = self.any(&request, 8..=9).await.map(|response| response.topics).unwrap_or_default();
-        let denied = topics.iter().filter(|topic| topic.topic_authorized_operations & READ_BIT == 0);
-        let denied: BTreeSet<&str> = denied.filter_map(|topic| Some(topic.name.as_ref()?.as_str())).collect();
-        partitions.retain(|(topic, _)| !denied.contains(topic.as_str()));
-        partitions
     }
 
     async fn search_on(

@@ -1,6 +1,8 @@
 //! A client of Kafka's protocol for the command line. It works with any Kafka-compatible cluster.
 
+pub(crate) mod assignment;
 pub(crate) mod cluster;
+pub(crate) mod committed;
 mod compaction;
 pub(crate) mod configs;
 mod connection;
@@ -8,10 +10,13 @@ pub(crate) mod consumer;
 pub(crate) mod error;
 mod last_record;
 mod login;
+pub(crate) mod membership;
+pub(crate) mod nodes;
 pub(crate) mod offsets;
 pub(crate) mod open_transactions;
 pub(crate) mod producer;
 mod retry;
+mod rights;
 mod scram;
 pub(crate) mod settings;
 mod tls;

@@ -1,9 +1,10 @@
 //! Looks up offsets of partitions: the first, the next, and that of a time.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse};
 
 use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
@@ -45,10 +46,7 @@ impl Cluster {
         let mut retry = Retry::new();
         loop {
             match self.try_offsets_at(partitions, time_ms, isolation).await {
-                Ok(mut offsets) => {
-                    offsets.retain(|_, offset| *offset >= 0);
-                    return Ok(offsets);
-                }
+                Ok(offsets) => return Ok(offsets),
                 Err(error) => {
                     let is_retriable = error.is_retriable_if_idempotent();
                     retry.after(error, is_retriable).await?;
@@ -63,24 +61,64 @@ impl Cluster {
         time_ms: i64,
         isolation: Isolation,
     ) -> Result<Offsets, ClientError> {
-        let (mut found, oldest_version) =
-            (Offsets::new(), if isolation == Isolation::Committed { 2 } else { 1 });
+        let mut found = Offsets::new();
         for (node, partitions) in self.leaders(partitions).await? {
-            let request = request(&partitions, time_ms).with_isolation_level(isolation as i8);
-            let response = self.node(node, &request, oldest_version..=7).await?;
-            for topic in &response.topics {
-                for partition in &topic.partitions {
-                    let (name, index) = (topic.name.as_str(), partition.partition_index);
-                    check(&format!("partition {index} of {name}"), partition.error_code, None)?;
-                    found.insert((name.to_owned(), index), partition.offset);
-                }
-            }
+            let request = request(&partitions, time_ms, isolation);
+            take(&self.node(node, &request, versions(isolation)).await?, &mut found)?;
         }
         Ok(found)
     }
+
+    /// The offsets that leaders give promptly, and why the others are missing.
+    pub(crate) async fn offsets_now(
+        &mut self,
+        partitions: &[TopicPartition],
+        time_ms: i64,
+        isolation: Isolation,
+    ) -> (Offsets, Vec<ClientError>) {
+        let (mut found, mut wanted, mut retry) = (Offsets::new(), partitions.to_vec(), Retry::brief());
+        loop {
+            let (by_leader, without) = match self.leaders_now(&wanted).await {
+                Ok(leaders) => leaders,
+                Err(error) => return (found, vec![error]),
+            };
+            let requests = by_leader.iter().map(|(node, led)| (*node, request(led, time_ms, isolation)));
+            let responses = self.each(requests.collect(), versions(isolation)).await.into_iter();
+            let taken = responses.map(|(_, response)| take(&response?, &mut found));
+            let mut errors: Vec<ClientError> = taken.filter_map(Result::err).collect();
+            if retry.is_over() || !errors.iter().any(ClientError::is_retriable) {
+                if !without.is_empty() {
+                    errors.push(self.without_leader(&without).await);
+                }
+                return (found, errors);
+            }
+            wanted.retain(|partition| !found.contains_key(partition));
+            retry.pause().await;
+        }
+    }
 }
 
-fn request(partitions: &[TopicPartition], time_ms: i64) -> ListOffsetsRequest {
+fn versions(isolation: Isolation) -> RangeInclusive<i16> {
+    if isolation == Isolation::Committed { 2..=7 } else { 1..=7 }
+}
+
+/// Takes all offsets of a response. Fails if a partition has an error.
+fn take(response: &ListOffsetsResponse, found: &mut Offsets) -> Result<(), ClientError> {
+    let mut outcome = Ok(());
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            let (name, index) = (topic.name.as_str(), partition.partition_index);
+            if partition.error_code != 0 {
+                outcome = check(&format!("partition {index} of {name}"), partition.error_code, None);
+            } else if partition.offset >= 0 {
+                found.insert((name.to_owned(), index), partition.offset);
+            }
+        }
+    }
+    outcome
+}
+
+fn request(partitions: &[TopicPartition], time_ms: i64, isolation: Isolation) -> ListOffsetsRequest {
     let mut by_topic: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (topic, index) in partitions {
         let wanted = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(time_ms);
@@ -89,5 +127,8 @@ fn request(partitions: &[TopicPartition], time_ms: i64) -> ListOffsetsRequest {
     let topics = by_topic.into_iter().map(|(topic, partitions)| {
         ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
     });
-    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect())
+    ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(isolation as i8)
+        .with_topics(topics.collect())
 }

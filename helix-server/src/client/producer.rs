@@ -2,22 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use super::cluster::{Cluster, topic_name};
+use super::configs::Resource;
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
 use crate::config::StoredCompression;
-use crate::partition::batch::add_sequence;
 use crate::partition::batch::codec::{Record, Sequence, encode};
+use crate::partition::batch::{BATCH_HEADER_BYTES, add_sequence};
+use crate::security::acl::Operation;
 
 /// How long the leader may wait for other replicas.
 const TIMEOUT_MS: i32 = 30_000;
+/// The most bytes of records that are sent at once. Brokers accept batches of 1 MiB by default.
+const MAX_BATCH_BYTES: usize = 900_000;
+
+/// Records by partition.
+type Waiting = BTreeMap<i32, Vec<Record>>;
 
 /// A producer whose batches are stored once, even if they are sent again.
 pub(crate) struct Producer {
@@ -27,6 +33,9 @@ pub(crate) struct Producer {
     producer_epoch: i16,
     /// The number of the next record of each partition.
     sequences: BTreeMap<i32, i32>,
+    batch_bytes: usize,
+    /// The partitions that may have stored their waiting batch, with its number of records.
+    in_doubt: BTreeMap<i32, usize>,
 }
 
 impl Producer {
@@ -48,6 +57,8 @@ impl Producer {
                     producer_id: response.producer_id.0,
                     producer_epoch: response.producer_epoch,
                     sequences: BTreeMap::new(),
+                    batch_bytes: batch_bytes(cluster, topic).await,
+                    in_doubt: BTreeMap::new(),
                 });
             };
             let is_retriable = error.is_retriable();
@@ -55,23 +66,25 @@ impl Producer {
         }
     }
 
-    /// Writes one batch to each of these partitions, and returns once the cluster has stored them all.
+    /// The bytes of records that fit into a batch of the topic, as far as that is known.
+    pub(crate) fn batch_bytes(&self) -> usize {
+        self.batch_bytes
+    }
+
+    /// Whether records that [`Self::send`] has left waiting may be stored nevertheless.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        !self.in_doubt.is_empty()
+    }
+
+    /// Writes these records, and removes those that the cluster has acknowledged.
     pub(crate) async fn send(
         &mut self,
         cluster: &mut Cluster,
-        records: BTreeMap<i32, Vec<Record>>,
+        waiting: &mut Waiting,
     ) -> Result<(), ClientError> {
-        let mut waiting: BTreeMap<i32, Bytes> = BTreeMap::new();
-        for (partition, records) in records {
-            let next = self.sequences.entry(partition).or_default();
-            let sequence =
-                Sequence { producer_id: self.producer_id, producer_epoch: self.producer_epoch, base: *next };
-            *next = add_sequence(*next, records.len() as i32);
-            waiting.insert(partition, encode(&records, sequence, self.compression));
-        }
         let mut retry = Retry::new();
         while !waiting.is_empty() {
-            if let Err(error) = self.try_send(cluster, &mut waiting).await {
+            if let Err(error) = self.try_send(cluster, waiting).await {
                 let is_retriable = error.is_retriable_if_idempotent();
                 retry.after(error, is_retriable).await?;
             }
@@ -79,50 +92,90 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends all waiting batches to their leaders, and removes those that are stored.
-    async fn try_send(
-        &self,
-        cluster: &mut Cluster,
-        waiting: &mut BTreeMap<i32, Bytes>,
-    ) -> Result<(), ClientError> {
+    /// Sends the next batch of each partition to its leader.
+    async fn try_send(&mut self, cluster: &mut Cluster, waiting: &mut Waiting) -> Result<(), ClientError> {
         let partitions: Vec<TopicPartition> =
             waiting.keys().map(|partition| (self.topic.clone(), *partition)).collect();
         let mut result = Ok(());
         for (leader, partitions) in cluster.leaders(&partitions).await? {
-            let data = partitions.iter().filter_map(|(_, index)| {
-                let records = waiting.get(index)?.clone();
-                Some(PartitionProduceData::default().with_index(*index).with_records(Some(records)))
-            });
-            let data = TopicProduceData::default()
-                .with_name(topic_name(&self.topic))
-                .with_partition_data(data.collect());
-            let request = ProduceRequest::default()
-                .with_acks(-1)
-                .with_timeout_ms(TIMEOUT_MS)
-                .with_topic_data(vec![data]);
-            match cluster.node(leader, &request, 3..=9).await {
-                Ok(response) => result = self.remove_stored(&response, waiting).and(result),
-                Err(error) => result = Err(error),
+            let batch = |(_, index): &TopicPartition| (*index, self.next_batch(*index, &waiting[index]));
+            let batches: BTreeMap<i32, &[Record]> = partitions.iter().map(batch).collect();
+            let counts: BTreeMap<i32, usize> = batches.iter().map(|(index, it)| (*index, it.len())).collect();
+            match cluster.node(leader, &self.request(&batches), 3..=9).await {
+                Ok(response) => result = self.take(&response, &counts, waiting).and(result),
+                Err(error) => {
+                    if matches!(error, ClientError::Broken { .. }) {
+                        self.in_doubt.extend(counts);
+                    }
+                    result = Err(error);
+                }
             }
         }
         result
     }
 
-    fn remove_stored(
-        &self,
+    /// A batch that may be stored must be sent again as it was.
+    fn next_batch<'a>(&self, partition: i32, records: &'a [Record]) -> &'a [Record] {
+        let mut bytes = 0;
+        let fitting = records.iter().take_while(|record| {
+            bytes += record.size();
+            bytes <= self.batch_bytes
+        });
+        &records[..self.in_doubt.get(&partition).copied().unwrap_or_else(|| fitting.count().max(1))]
+    }
+
+    fn request(&self, batches: &BTreeMap<i32, &[Record]>) -> ProduceRequest {
+        let data = batches.iter().map(|(index, records)| {
+            let base = self.sequences.get(index).copied().unwrap_or_default();
+            let sequence =
+                Sequence { producer_id: self.producer_id, producer_epoch: self.producer_epoch, base };
+            let batch = encode(records, sequence, self.compression);
+            PartitionProduceData::default().with_index(*index).with_records(Some(batch))
+        });
+        let data = TopicProduceData::default()
+            .with_name(topic_name(&self.topic))
+            .with_partition_data(data.collect());
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![data])
+    }
+
+    /// Takes the response to batches with these numbers of records.
+    fn take(
+        &mut self,
         response: &ProduceResponse,
-        waiting: &mut BTreeMap<i32, Bytes>,
+        counts: &BTreeMap<i32, usize>,
+        waiting: &mut Waiting,
     ) -> Result<(), ClientError> {
+        use ResponseError::{
+            DuplicateSequenceNumber, MessageTooLarge, NotEnoughReplicas, RecordListTooLarge,
+        };
         let mut result = Ok(());
         for partition in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
-            // The broker has stored the batch, but its first response was lost.
-            let is_repeated = partition.error_code == ResponseError::DuplicateSequenceNumber.code();
-            if partition.error_code == 0 || is_repeated {
-                waiting.remove(&partition.index);
-            } else {
-                result = Err(self.refused(partition));
+            let index = partition.index;
+            let Some((&count, records)) = counts.get(&index).zip(waiting.get_mut(&index)) else { continue };
+            match ResponseError::try_from_code(partition.error_code) {
+                // The broker has stored the batch, even if its first response was lost.
+                None | Some(DuplicateSequenceNumber) => {
+                    records.drain(..count.min(records.len()));
+                    let next = self.sequences.entry(index).or_default();
+                    *next = add_sequence(*next, count as i32);
+                    self.in_doubt.remove(&index);
+                }
+                Some(MessageTooLarge | RecordListTooLarge)
+                    if count > 1 && !self.in_doubt.contains_key(&index) =>
+                {
+                    let bytes: usize = records.iter().take(count).map(Record::size).sum();
+                    self.batch_bytes = self.batch_bytes.min(bytes / 2);
+                }
+                Some(code) => {
+                    let error = self.refused(partition);
+                    if error.is_retriable_if_idempotent() && code != NotEnoughReplicas {
+                        self.in_doubt.insert(index, count);
+                    }
+                    result = Err(error);
+                }
             }
         }
+        waiting.retain(|_, records| !records.is_empty());
         result
     }
 
@@ -132,4 +185,15 @@ impl Producer {
         let what = format!("partition {} of {} refuses the records", partition.index, self.topic);
         ClientError::refused(&what, partition.error_code, explanation)
     }
+}
+
+/// A user who may not see the topic's limit finds it when batches are refused.
+async fn batch_bytes(cluster: &mut Cluster, topic: &str) -> usize {
+    let configs = match cluster.denied([topic].into(), Operation::DescribeConfigs).await.is_empty() {
+        true => cluster.configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    let limit = configs.into_iter().find(|config| config.name == "max.message.bytes");
+    let limit = limit.and_then(|config| config.value?.parse::<usize>().ok());
+    limit.map_or(MAX_BATCH_BYTES, |limit| limit.saturating_sub(BATCH_HEADER_BYTES).min(MAX_BATCH_BYTES))
 }

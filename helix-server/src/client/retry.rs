@@ -8,6 +8,8 @@ use super::error::ClientError;
 
 /// After this time, an error is reported instead. Elections take seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
+/// For errors that are worth reporting soon. It covers a usual election.
+const BRIEF_PATIENCE: Duration = Duration::from_secs(4);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -22,13 +24,25 @@ impl Retry {
         Self { until: Instant::now() + PATIENCE, pause: FIRST_PAUSE }
     }
 
+    pub(super) fn brief() -> Self {
+        Self { until: Instant::now() + BRIEF_PATIENCE, pause: FIRST_PAUSE }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        Instant::now() + self.pause > self.until
+    }
+
     /// Waits before the next attempt, or returns the error of the last one.
     pub(super) async fn after(&mut self, error: ClientError, is_retriable: bool) -> Result<(), ClientError> {
-        if !is_retriable || Instant::now() + self.pause > self.until {
+        if !is_retriable || self.is_over() {
             return Err(error);
         }
+        self.pause().await;
+        Ok(())
+    }
+
+    pub(super) async fn pause(&mut self) {
         sleep(self.pause).await;
         self.pause = (2 * self.pause).min(LONGEST_PAUSE);
-        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Topics and their partitions, as of now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -11,6 +11,9 @@ use super::retry::Retry;
 
 /// A partition: its topic, and its number.
 pub(crate) type TopicPartition = (String, i32);
+
+/// Partitions by the nodes that lead them.
+pub(crate) type ByLeader = BTreeMap<i32, Vec<TopicPartition>>;
 
 /// A topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,25 +30,35 @@ pub(crate) struct Partition {
     pub(crate) index: i32,
     pub(crate) leader: Option<i32>,
     pub(crate) replicas: Vec<i32>,
-    /// The replicas that have all acknowledged records.
+    /// The replicas that are up, and have all acknowledged records.
     pub(crate) in_sync: Vec<i32>,
 }
 
+impl Topic {
+    /// The partition with this number.
+    pub(crate) fn partition(&self, index: i32) -> Option<&Partition> {
+        self.partitions.get(self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?)
+    }
+}
+
 impl Partition {
-    /// Whether a replica lacks acknowledged records, or is down.
+    /// Whether a replica lacks acknowledged records or is down, or none leads.
     pub(crate) fn is_under_replicated(&self) -> bool {
-        self.in_sync.len() < self.replicas.len()
+        self.leader.is_none() || self.in_sync.len() < self.replicas.len()
     }
 }
 
 impl From<&MetadataResponsePartition> for Partition {
     fn from(partition: &MetadataResponsePartition) -> Self {
         let ids = |nodes: &[kafka_protocol::messages::BrokerId]| nodes.iter().map(|node| node.0).collect();
+        // Without a leader, nothing takes dead replicas out of the set.
+        let mut in_sync = partition.isr_nodes.clone();
+        in_sync.retain(|node| !partition.offline_replicas.contains(node));
         Self {
             index: partition.partition_index,
             leader: Some(partition.leader_id.0).filter(|leader| *leader >= 0),
             replicas: ids(&partition.replica_nodes),
-            in_sync: ids(&partition.isr_nodes),
+            in_sync: ids(&in_sync),
         }
     }
 }
@@ -57,6 +70,26 @@ impl From<&MetadataResponseTopic> for Topic {
         let name = topic.name.as_ref().map_or("", |name| name.as_str()).to_owned();
         Self { name, is_internal: topic.is_internal, partitions }
     }
+}
+
+/// Names the first few partitions: `orders-0, orders-3 and 7 more`.
+pub(crate) fn partition_list(mut partitions: Vec<(&str, i32)>) -> String {
+    const MAX_NAMED: usize = 6;
+    // The user's own topics come before internal ones.
+    partitions.sort_by_key(|(topic, index)| (topic.starts_with("__"), *topic, *index));
+    let named: Vec<String> =
+        partitions.iter().take(MAX_NAMED).map(|(topic, index)| format!("{topic}-{index}")).collect();
+    match partitions.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// Whether a partition exists. `topics` are in the order of their names.
+pub(crate) fn exists(topics: &[Topic], (name, index): &TopicPartition) -> bool {
+    topics
+        .binary_search_by_key(&name, |topic| &topic.name)
+        .is_ok_and(|at| topics[at].partition(*index).is_some())
 }
 
 /// The known name that a mistyped one most likely means.
@@ -122,36 +155,46 @@ impl Cluster {
     }
 
     /// Groups partitions by the nodes that lead them. Waits while one has no leader.
-    pub(crate) async fn leaders(
-        &mut self,
-        partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<i32, Vec<TopicPartition>>, ClientError> {
-        let mut names: Vec<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
-        names.sort_unstable();
-        names.dedup();
+    pub(crate) async fn leaders(&mut self, partitions: &[TopicPartition]) -> Result<ByLeader, ClientError> {
         let mut retry = Retry::new();
         loop {
-            let topics = self.topics(&names).await?;
-            let leader = |(name, index): &TopicPartition| {
-                let topic = topics.iter().find(|topic| topic.name == *name)?;
-                topic.partitions.iter().find(|partition| partition.index == *index)?.leader
-            };
-            let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-            let mut without = None;
-            for partition in partitions {
-                match leader(partition) {
-                    Some(node) => by_leader.entry(node).or_default().push(partition.clone()),
-                    None => without = Some(partition),
-                }
+            let (by_leader, without) = self.leaders_now(partitions).await?;
+            if without.is_empty() {
+                return Ok(by_leader);
             }
-            let Some((topic, index)) = without else { return Ok(by_leader) };
-            let error = ClientError::refused(
-                &format!("partition {index} of {topic}"),
-                ResponseError::LeaderNotAvailable.code(),
-                None,
-            );
-            retry.after(error, true).await?;
+            if retry.is_over() {
+                return Err(self.without_leader(&without).await);
+            }
+            retry.pause().await;
         }
+    }
+
+    /// The same without waiting, and the partitions without a leader.
+    pub(super) async fn leaders_now(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<(ByLeader, Vec<TopicPartition>), ClientError> {
+        let names: BTreeSet<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+        let topics = self.topics(&Vec::from_iter(names)).await?;
+        let topics: BTreeMap<&String, &Topic> = topics.iter().map(|topic| (&topic.name, topic)).collect();
+        let (mut by_leader, mut without) = (ByLeader::new(), Vec::new());
+        for partition in partitions {
+            match topics.get(&partition.0).and_then(|topic| topic.partition(partition.1)?.leader) {
+                Some(node) => by_leader.entry(node).or_default().push(partition.clone()),
+                None => without.push(partition.clone()),
+            }
+        }
+        Ok((by_leader, without))
+    }
+
+    /// The error for partitions without a leader, with its likely cause.
+    pub(super) async fn without_leader(&mut self, partitions: &[TopicPartition]) -> ClientError {
+        let names =
+            partition_list(partitions.iter().map(|(topic, index)| (topic.as_str(), *index)).collect());
+        let verb = if partitions.len() == 1 { "has" } else { "have" };
+        let cause =
+            self.down_nodes().await.map_or("at the moment".to_owned(), |down| format!("while {down}"));
+        ClientError::Unavailable(format!("{names} {verb} no leader {cause}"))
     }
 }
 

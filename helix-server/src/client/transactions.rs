@@ -91,7 +91,8 @@ impl Cluster {
         let states = states.iter().map(|state| text(state)).collect();
         let request = ListTransactionsRequest::default().with_state_filters(states);
         let requests = self.nodes().keys().map(|node| (*node, request.clone())).collect();
-        let (mut all, mut errors) = (Vec::new(), Vec::from_iter(self.missing_coordinators(topics)));
+        let (mut all, mut errors) =
+            (Vec::new(), Vec::from_iter(self.missing_coordinators(TRANSACTIONS_TOPIC, topics)));
         for (node, response) in self.each(requests, 0..=0).await {
             let listed = response.and_then(|response| {
                 check(&format!("node {node}"), response.error_code, None)
@@ -114,8 +115,8 @@ impl Cluster {
     }
 
     /// Metadata does not name a node that is down, but it shows what that node has left without a leader.
-    fn missing_coordinators(&self, topics: &[Topic]) -> Option<ClientError> {
-        let partitions = &topics.iter().find(|topic| topic.name == TRANSACTIONS_TOPIC)?.partitions;
+    pub(crate) fn missing_coordinators(&self, name: &str, topics: &[Topic]) -> Option<ClientError> {
+        let partitions = &topics.iter().find(|topic| topic.name == name)?.partitions;
         let is_served = |leader: i32| self.nodes().contains_key(&leader);
         let missing = partitions.iter().filter(|partition| !partition.leader.is_some_and(is_served)).count();
         (missing > 0).then(|| ClientError::Refused {

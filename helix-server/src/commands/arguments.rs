@@ -25,6 +25,13 @@ pub(super) fn configuration(text: &str) -> Result<(String, String), String> {
     units::plain_value(&name, &value).map(|value| (name, value))
 }
 
+/// Reads `TOPIC`, or `TOPIC:0,2` for two of its partitions.
+pub(super) fn topic_partitions(text: &str) -> Result<(String, Vec<i32>), String> {
+    let Some((name, partitions)) = text.split_once(':') else { return Ok((text.to_owned(), Vec::new())) };
+    let partitions = partitions.split(',').map(str::parse).collect::<Result<_, _>>();
+    Ok((name.to_owned(), partitions.map_err(|_| "write TOPIC, or TOPIC:0,2 for two of its partitions")?))
+}
+
 /// Reads the name of a SCRAM mechanism.
 pub(crate) fn scram_hash(name: &str) -> Result<ScramHash, &'static str> {
     let found = ScramHash::ALL.into_iter().find(|hash| hash.mechanism() == name);

@@ -5,8 +5,10 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 
 use super::arguments::configuration;
+use super::config_names;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
+use super::groups::warn_if_unknown;
 use super::output::{Change, Output};
 use super::table::Table;
 use crate::client::cluster::Cluster;
@@ -96,11 +98,14 @@ impl Of {
         }
     }
 
-    /// The resource, if it exists.
+    /// The resource, if it exists. A group may get its configuration before its first member.
     async fn existing(&self, cluster: &mut Cluster) -> Result<Resource, Failure> {
         let resource = self.resource();
         if let Resource::Topic(name) = &resource {
             cluster.topics(std::slice::from_ref(name)).await?;
+        }
+        if let Resource::Group(name) = &resource {
+            warn_if_unknown(cluster, name).await;
         }
         Ok(resource)
     }
@@ -118,6 +123,9 @@ impl ConfigsArgs {
             Action::Unset { of, configs } => (of, configs.iter().map(|name| (name.clone(), None)).collect()),
         };
         let resource = of.existing(&mut cluster).await?;
+        if let Action::Unset { configs, .. } = &self.action {
+            config_names::check(&mut cluster, &resource, configs).await?;
+        }
         cluster.alter_configs(&resource, &changes).await?;
         let changes = changes.into_iter().map(|(name, value)| {
             let text = match value {

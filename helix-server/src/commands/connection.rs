@@ -11,12 +11,13 @@ use crate::client::token::TOKEN_VARIABLE;
 
 const BOOTSTRAP_VARIABLE: &str = "HELIX_BOOTSTRAP";
 const CONFIG_VARIABLE: &str = "HELIX_COMMAND_CONFIG";
+pub(super) const REGISTRY_LOGIN_VARIABLE: &str = "HELIX_SCHEMA_REGISTRY_USER_INFO";
 
 const HEADING: &str = "Cluster and output";
 
 /// The variables of commands for clusters. They mean nothing to a server.
-pub(crate) const VARIABLES: [&str; 4] =
-    [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE, TOKEN_VARIABLE];
+pub(crate) const VARIABLES: [&str; 5] =
+    [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE, TOKEN_VARIABLE, REGISTRY_LOGIN_VARIABLE];
 
 /// The cluster that a command is for, and the form of its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]

@@ -26,6 +26,12 @@ impl Failure {
         Self::Other(message.into())
     }
 
+    /// Fails if there are errors, with what they mean for the command and all of them.
+    pub(super) fn because(meaning: &str, errors: &[ClientError]) -> Result<(), Self> {
+        let lines: String = errors.iter().map(|error| format!("\n  {error}")).collect();
+        if lines.is_empty() { Ok(()) } else { Err(Self::Other(format!("{meaning}:{lines}"))) }
+    }
+
     /// Fails if there are errors, with all of them.
     pub(super) fn of_all(errors: &[ClientError]) -> Result<(), Self> {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();

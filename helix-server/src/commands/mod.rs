@@ -4,11 +4,15 @@
 pub mod acls;
 pub(crate) mod arguments;
 mod cluster;
+mod config_names;
 mod configs;
+mod confirm;
 pub mod connection;
 mod consume;
 pub mod doctor;
 pub mod failure;
+#[doc(hidden)]
+pub mod fuzzed;
 mod groups;
 mod output;
 pub mod password;
@@ -36,7 +40,7 @@ pub enum ClusterCommand {
     Topics(topics::TopicsArgs),
     /// Write each line of standard input to a topic as a record
     Produce(produce::ProduceArgs),
-    /// Print the records of a topic
+    /// Print the records of topics
     Consume(consume::ConsumeArgs),
     /// List, describe, move and delete consumer groups
     Groups(groups::GroupsArgs),
@@ -44,7 +48,7 @@ pub enum ClusterCommand {
     Transactions(transactions::TransactionsArgs),
     /// Show, set and unset the configurations of topics and brokers
     Configs(configs::ConfigsArgs),
-    /// Show nodes, features, and partitions that lack replicas
+    /// Show nodes, features, and partitions that lack replicas; check health, elect leaders, raise the level
     Cluster(cluster::ClusterArgs),
     /// List, set and delete users who log in with SCRAM
     Users(users::UsersArgs),

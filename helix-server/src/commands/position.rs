@@ -5,7 +5,7 @@ use std::str::FromStr;
 use super::time::{self, FORMATS};
 use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
-use crate::client::offsets::{EARLIEST, LATEST, Offsets};
+use crate::client::offsets::{EARLIEST, Isolation, LATEST, Offsets};
 use crate::client::topics::TopicPartition;
 
 /// A position in every partition of a topic.
@@ -35,7 +35,7 @@ impl FromStr for Position {
                 Ok(before) => Self::BeforeEnd(before.saturating_neg()),
                 Err(_) => Self::Time(time::parse(text, time::now_ms()).ok_or_else(|| {
                     format!(
-                        "write beginning, end, an offset, -N for the last N records, or a time: {FORMATS}"
+                        "write beginning or earliest, end or latest, an offset, -N for the last N records, or a time: {FORMATS}"
                     )
                 })?),
             },
@@ -80,6 +80,18 @@ pub(super) async fn limits(
 ) -> Result<(Offsets, Offsets), ClientError> {
     let first = cluster.offsets_at(partitions, EARLIEST).await?;
     Ok((first, cluster.offsets_at(partitions, LATEST).await?))
+}
+
+/// The same of the partitions whose leaders respond promptly, and why others are missing.
+pub(super) async fn limits_now(
+    cluster: &mut Cluster,
+    partitions: &[TopicPartition],
+) -> (Offsets, Offsets, Vec<ClientError>) {
+    let (first, mut errors) = cluster.offsets_now(partitions, EARLIEST, Isolation::Uncommitted).await;
+    let answered: Vec<TopicPartition> = first.keys().cloned().collect();
+    let (next, more) = cluster.offsets_now(&answered, LATEST, Isolation::Uncommitted).await;
+    errors.extend(more);
+    (first, next, errors)
 }
 
 #[cfg(test)]

@@ -5,11 +5,14 @@ use std::io::{self, Write};
 use clap::ValueEnum;
 
 use super::time;
+use crate::client::topics::TopicPartition;
 use crate::partition::batch::codec::Record;
 
 /// A part of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Field {
+    /// The topic
+    Topic,
     /// The number of the partition
     Partition,
     /// The offset in the partition
@@ -29,7 +32,7 @@ pub(super) fn write_fields(
     out: &mut impl Write,
     fields: &[Field],
     null: &str,
-    partition: i32,
+    (topic, partition): &TopicPartition,
     record: &Record,
 ) -> io::Result<()> {
     let null = null.as_bytes();
@@ -38,6 +41,7 @@ pub(super) fn write_fields(
             out.write_all(b"\t")?;
         }
         match field {
+            Field::Topic => out.write_all(topic.as_bytes())?,
             Field::Partition => write!(out, "{partition}")?,
             Field::Offset => write!(out, "{}", record.offset)?,
             Field::Time => out.write_all(time::format(record.timestamp_ms).as_bytes())?,
@@ -70,7 +74,7 @@ mod tests {
     fn text_has_the_chosen_fields_and_the_bytes_themselves() {
         let mut out = Vec::new();
         let fields = [Field::Offset, Field::Time, Field::Key, Field::Headers, Field::Value];
-        write_fields(&mut out, &fields, "-", 2, &record()).unwrap();
+        write_fields(&mut out, &fields, "-", &("t".to_owned(), 2), &record()).unwrap();
         assert_eq!(out, b"5\t1970-01-01T00:00:00.000Z\t-\ta=1,b=\tv\xFF\n");
     }
 }

@@ -9,11 +9,11 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeClusterRequest,
-    DescribeUserScramCredentialsRequest,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
 };
 
 use super::arguments::scram_hash;
+use super::confirm::Confirmation;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::{Change, Output};
@@ -57,6 +57,8 @@ enum Action {
     Delete {
         /// The user
         user: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -83,8 +85,8 @@ impl UsersArgs {
                 let text = set(&mut self.connection.connect().await?, user, &hashes, &password).await?;
                 Change { name: user.clone(), text }
             }
-            Action::Delete { user } => {
-                delete(&mut self.connection.connect().await?, user).await?;
+            Action::Delete { user, confirmation } => {
+                delete(&mut self.connection.connect().await?, user, *confirmation).await?;
                 Change { name: user.clone(), text: "deleted".to_owned() }
             }
         };
@@ -119,8 +121,9 @@ async fn set(
 async fn check_users_files(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {
     let named = vec![UserName::default().with_name(text(user))];
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));
+    let down: Vec<i32> = cluster.fenced().await.iter().map(|broker| broker.broker_id.0).collect();
     let nodes: Vec<_> = cluster.nodes().keys().copied().collect();
-    for node in fenced_nodes(cluster).await.iter().filter(|node| !nodes.contains(node)) {
+    for node in down.iter().filter(|node| !nodes.contains(node)) {
         eprintln!(
             "helix-server: the users file of node {node} was not checked: the node is down. {FILE_WINS}"
         );
@@ -144,19 +147,13 @@ async fn check_users_files(cluster: &mut Cluster, user: &str) -> Result<(), Clie
     Ok(())
 }
 
-/// The nodes that are down, which metadata leaves out. Older brokers don't tell.
-async fn fenced_nodes(cluster: &mut Cluster) -> Vec<i32> {
-    let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-    let brokers = cluster.any(&request, 2..=2).await.map(|response| response.brokers).unwrap_or_default();
-    brokers.iter().filter(|broker| broker.is_fenced).map(|broker| broker.broker_id.0).collect()
-}
-
-async fn delete(cluster: &mut Cluster, user: &str) -> Result<(), ClientError> {
+async fn delete(cluster: &mut Cluster, user: &str, confirmation: Confirmation) -> Result<(), Failure> {
     check_users_files(cluster, user).await?;
     let users = users(cluster).await?;
     if users.iter().all(|(name, ..)| name != user) {
-        return Err(unknown("user", user, users.iter().map(|(name, ..)| name.as_str())));
+        return Err(unknown("user", user, users.iter().map(|(name, ..)| name.as_str())).into());
     }
+    confirmation.ask(&format!("This deletes user {user}, whose clients can then no longer log in."))?;
     for (_, hash, _) in users.iter().filter(|(name, ..)| name == user) {
         let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(code(*hash));
         alter(cluster, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])).await?;

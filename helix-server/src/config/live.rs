@@ -184,6 +184,11 @@ pub(super) fn shown() -> impl Iterator<Item = Shown> {
     effective.chain(inert::all().map(|(inert, why)| Shown::Inert(inert, why)))
 }
 
+/// Whether brokers have a configuration of this name.
+pub(crate) fn is_known(name: &str) -> bool {
+    find(name).is_some()
+}
+
 pub(super) fn find(name: &str) -> Option<Shown> {
     shown().find(|shown| shown.name() == name)
 }

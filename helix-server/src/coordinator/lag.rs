@@ -1,4 +1,5 @@
-//! Finds the offsets at the end of partitions that hold only markers and aborted records. They are no lag.
+//! What lag needs from partitions: the age of records, and the offsets at their end that hold only markers and
+//! aborted records. These are no lag.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -15,10 +16,17 @@ use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::ids::NodeId;
 use crate::partition::batch::BatchHeader;
 use crate::partition::last_record::{Batches, Search};
+use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 
 /// A node begins no search after this time. It keeps what it has found, so the next call gets further.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
+
+/// The records that one node is asked about at once.
+const MAX_PLACES: usize = 5000;
+
+/// A partition, and an offset in it.
+pub(crate) type Place = (GroupId, i64);
 
 /// By partition, the offsets from its last record to its high watermark.
 pub(crate) type EmptyEnds = HashMap<GroupId, Range<i64>>;
@@ -54,6 +62,34 @@ pub(crate) async fn empty_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<
         tokio::task::consume_budget().await;
     }
     found
+}
+
+/// When the records at these places were written, as far as their leaders tell in time. Earlier releases don't.
+pub(crate) async fn written_at(broker: &Broker, places: BTreeSet<Place>) -> HashMap<Place, i64> {
+    let mut by_node: BTreeMap<NodeId, Vec<Place>> = BTreeMap::new();
+    for place in places.into_iter().filter(|_| broker.has_transactions()) {
+        if let Some(leader) = broker.live_leader(place.0) {
+            by_node.entry(leader).or_default().push(place);
+        }
+    }
+    let ask = async |(node, mut places): (NodeId, Vec<Place>)| {
+        places.truncate(MAX_PLACES);
+        timeout(SEARCH_TIME, NodeCall::WrittenAt(places).send::<Vec<(Place, i64)>>(broker, node))
+            .await
+            .ok()?
+    };
+    join_all(by_node.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
+}
+
+/// The same of the replicas on this node.
+pub(crate) async fn written_at_here(broker: &Arc<Broker>, places: Vec<Place>) -> Vec<(Place, i64)> {
+    let reading = Arc::clone(broker);
+    let written = move |(group, offset): Place| {
+        let view = reading.partition(group)?;
+        Some(((group, offset), by_time::written_ms(reading.wal(), &view, offset.max(view.log_start()))?))
+    };
+    let read = move || places.into_iter().take(MAX_PLACES).filter_map(written).collect();
+    broker.env().spawn_blocking(read).await.unwrap_or_default()
 }
 
 /// Reads only what the partition has got since the last search.

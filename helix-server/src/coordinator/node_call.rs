@@ -35,6 +35,8 @@ pub(crate) enum NodeCall {
     Ids(BTreeSet<i64>),
     /// For the offsets without a record at the ends of these partitions.
     EmptyEnds(Vec<GroupId>),
+    /// For the times at which the records at these offsets were written.
+    WrittenAt(Vec<(GroupId, i64)>),
 }
 
 impl NodeCall {

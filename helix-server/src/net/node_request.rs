@@ -41,6 +41,9 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         }
         NodeCall::Blocking => versioned::encode(&open_transactions::led_here(&services.broker).blocking),
         NodeCall::Ids(producer_ids) => versioned::encode(&services.transactions.ids_here(producer_ids).await),
+        NodeCall::WrittenAt(places) => {
+            versioned::encode(&lag::written_at_here(&services.broker, places).await)
+        }
         NodeCall::EmptyEnds(groups) => {
             versioned::encode(&lag::empty_ends_here(&services.broker, &groups).await)
         }

@@ -254,7 +254,7 @@ impl Metrics {
             .and_then(|()| encode_registry(&mut text, &shared))
             .and_then(|()| encode_eof(&mut text))
             .expect("writing to a string does not fail");
-        text
+        escape_controls(text)
     }
 
     fn api(&self, api: ApiKey) -> &ApiMetrics {
@@ -540,6 +540,22 @@ impl NodeMetrics {
         }
         node
     }
+}
+
+/// Clients choose the names in labels, and people read metrics on terminals.
+fn escape_controls(text: String) -> String {
+    let is_harmful = |character: char| character.is_control() && character != '\n';
+    if !text.contains(is_harmful) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_harmful(character) {
+            true => escaped += &format!("\\\\x{:02x}", u32::from(character)),
+            false => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

@@ -64,6 +64,23 @@ fn shells_and_readers_get_their_pages() {
 }
 
 #[test]
+fn bash_completes_every_word_under_both_names() {
+    const PRESS_TAB: &str = r#"
+        source /dev/stdin
+        COMP_WORDS=("$@") COMP_CWORD=$(($# - 1))
+        [[ $(complete -p "$1") =~ -F\ ([^ ]+) ]] && "${BASH_REMATCH[1]}" "$1" "${@: -1}" "${@: -2:1}"
+        echo "${COMPREPLY[@]}""#;
+    let script = run(&mut program(&["completions", "bash"]), "").ok();
+    for (line, word) in
+        [("helix-server groups reset-offsets --exe", "--execute"), ("helix topics cre", "create")]
+    {
+        let offered =
+            run(Command::new("bash").args(["-c", PRESS_TAB, "bash"]).args(line.split(' ')), &script);
+        assert_eq!(offered.ok().trim(), word);
+    }
+}
+
+#[test]
 fn a_password_is_no_setting_of_a_server() {
     let checked = run(program(&["check"]).env("HELIX_PASSWORD", "secret").env("HELIX_BOOTSTRAP", "a:1"), "");
     assert!(!checked.ok().contains("unknown setting"));

@@ -5,8 +5,11 @@
 mod support;
 
 mod access;
+mod careless;
+mod exports;
 mod groups;
 mod local;
+mod outages;
 mod program;
 mod records;
 mod terminal;

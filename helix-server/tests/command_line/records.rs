@@ -3,9 +3,11 @@
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::program::{Cluster, program};
+use crate::support::node::until;
 
 #[tokio::test]
 async fn lines_become_records_and_lines_again() {
@@ -99,4 +101,64 @@ async fn large_inputs_are_split_and_a_closed_output_is_no_error() {
     assert_eq!(first, line);
     let ended = reader.wait_with_output().unwrap();
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
+}
+
+#[tokio::test]
+async fn batches_fit_their_topic_and_a_failure_says_what_is_stored() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.run("topics create small -p 3 --config max.message.bytes=2000").ok();
+    let lines: String = (0..500).map(|number| format!("{number}\tv\r\n")).collect();
+    for bad in ["no key".to_owned(), format!("k\t{}", "x".repeat(3000))] {
+        let error = cluster.run_with(r"produce small -K \t", &format!("{lines}{bad}\n{lines}")).error();
+        assert!(
+            error.contains("line 501: ") && error.contains("500 records written, and nothing"),
+            "{error}"
+        );
+    }
+    assert_eq!(cluster.run("consume small").ok(), "v\n".repeat(1000));
+}
+
+#[tokio::test]
+async fn several_topics_are_read_up_to_a_time() {
+    let cluster = Cluster::start(&["log.retention.ms=-1"]).await;
+    cluster.run("topics create a b").ok();
+    let record =
+        |second: i32| format!("{}\n", json!({"timestamp_ms": second * 1000, "value": second.to_string()}));
+    cluster.run_with("produce a --input json", &[1, 2, 3].map(record).concat()).ok();
+    cluster.run_with("produce b --input json", &record(2)).ok();
+    let range = "--from 1970-01-01T00:00:02 --until 1970-01-01T00:00:03 --print topic,value";
+    for follow in ["", "--follow"] {
+        assert_eq!(cluster.run(&format!("consume a b {range} {follow}")).ok(), "a\t2\nb\t2\n");
+    }
+}
+
+#[tokio::test]
+async fn a_group_shares_partitions_and_continues_after_what_was_printed() {
+    let cluster =
+        Cluster::start(&["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"]).await;
+    cluster.run("topics create orders -p 2").ok();
+    cluster.run_with("produce orders -p 0", "1\n2\n3\n").ok();
+    for (flags, expected) in [("-n 2", "1\n2\n"), ("", "3\n"), ("", "")] {
+        assert_eq!(cluster.run(&format!("consume orders --group shop {flags}")).ok(), expected);
+    }
+    let arguments = ["consume", "orders", "--group", "shop", "--follow", "-b", &cluster.node.kafka];
+    let members = [(); 2].map(|()| program(&arguments).stdout(Stdio::piped()).spawn().unwrap());
+    let describe = || cluster.run("groups describe shop --json").json();
+    until("two members", async || {
+        Some(describe()).filter(|it| it["members"] == 2 && it["state"] == "Stable")
+    })
+    .await;
+    cluster.run_with("produce orders -p 0", "4\n").ok();
+    cluster.run_with("produce orders -p 1", "5\n").ok();
+    let is_read = |it: &Value| it["offsets"][0]["offset"] == 4 && it["offsets"][1]["offset"] == 1;
+    until("the commits", async || Some(describe()).filter(is_read)).await;
+    let mut printed = members.map(|member| {
+        kill_process(Pid::from_child(&member), Signal::INT).unwrap();
+        let ended = member.wait_with_output().unwrap();
+        assert!(ended.status.success());
+        ended.stdout
+    });
+    printed.sort();
+    assert_eq!(printed, [b"4\n", b"5\n"]);
+    assert_eq!(describe()["members"], 0);
 }

@@ -11,14 +11,24 @@ use rustix::termios::{LocalModes, tcgetattr};
 use crate::program::program;
 
 /// The program on a terminal of its own.
-struct Terminal {
+pub(crate) struct Terminal {
     /// What a person types and sees. Reading fails once the program has ended.
     person: File,
     child: Child,
 }
 
 impl Terminal {
-    fn run(arguments: &[&str]) -> Self {
+    /// Standard output is a pipe.
+    pub(crate) fn run(arguments: &[&str]) -> Self {
+        Self::start(arguments, false)
+    }
+
+    /// Standard output is the terminal too.
+    pub(crate) fn showing(arguments: &[&str]) -> Self {
+        Self::start(arguments, true)
+    }
+
+    fn start(arguments: &[&str], shows_output: bool) -> Self {
         let person = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         grantpt(&person).unwrap();
         unlockpt(&person).unwrap();
@@ -26,15 +36,15 @@ impl Terminal {
         let line = open(name, OFlags::RDWR | OFlags::NOCTTY, Mode::empty()).unwrap();
         let child = program(arguments)
             .stdin(line.try_clone().unwrap())
+            .stdout(if shows_output { line.try_clone().unwrap().into() } else { Stdio::piped() })
             .stderr(line)
-            .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         Self { person: person.into(), child }
     }
 
     /// Reads until the terminal has shown this, and returns all of it.
-    fn see(&mut self, expected: &str) -> String {
+    pub(crate) fn see(&mut self, expected: &str) -> String {
         let mut seen = Vec::new();
         for byte in BufReader::with_capacity(1, &self.person).bytes() {
             seen.push(byte.unwrap());
@@ -45,12 +55,12 @@ impl Terminal {
         String::from_utf8(seen).unwrap()
     }
 
-    fn type_keys(&mut self, keys: &str) {
+    pub(crate) fn type_keys(&mut self, keys: &str) {
         self.person.write_all(keys.as_bytes()).unwrap();
     }
 
     /// Waits for the program. Returns whether it succeeded, and what it has written to standard output.
-    fn end(&mut self) -> (bool, String) {
+    pub(crate) fn end(&mut self) -> (bool, String) {
         let mut out = String::new();
         self.child.stdout.take().unwrap().read_to_string(&mut out).unwrap();
         let succeeded = self.child.wait().unwrap().success();

@@ -91,6 +91,13 @@ async fn an_open_transaction_is_listed_described_and_aborted() {
         assert_eq!(cluster.node.metric(&format!("helix_transaction{name}")).await, Some(value), "{name}");
     }
 
+    cluster.run("groups reset-offsets a --topic orders --to 0 --execute").ok();
+    let blocking = &cluster.run("groups describe a --json").json()["open_transactions"];
+    assert_eq!(
+        (column(blocking, "transactional_id"), column(blocking, "start_offset")),
+        (json!(["shop"]), json!([0]))
+    );
+
     let by_offset =
         |offset| cluster.run(&format!("transactions abort --topic orders -p 0 --start-offset {offset}"));
     assert!(by_offset(1).error().contains("open ones start at 0"));
@@ -177,6 +184,7 @@ async fn users_learn_only_what_they_may_see() {
     grant("Describe --group a");
     cluster.run(&format!("groups reset-offsets a {root} --topic orders --to 0 --execute")).ok();
     assert_eq!(cluster.run(&format!("groups describe a {alice} --json")).json()["offsets"][0]["lag"], 1);
+    assert!(cluster.run(&format!("topics describe orders {alice}")).ok().contains("DescribeConfigs"));
     assert_eq!(cluster.node.metric("helix_access_denied_total").await, Some(0.0), "lag needs no Read");
     let list = cluster.run(&format!("transactions list {alice} --json"));
     assert!(list.errors.contains("were not searched"), "{list:?}");
@@ -187,6 +195,13 @@ async fn users_learn_only_what_they_may_see() {
     grant("Describe --transactional-id shop");
     assert!(titles().await.contains("Transaction shop of producer"));
     assert!(cluster.run(&format!("transactions abort shop {alice}")).error().contains("you lack the right"));
+
+    // Without the right to see the topic's limit, `produce` finds it by itself.
+    cluster.run(&format!("topics create small {root} --config max.message.bytes=2000")).ok();
+    grant("Write --topic small");
+    let lines: String = (0..1000).map(|number| format!("{number}\n")).collect();
+    cluster.run_with(&format!("produce small {alice}"), &lines).ok();
+    assert_eq!(cluster.run(&format!("consume small {root}")).ok(), lines);
 }
 
 /// Three nodes. Only the first has the topic, and only the last has the writer's coordinator.

@@ -24,6 +24,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::coordinator_records::TARGET,
         targets::node_files::TARGET,
         targets::schemas::TARGET,
+        targets::command_input::TARGET,
     ])
 });
 

@@ -57,3 +57,8 @@ fn coordinator_records() {
 fn schemas() {
     replay(&targets::schemas::TARGET);
 }
+
+#[test]
+fn command_input() {
+    replay(&targets::command_input::TARGET);
+}

@@ -82,6 +82,10 @@ async fn create(connection: &mut TcpStream, name: &'static str, replicas: &[&[i3
 
 /// Commits the same offset for these partitions, on the coordinator of the group.
 async fn commit(nodes: &[Node], partitions: &[i32], offset: i64) {
+    commit_as(GROUP, nodes, partitions, offset).await;
+}
+
+async fn commit_as(group: &'static str, nodes: &[Node], partitions: &[i32], offset: i64) {
     let partition = |index: &i32| {
         OffsetCommitRequestPartition::default().with_partition_index(*index).with_committed_offset(offset)
     };
@@ -89,10 +93,10 @@ async fn commit(nodes: &[Node], partitions: &[i32], offset: i64) {
         .with_name(topic_name())
         .with_partitions(partitions.iter().map(partition).collect());
     let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(StrBytes::from_static_str(GROUP)))
+        .with_group_id(GroupId(StrBytes::from_static_str(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let find = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str(GROUP));
+    let find = FindCoordinatorRequest::default().with_key(StrBytes::from_static_str(group));
     until("a commit", async || {
         let found: FindCoordinatorResponse =
             call(&mut nodes[0].connect().await, ApiKey::FindCoordinator, 2, &find).await;
@@ -150,11 +154,7 @@ async fn offsets_and_lag_are_reported_by_one_node_wherever_the_replicas_are() {
         let age = values(&nodes, &of_group("kafka_consumergroup_lag_seconds", partition)).await;
         ages.extend(age.into_iter().flatten());
     }
-    assert_eq!(ages.len(), 3, "for partitions on other nodes, the age is estimated: {ages:?}");
-    assert!(
-        ages.iter().any(|age| *age >= 3600.0),
-        "for a partition on this node, the age comes from the records: {ages:?}"
-    );
+    assert!(ages.len() == 3 && ages.iter().all(|age| *age >= 3600.0), "ages come from the records: {ages:?}");
     let sum = format!("kafka_consumergroup_lag_sum{{consumergroup=\"{GROUP}\",topic=\"{TOPIC}\"}}");
     until_reported(&nodes, &sum, &[21.0]).await;
     until_reported(&nodes, &format!("kafka_topic_partitions{{topic=\"{TOPIC}\"}}"), &[3.0]).await;
@@ -196,6 +196,18 @@ async fn partitions_without_a_node_are_counted_once() {
     for node in nodes {
         node.end().await;
     }
+}
+
+#[tokio::test]
+async fn labels_have_no_control_characters() {
+    let node = Node::alone(&["offsets.topic.num.partitions=1"]);
+    node.connect_to(TOPIC).await;
+    commit_as("a\x1b[2J\r", std::slice::from_ref(&node), &[0], 0).await;
+    assert_eq!(
+        node.metric(r#"kafka_consumergroup_members{consumergroup="a\\x1b[2J\\x0d"}"#).await,
+        Some(0.0)
+    );
+    node.end().await;
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use crate::commands::output::{Change, Output};
 use crate::security::acl::Acl;
 
 /// Names an ACL in messages.
-fn shown(acl: &Acl) -> String {
+pub(super) fn shown(acl: &Acl) -> String {
     let Acl { principal, operation, name, permission, .. } = acl;
     let (kind, permission) = (kind_word(acl.kind.code()), permission_word(*permission));
     let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };

@@ -4,8 +4,9 @@ mod change;
 mod list;
 mod rules;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 
+use super::confirm::Confirmation;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::Output;
@@ -18,7 +19,16 @@ pub enum AclsAction {
     /// Add ACLs, with the arguments of kafka-acls and of `acls missing`
     Add(rules::RulesArgs),
     /// Remove the ACLs that the same arguments have added
-    Remove(rules::RulesArgs),
+    Remove(RemoveArgs),
+}
+
+/// The arguments of `acls remove`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct RemoveArgs {
+    #[command(flatten)]
+    rules: rules::RulesArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl AclsAction {
@@ -33,7 +43,9 @@ impl AclsAction {
                 change::add(&rules, &mut connection.connect().await?, &mut output).await
             }
             Self::Remove(args) => {
-                let rules = args.rules()?;
+                let rules = args.rules.rules()?;
+                let lines: String = rules.iter().map(|acl| format!("\n  {}", change::shown(acl))).collect();
+                args.confirmation.ask(&format!("This removes these ACLs:{lines}"))?;
                 change::remove(&rules, &mut connection.connect().await?, &mut output).await
             }
         }

@@ -6,20 +6,33 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupI
 
 use super::list;
 use crate::client::cluster::{Cluster, text};
+use crate::client::committed;
 use crate::client::error::{ClientError, check};
 use crate::client::topics::unknown;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
-use crate::commands::output::{Change, Output};
+use crate::commands::output::{Change, Output, counted};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct DeleteArgs {
     /// The groups, which must have no members
     #[arg(value_name = "GROUP", required = true)]
     groups: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl DeleteArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        if self.confirmation.is_needed() {
+            let mut preview =
+                "This deletes these groups, whose consumers then lose their positions:".to_owned();
+            for name in &self.groups {
+                let offsets = committed::read(cluster, name).await?.len();
+                preview += &format!("\n  {name}: {}", counted(offsets, "committed offset"));
+            }
+            self.confirmation.ask(&preview)?;
+        }
         let (mut changes, mut errors) = (Vec::new(), Vec::new());
         for name in &self.groups {
             match delete(cluster, name).await {

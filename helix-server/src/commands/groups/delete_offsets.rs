@@ -6,9 +6,11 @@ use kafka_protocol::messages::offset_delete_request::{
 };
 use kafka_protocol::messages::{GroupId, OffsetDeleteRequest, OffsetDeleteResponse};
 
-use super::reset_offsets::topic;
 use crate::client::cluster::{Cluster, text, topic_name};
 use crate::client::error::check;
+use crate::client::topics::partition_list;
+use crate::commands::arguments::topic_partitions;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
 
@@ -17,8 +19,10 @@ pub(super) struct DeleteOffsetsArgs {
     /// The group
     group: String,
     /// The topics, which the group must not be reading; TOPIC:0,2 means two of its partitions. Can be repeated
-    #[arg(long, value_name = "TOPIC[:PARTITION,...]", value_parser = topic, required = true)]
+    #[arg(long, value_name = "TOPIC[:PARTITION,...]", value_parser = topic_partitions, required = true)]
     topic: Vec<(String, Vec<i32>)>,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl DeleteOffsetsArgs {
@@ -34,6 +38,11 @@ impl DeleteOffsetsArgs {
                     .with_partitions(partitions.collect()),
             );
         }
+        let named = topics
+            .iter()
+            .flat_map(|it| it.partitions.iter().map(|one| (it.name.as_str(), one.partition_index)));
+        let named = partition_list(named.collect());
+        self.confirmation.ask(&format!("This deletes the offsets of group {} for {named}.", self.group))?;
         let request =
             OffsetDeleteRequest::default().with_group_id(GroupId(text(&self.group))).with_topics(topics);
         let code = |response: &OffsetDeleteResponse| response.error_code;

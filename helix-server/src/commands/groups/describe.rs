@@ -1,16 +1,19 @@
 //! `groups describe`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::blocking::BlockedPartitions;
 use super::members::GroupState;
-use super::{committed, list, members};
+use super::{list, members};
 use crate::client::cluster::Cluster;
-use crate::client::offsets::{LATEST, Offsets};
-use crate::client::topics::{Topic, TopicPartition, unknown};
+use crate::client::committed;
+use crate::client::error::ClientError;
+use crate::client::offsets::{Isolation, LATEST, Offsets};
+use crate::client::topics::{TopicPartition, exists, unknown};
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::table::Table;
@@ -24,99 +27,107 @@ pub(super) struct DescribeArgs {
 
 impl DescribeArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        let (groups, mut errors) = self.groups(cluster).await?;
         let topics = cluster.all_topics().await?;
-        if let [group] = &self.groups[..] {
-            let described = Described::read(cluster, &topics, group).await?;
-            let shown = match output.is_json() {
-                true => output.json(&described.to_json()),
-                false => output.text(&described.to_string()),
-            };
-            return Ok(shown?);
+        // Groups keep the offsets of deleted topics for a while.
+        let read = groups.iter().flat_map(|group| &group.partitions).filter(|it| exists(&topics, it));
+        let read = Vec::from_iter(read.cloned().collect::<BTreeSet<_>>());
+        let (ends, missing) = cluster.offsets_now(&read, LATEST, Isolation::Uncommitted).await;
+        errors.extend(missing);
+        let blocked = BlockedPartitions::find(cluster, &topics, &ends).await;
+        let mut described = Vec::new();
+        for group in groups {
+            let records_ends = cluster.records_ends(&group.committed, &ends).await?;
+            let offsets = offsets(&group.partitions, [&group.committed, &ends, &records_ends], &group.state);
+            described.push(Described { offsets, transactions: blocked.table(&group.partitions), group });
         }
-        let (names, errors) = match &self.groups[..] {
+        match (&described[..], output.is_json()) {
+            ([only], true) if self.groups.len() == 1 => output.json(&only.to_json())?,
+            ([only], false) if self.groups.len() == 1 => output.text(&only.to_string())?,
+            (all, true) => output.json(&all.iter().map(Described::to_json).collect())?,
+            (all, false) => all.iter().try_for_each(|group| output.text(&format!("{group}\n")))?,
+        }
+        Failure::because("the result is partial", &errors)
+    }
+
+    /// The groups, and why some may be missing.
+    async fn groups(&self, cluster: &mut Cluster) -> Result<(Vec<Group>, Vec<ClientError>), ClientError> {
+        let (names, mut errors) = match &self.groups[..] {
             [] => {
                 let (groups, errors) = list::all(cluster).await;
                 (groups.into_keys().collect(), errors)
             }
             names => (names.to_vec(), Vec::new()),
         };
-        let mut described = Vec::new();
-        for group in &names {
-            let group = Described::read(cluster, &topics, group).await?;
-            if output.is_json() {
-                described.push(group.to_json());
-            } else {
-                output.text(&format!("{group}\n"))?;
+        let mut groups = Vec::new();
+        for name in names {
+            match Group::read(cluster, name).await {
+                Ok(group) => groups.push(group),
+                Err(error) if self.groups.len() == 1 => return Err(error),
+                Err(error) => errors.push(error),
             }
         }
-        if output.is_json() {
-            output.json(&Value::Array(described))?;
-        }
-        Failure::of_all(&errors)
+        Ok((groups, errors))
     }
 }
 
-/// What is known of a group.
-struct Described {
+/// What its coordinator knows of a group.
+struct Group {
     name: String,
     state: GroupState,
+    committed: Offsets,
+    /// Those with an offset or a member, in order.
+    partitions: Vec<TopicPartition>,
+}
+
+impl Group {
+    async fn read(cluster: &mut Cluster, name: String) -> Result<Self, ClientError> {
+        let state = members::describe(cluster, &name).await?;
+        let committed = committed::read(cluster, &name).await?;
+        if state.is_dead() && committed.is_empty() {
+            let (groups, _) = list::all(cluster).await;
+            return Err(unknown("group", &name, groups.keys().map(String::as_str)));
+        }
+        let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
+        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
+        Ok(Self { name, state, committed, partitions: Vec::from_iter(partitions) })
+    }
+}
+
+/// A group, and what the leaders of its partitions add.
+struct Described {
+    group: Group,
     offsets: Table,
+    transactions: Table,
 }
 
 impl Described {
-    async fn read(cluster: &mut Cluster, topics: &[Topic], group: &str) -> Result<Self, Failure> {
-        let state = members::describe(cluster, group).await?;
-        let committed = committed::read(cluster, group).await?;
-        if state.is_dead() && committed.is_empty() {
-            let (groups, _) = list::all(cluster).await;
-            return Err(unknown("group", group, groups.keys().map(String::as_str)).into());
-        }
-        let mut partitions: Vec<TopicPartition> = committed
-            .keys()
-            .chain(state.readers.keys())
-            .chain(state.targets.iter().flat_map(BTreeMap::keys))
-            .cloned()
-            .collect();
-        partitions.sort_unstable();
-        partitions.dedup();
-        let existing = existing(topics, partitions.clone());
-        let next = cluster.offsets_at(&existing, LATEST).await?;
-        let records_ends = cluster.records_ends(&committed, &next).await?;
-        let offsets = offsets(&partitions, [&committed, &next, &records_ends], &state);
-        Ok(Self { name: group.to_owned(), state, offsets })
-    }
-
     fn to_json(&self) -> Value {
         json!({
-            "group": self.name,
-            "state": self.state.state,
-            "members": self.state.members.len(),
+            "group": self.group.name,
+            "state": self.group.state.state,
+            "members": self.group.state.members.len(),
             "offsets": self.offsets.to_json(),
+            "open_transactions": self.transactions.to_json(),
         })
     }
 }
 
 impl fmt::Display for Described {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let GroupState { state, members, .. } = &self.state;
+        let GroupState { state, members, .. } = &self.group.state;
+        let name = self.group.name.replace(char::is_control, "?");
+        write!(f, "{name}: {state}, members: {}\n{}", members.len(), self.offsets)?;
+        if self.transactions.is_empty() {
+            return Ok(());
+        }
         write!(
             f,
-            "{}: {state}, members: {}\n{}",
-            self.name.replace(char::is_control, "?"),
-            members.len(),
-            self.offsets
-        )
+            "\nConsumers with read_committed wait for these open transactions:\n{}",
+            self.transactions
+        )?;
+        writeln!(f, "If one stays, `helix-server transactions list` says whether it hangs.")
     }
-}
-
-/// Those partitions whose topics still exist. Groups keep the offsets of deleted topics for a while.
-fn existing(topics: &[Topic], mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
-    partitions.retain(|(name, index)| {
-        let mut of_topic =
-            topics.iter().filter(|topic| topic.name == *name).flat_map(|topic| &topic.partitions);
-        of_topic.any(|partition| partition.index == *index)
-    });
-    partitions
 }
 
 fn offsets(

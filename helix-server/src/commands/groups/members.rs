@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, Bytes};
 use kafka_protocol::messages::consumer_group_describe_response::Assignment;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerProtocolAssignment,
-    DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
+    DescribeGroupsResponse, GroupId,
 };
-use kafka_protocol::protocol::Decodable;
 
+use crate::client::assignment::read_assignment;
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::client::topics::TopicPartition;
@@ -66,7 +65,7 @@ pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<Group
         check(&format!("group {group}"), described.error_code, described.error_message.as_ref())?;
         state.state = described.group_state.as_str().to_owned();
         for member in &described.members {
-            state.add(of_classic(member), assigned(member.member_assignment.clone()));
+            state.add(of_classic(member), read_assignment(&member.member_assignment).unwrap_or_default());
         }
     }
     if state.is_dead() {
@@ -86,22 +85,6 @@ fn of_classic(member: &DescribedGroupMember) -> Member {
         client: member.client_id.as_str().to_owned(),
         host: member.client_host.as_str().trim_start_matches('/').to_owned(),
     }
-}
-
-/// The partitions in an assignment, which the consumer's own protocol encodes after its version.
-fn assigned(mut assignment: Bytes) -> Vec<TopicPartition> {
-    const NEWEST_VERSION: i16 = 3;
-    let Ok(version) = assignment.try_get_i16() else { return Vec::new() };
-    // Other kinds of groups, such as those of Kafka Connect, have assignments of their own.
-    let Ok(decoded) = ConsumerProtocolAssignment::decode(&mut assignment, version.clamp(0, NEWEST_VERSION))
-    else {
-        return Vec::new();
-    };
-    let of_topic = |topic: &kafka_protocol::messages::consumer_protocol_assignment::TopicPartition| {
-        let name = topic.topic.as_str().to_owned();
-        topic.partitions.iter().map(move |index| (name.clone(), *index)).collect::<Vec<_>>()
-    };
-    decoded.assigned_partitions.iter().flat_map(of_topic).collect()
 }
 
 /// Asks for a group of the protocol of KIP-848.
@@ -136,18 +119,4 @@ async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<Gro
 fn partitions_of(assignment: &Assignment) -> impl Iterator<Item = TopicPartition> {
     let topics = assignment.topic_partitions.iter();
     topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_name.to_string(), *index)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn assignments_of_consumers_are_read_and_others_ignored() {
-        let mut bytes = vec![0, 1, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 5];
-        bytes.extend([0xFF; 4]);
-        assert_eq!(assigned(bytes.into()), [("t".to_owned(), 0), ("t".to_owned(), 5)]);
-        assert_eq!(assigned(Bytes::new()), []);
-        assert_eq!(assigned(Bytes::from_static(b"\0\0\xFF")), []);
-    }
 }

@@ -1,6 +1,6 @@
 //! `helix-server groups`.
 
-mod committed;
+mod blocking;
 mod delete;
 mod delete_offsets;
 mod describe;
@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::Output;
+pub(super) use list::warn_if_unknown;
 
 /// The arguments of `groups`.
 #[derive(Debug, PartialEq, Eq, Args)]

@@ -1,16 +1,20 @@
 //! `groups reset-offsets`.
 
+use std::cmp::Ordering;
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
 
-use super::{committed, members};
+use super::{list, members};
 use crate::client::cluster::Cluster;
+use crate::client::committed;
 use crate::client::offsets::Offsets;
-use crate::client::topics::TopicPartition;
+use crate::client::topics::{TopicPartition, exists, partition_list};
+use crate::commands::arguments::topic_partitions;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
-use crate::commands::output::Output;
-use crate::commands::position::{Position, limits};
+use crate::commands::output::{Output, warn};
+use crate::commands::position::{Position, limits_now};
 use crate::commands::table::Table;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -19,7 +23,7 @@ use crate::commands::table::Table;
 pub(super) struct ResetOffsetsArgs {
     /// The group, which must have no members
     group: String,
-    /// The new position: earliest, latest, an offset, -N for N records before the end, or a time
+    /// The new position: beginning or earliest, end or latest, an offset, -N for N records before the end, or a time
     /// (2026-03-01T12:00:00Z, or 90m for 90 minutes ago)
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     to: Option<Position>,
@@ -27,7 +31,7 @@ pub(super) struct ResetOffsetsArgs {
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
     /// The topics; TOPIC:0,2 means two of its partitions. Can be repeated
-    #[arg(long, value_name = "TOPIC[:PARTITION,...]", value_parser = topic)]
+    #[arg(long, value_name = "TOPIC[:PARTITION,...]", value_parser = topic_partitions)]
     topic: Vec<(String, Vec<i32>)>,
     /// All topics for which the group has offsets
     #[arg(long)]
@@ -35,13 +39,8 @@ pub(super) struct ResetOffsetsArgs {
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
-}
-
-/// Reads `TOPIC`, or `TOPIC:0,2` for two of its partitions.
-pub(super) fn topic(text: &str) -> Result<(String, Vec<i32>), String> {
-    let Some((name, partitions)) = text.split_once(':') else { return Ok((text.to_owned(), Vec::new())) };
-    let partitions = partitions.split(',').map(str::parse).collect::<Result<_, _>>();
-    Ok((name.to_owned(), partitions.map_err(|_| "write TOPIC, or TOPIC:0,2 for two of its partitions")?))
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl ResetOffsetsArgs {
@@ -54,28 +53,20 @@ impl ResetOffsetsArgs {
             )));
         }
         let committed = committed::read(cluster, &self.group).await?;
-        let mut partitions: Vec<TopicPartition> = Vec::new();
-        for (topic, wanted) in &self.topic {
-            partitions.extend(cluster.partitions(topic, wanted).await?);
+        if state.is_dead() && committed.is_empty() {
+            list::warn_if_unknown(cluster, &self.group).await;
         }
-        if self.all_topics {
-            partitions.extend(committed.keys().cloned());
-        }
-        if partitions.is_empty() {
-            return Err(Failure::new(format!(
-                "group {} has no offsets: name its topics with --topic",
-                self.group
-            )));
-        }
-        let (first, next) = limits(cluster, &partitions).await?;
+        let partitions = self.partitions(cluster, &committed).await?;
+        let (first, next, errors) = limits_now(cluster, &partitions).await;
+        let meaning =
+            "nothing is changed; try again later, or name the other partitions with --topic TOPIC:0,2";
+        Failure::because(meaning, &errors)?;
         let wanted = match (self.to, self.shift) {
             (Some(position), _) => position.offsets(cluster, &partitions, &first, &next).await?,
             (None, shift) => shifted(&partitions, &committed, shift.unwrap_or_default())?,
         };
-        let new = within(wanted, &first, &next);
-        if self.execute {
-            committed::write(cluster, &self.group, &new).await?;
-        }
+        let new = within(wanted.clone(), &first, &next);
+        warn_of_limits(&wanted, &new);
         let mut table = Table::new(&["topic", "partition", "old_offset", "new_offset"]);
         for (key, offset) in &new {
             table.row([
@@ -85,6 +76,10 @@ impl ResetOffsetsArgs {
                 (*offset).into(),
             ]);
         }
+        if self.execute {
+            self.confirmation.ask(&format!("This moves group {}:\n{table}", self.group))?;
+            committed::write(cluster, &self.group, None, &new).await?;
+        }
         output.table(&table)?;
         if !self.execute {
             // It is not part of the output, which a program may read.
@@ -92,6 +87,43 @@ impl ResetOffsetsArgs {
             let _ = writeln!(std::io::stderr(), "{text}");
         }
         Ok(())
+    }
+
+    async fn partitions(
+        &self,
+        cluster: &mut Cluster,
+        committed: &Offsets,
+    ) -> Result<Vec<TopicPartition>, Failure> {
+        let mut partitions = Vec::new();
+        for (topic, wanted) in &self.topic {
+            partitions.extend(cluster.partitions(topic, wanted).await?);
+        }
+        if self.all_topics {
+            // Groups keep the offsets of deleted topics for a while.
+            let topics = cluster.all_topics().await?;
+            partitions.extend(committed.keys().filter(|partition| exists(&topics, partition)).cloned());
+        }
+        partitions.sort_unstable();
+        partitions.dedup();
+        if partitions.is_empty() {
+            return Err(Failure::new(format!(
+                "group {} has no offsets: name its topics with --topic",
+                self.group
+            )));
+        }
+        Ok(partitions)
+    }
+}
+
+/// Tells the user where the new offset is not the one that they asked for.
+fn warn_of_limits(wanted: &Offsets, new: &Offsets) {
+    for (side, limit) in [(Ordering::Less, "beginning"), (Ordering::Greater, "end")] {
+        let moved =
+            wanted.iter().filter(|(partition, offset)| Some(*offset).cmp(&new.get(*partition)) == side);
+        let moved: Vec<(&str, i32)> = moved.map(|((topic, index), _)| (topic.as_str(), *index)).collect();
+        if !moved.is_empty() {
+            warn(&format!("there is no such offset in {}, so the {limit} is used", partition_list(moved)));
+        }
     }
 }
 
@@ -137,8 +169,8 @@ mod tests {
 
     #[test]
     fn single_partitions_can_be_named() {
-        assert_eq!(topic("orders"), Ok(("orders".to_owned(), vec![])));
-        assert_eq!(topic("orders:0,2"), Ok(("orders".to_owned(), vec![0, 2])));
-        assert!(topic("orders:a").is_err());
+        assert_eq!(topic_partitions("orders"), Ok(("orders".to_owned(), vec![])));
+        assert_eq!(topic_partitions("orders:0,2"), Ok(("orders".to_owned(), vec![0, 2])));
+        assert!(topic_partitions("orders:a").is_err());
     }
 }

@@ -4,10 +4,12 @@ use clap::Args;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
+use super::internal::Internal;
 use crate::client::cluster::{Cluster, topic_name};
 use crate::client::configs::Resource;
 use crate::client::error::{ClientError, check};
 use crate::commands::arguments::{at_least_one, configuration};
+use crate::commands::config_names;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
 
@@ -27,16 +29,20 @@ pub(super) struct AlterArgs {
     /// Give a configuration its default value again; can be repeated
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
+    #[command(flatten)]
+    internal: Internal,
 }
 
 impl AlterArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         // The error for a mistyped name comes from here.
         let topics = cluster.topics(std::slice::from_ref(&self.topic)).await?;
+        config_names::check(cluster, &Resource::Topic(self.topic.clone()), &self.unset).await?;
         let now: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         let mut changes = Vec::new();
         let mut changed = |text: String| changes.push(Change { name: self.topic.clone(), text });
         if let Some(added) = self.add_partitions {
+            self.internal.check(&topics)?;
             let count = (now as i32).saturating_add(added);
             self.add_partitions(cluster, count).await?;
             changed(format!("has {count} partitions now"));

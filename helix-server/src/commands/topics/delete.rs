@@ -3,10 +3,15 @@
 use clap::Args;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
+use super::internal::Internal;
 use crate::client::cluster::{Cluster, topic_name};
 use crate::client::error::check;
+use crate::client::topics::Topic;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
+use crate::commands::position::limits_now;
+use crate::commands::table::Table;
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -15,12 +20,22 @@ pub(super) struct DeleteArgs {
     /// The topics
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    internal: Internal,
 }
 
 impl DeleteArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         // Nothing is deleted if one of the names is wrong.
-        cluster.topics(&self.topics).await?;
+        let topics = cluster.topics(&self.topics).await?;
+        self.internal.check(&topics)?;
+        if self.confirmation.is_needed() {
+            let preview = preview(cluster, &topics).await;
+            self.confirmation
+                .ask(&format!("This deletes these topics with all their records:\n{preview}"))?;
+        }
         let request = DeleteTopicsRequest::default()
             .with_topic_names(self.topics.iter().map(|name| topic_name(name)).collect())
             .with_timeout_ms(TIMEOUT_MS);
@@ -38,4 +53,16 @@ impl DeleteArgs {
         output.changes(&changes)?;
         Failure::of_all(&errors)
     }
+}
+
+/// The topics with their numbers of offsets, which are unknown while a partition has no leader.
+async fn preview(cluster: &mut Cluster, topics: &[Topic]) -> Table {
+    let mut table = Table::new(&["topic", "partitions", "offsets"]);
+    for topic in topics {
+        let partitions: Vec<_> = topic.partitions.iter().map(|it| (topic.name.clone(), it.index)).collect();
+        let (first, next, _) = limits_now(cluster, &partitions).await;
+        let offsets: Option<i64> = partitions.iter().map(|it| Some(next.get(it)? - first.get(it)?)).sum();
+        table.row([topic.name.clone().into(), partitions.len().into(), offsets.into()]);
+    }
+    table
 }

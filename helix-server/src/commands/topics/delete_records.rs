@@ -4,11 +4,14 @@ use clap::Args;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 
+use super::internal::Internal;
 use crate::client::cluster::{Cluster, topic_name};
 use crate::client::error::check;
 use crate::client::topics::TopicPartition;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
+use crate::commands::position::limits;
 use crate::commands::table::Table;
 
 const TIMEOUT_MS: i32 = 30_000;
@@ -25,6 +28,10 @@ pub(super) struct DeleteRecordsArgs {
     /// Only this partition; can be repeated
     #[arg(long, value_name = "N")]
     partition: Vec<i32>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    internal: Internal,
 }
 
 fn offset(text: &str) -> Result<i64, &'static str> {
@@ -35,6 +42,11 @@ fn offset(text: &str) -> Result<i64, &'static str> {
 impl DeleteRecordsArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let partitions = cluster.partitions(&self.topic, &self.partition).await?;
+        self.internal.check(&cluster.topics(std::slice::from_ref(&self.topic)).await?)?;
+        if self.confirmation.is_needed() {
+            let preview = self.preview(cluster, &partitions).await?;
+            self.confirmation.ask(&format!("This deletes records of {}:\n{preview}", self.topic))?;
+        }
         let mut table = Table::new(&["topic", "partition", "first_offset"]);
         let mut errors = Vec::new();
         for (leader, partitions) in cluster.leaders(&partitions).await? {
@@ -51,6 +63,21 @@ impl DeleteRecordsArgs {
         }
         output.table(&table)?;
         Failure::of_all(&errors)
+    }
+
+    async fn preview(&self, cluster: &mut Cluster, partitions: &[TopicPartition]) -> Result<Table, Failure> {
+        let (first, next) = limits(cluster, partitions).await?;
+        let mut table = Table::new(&["partition", "offsets_deleted", "offsets_kept"]);
+        for (((_, index), first), next) in first.into_iter().zip(next.into_values()) {
+            let start = match self.before {
+                END => next,
+                // The leader refuses this.
+                beyond if beyond > next => first,
+                before => before.max(first),
+            };
+            table.row([index.into(), (start - first).into(), (next - start).into()]);
+        }
+        Ok(table)
     }
 
     fn request(&self, partitions: &[TopicPartition]) -> DeleteRecordsRequest {

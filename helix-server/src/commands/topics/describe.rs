@@ -10,18 +10,20 @@ use crate::client::configs::{Config, Resource};
 use crate::client::offsets::Offsets;
 use crate::client::topics::{Topic, TopicPartition};
 use crate::commands::failure::Failure;
-use crate::commands::output::Output;
-use crate::commands::position::limits;
+use crate::commands::output::{Output, warn};
+use crate::commands::position::limits_now;
 use crate::commands::table::Table;
 use crate::commands::time;
+use crate::config::units::with_unit;
 use crate::ops::compaction_report::CompactionReport;
+use crate::security::acl::Operation;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct DescribeArgs {
     /// The topics [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Only partitions of which a replica is down or lacks records
+    /// Only partitions without a leader, or of which a replica is down or lacks records
     #[arg(long)]
     under_replicated: bool,
 }
@@ -38,31 +40,36 @@ impl DescribeArgs {
             }
             topics.retain(|topic| !topic.partitions.is_empty());
         }
-        // Without a leader, there is nobody to ask.
-        let with_leader: Vec<TopicPartition> = topics
-            .iter()
-            .flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
-            .filter(|(_, partition)| partition.leader.is_some())
-            .map(|(topic, partition)| (topic.name.clone(), partition.index))
-            .collect();
+        let all =
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
         // The rest is worth most while nodes are down.
-        let (first, next) = limits(cluster, &with_leader).await.unwrap_or_default();
+        let (first, next, errors) = limits_now(cluster, &all.collect::<Vec<_>>()).await;
+        let names = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let hidden = cluster.denied(names, Operation::DescribeConfigs).await;
         let mut configured = Vec::new();
         for topic in &topics {
-            configured.push((topic, cluster.configs(&Resource::Topic(topic.name.clone())).await?));
+            let configs = match hidden.contains(&topic.name) {
+                true => None,
+                false => Some(cluster.configs(&Resource::Topic(topic.name.clone())).await?),
+            };
+            configured.push((topic, configs));
         }
-        let compacted = configured.iter().filter(|(_, configs)| is_compacted(configs));
+        let compacted = configured.iter().filter(|(_, configs)| configs.as_deref().is_some_and(is_compacted));
         let reports = cluster.compaction(&compacted.map(|(topic, _)| *topic).collect::<Vec<_>>()).await;
         let mut described = Vec::new();
         for (topic, mut configs) in configured {
-            let compaction = is_compacted(&configs).then(|| compaction(topic, &reports));
-            configs.retain(|config| config.is_own);
+            let compaction =
+                configs.as_deref().is_some_and(is_compacted).then(|| compaction(topic, &reports));
+            configs.iter_mut().for_each(|configs| configs.retain(|config| config.is_own));
             let partitions = partitions(topic, &first, &next);
             if output.is_json() {
                 described.push(as_json(topic, &partitions, configs, compaction.as_ref()));
             } else {
-                output.text(&as_text(topic, &partitions, &configs, compaction.as_ref()))?;
+                output.text(&as_text(topic, &partitions, configs.as_deref(), compaction.as_ref()))?;
             }
+        }
+        for error in errors {
+            warn(&format!("offsets are missing: {error}"));
         }
         if output.is_json() { Ok(output.json(&Value::Array(described))?) } else { Ok(()) }
     }
@@ -114,9 +121,14 @@ fn compaction(topic: &Topic, reports: &BTreeMap<TopicPartition, CompactionReport
     table
 }
 
-fn as_json(topic: &Topic, partitions: &Table, configs: Vec<Config>, compaction: Option<&Table>) -> Value {
-    let configs: BTreeMap<String, Option<String>> =
-        configs.into_iter().map(|config| (config.name, config.value)).collect();
+fn as_json(
+    topic: &Topic,
+    partitions: &Table,
+    configs: Option<Vec<Config>>,
+    compaction: Option<&Table>,
+) -> Value {
+    let configs: Option<BTreeMap<String, Option<String>>> =
+        configs.map(|configs| configs.into_iter().map(|config| (config.name, config.value)).collect());
     let mut described = json!({
         "topic": topic.name,
         "internal": topic.is_internal,
@@ -129,12 +141,26 @@ fn as_json(topic: &Topic, partitions: &Table, configs: Vec<Config>, compaction: 
     described
 }
 
-fn as_text(topic: &Topic, partitions: &Table, configs: &[Config], compaction: Option<&Table>) -> String {
-    let configs = configs
-        .iter()
-        .map(|config| format!(" {}={}", config.name, config.value.as_deref().unwrap_or("(hidden)")));
-    let configs: String = configs.collect();
-    let configs = if configs.is_empty() { " default configuration".to_owned() } else { configs };
+/// `NAME=VALUE`. A number that is too long to read at a glance is repeated with a unit.
+fn assignment(Config { name, value, .. }: &Config) -> String {
+    let value = value.as_deref().unwrap_or("(hidden)");
+    match with_unit(name, value).filter(|_| value.len() > 4) {
+        Some(readable) => format!(" {name}={value} ({readable})"),
+        None => format!(" {name}={value}"),
+    }
+}
+
+fn as_text(
+    topic: &Topic,
+    partitions: &Table,
+    configs: Option<&[Config]>,
+    compaction: Option<&Table>,
+) -> String {
+    let configs = match configs {
+        None => " configuration unknown, because you lack the right DescribeConfigs".to_owned(),
+        Some([]) => " default configuration".to_owned(),
+        Some(configs) => configs.iter().map(assignment).collect(),
+    };
     let compaction =
         compaction.map(|table| format!("Compaction on the leaders:\n{table}\n")).unwrap_or_default();
     format!("{}:{configs}\n{partitions}\n{compaction}", topic.name)

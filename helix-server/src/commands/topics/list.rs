@@ -8,7 +8,7 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use crate::client::cluster::Cluster;
 use crate::client::error::{ClientError, check};
 use crate::commands::failure::Failure;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -44,9 +44,13 @@ impl ListArgs {
 /// The bytes of each topic on the disks of all running nodes.
 async fn sizes(cluster: &mut Cluster) -> Result<BTreeMap<String, i64>, ClientError> {
     let mut sizes = BTreeMap::new();
-    let nodes: Vec<i32> = cluster.nodes().keys().copied().collect();
+    let down: Vec<i32> = cluster.fenced().await.iter().map(|broker| broker.broker_id.0).collect();
+    for node in &down {
+        warn(&format!("the sizes leave out the replicas of node {node}, which is down"));
+    }
+    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let nodes: Vec<i32> = cluster.nodes().keys().copied().filter(|node| !down.contains(node)).collect();
     for node in nodes {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
         let response = cluster.node(node, &request, 1..=4).await?;
         check(&format!("the disks of node {node}"), response.error_code, None)?;
         for disk in &response.results {

@@ -5,6 +5,7 @@ mod create;
 mod delete;
 mod delete_records;
 mod describe;
+mod internal;
 mod list;
 
 use clap::{Args, Subcommand};

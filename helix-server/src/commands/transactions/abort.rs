@@ -7,6 +7,7 @@ use crate::client::cluster::Cluster;
 use crate::client::open_transactions::Open;
 use crate::client::topics::TopicPartition;
 use crate::client::transactions::OPEN_STATES;
+use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
 use crate::ops::transaction_report::{abort_by_id, shell_word};
@@ -30,12 +31,14 @@ pub(super) struct AbortArgs {
     /// their part of it
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl AbortArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let change = match (&self.id, self.topic.clone().zip(self.partition).zip(self.start_offset)) {
-            (Some(id), _) => by_id(cluster, id, output.is_json()).await?,
+            (Some(id), _) => by_id(cluster, id, output.is_json(), self.confirmation).await?,
             (None, Some((partition, start_offset))) => {
                 self.in_partition(cluster, &partition, start_offset).await?
             }
@@ -66,6 +69,9 @@ impl AbortArgs {
             )));
         };
         self.check_coordinators(cluster, open).await?;
+        let producer = open.producer_id;
+        self.confirmation
+            .ask(&format!("This discards the open records of producer {producer} in {name}."))?;
         cluster.write_abort_marker(open).await.map_err(|error| match error.kafka_error() {
             Some(ResponseError::InvalidTxnState) => Failure::new(format!(
                 "{name}: the transaction has just ended, or is younger than transaction.max.timeout.ms, so a \
@@ -108,7 +114,12 @@ async fn open_in(cluster: &mut Cluster, (topic, number): &TopicPartition) -> Res
     Failure::of_all(&search.errors).map(|()| search.open)
 }
 
-async fn by_id(cluster: &mut Cluster, id: &str, is_json: bool) -> Result<Change, Failure> {
+async fn by_id(
+    cluster: &mut Cluster,
+    id: &str,
+    is_json: bool,
+    confirmation: Confirmation,
+) -> Result<Change, Failure> {
     let (found, shown) = (cluster.transaction(id).await?, shell_word(id));
     // Fencing would only stop a producer that does no harm.
     if !found.is_open() {
@@ -123,6 +134,7 @@ async fn by_id(cluster: &mut Cluster, id: &str, is_json: bool) -> Result<Change,
              have a leader"
         )));
     }
+    confirmation.ask(&format!("This discards the open transaction of {shown}, and fences its producer."))?;
     cluster.fence(id).await?;
     // The protocol does not tell whether the producer has committed in the last moment.
     let text = "producer fenced; what it had not committed is aborted".to_owned();

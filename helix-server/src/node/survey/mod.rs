@@ -19,7 +19,7 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
-use crate::coordinator::lag::{self, EmptyEnds};
+use crate::coordinator::lag::{self, EmptyEnds, Place};
 use crate::coordinator::open_transactions;
 use crate::coordinator::transactions::call::TransactionCall;
 use crate::ops::metrics::{
@@ -75,14 +75,16 @@ impl Surveyor {
             lag::empty_ends(&broker, partitions_of(&broker.image(), &groups)),
             services.transactions.call_serving(deadline, TransactionCall::Count),
         );
+        let unread = self.unread_elsewhere(&broker, &groups, &remote_high_watermarks);
+        let remote_written_ms = lag::written_at(&broker, unread).await;
         let memory = Arc::clone(&self.memory);
         let env = broker.env().clone();
         let collect = move || {
             // The thread continues even if the caller is gone, so it holds the turn.
             let _turn = turn;
             let before = std::mem::take(&mut *memory.lock());
-            let (sample, now) =
-                Survey::new(&broker, before, remote_high_watermarks, empty_ends).collect(groups);
+            let survey = Survey::new(&broker, before, remote_high_watermarks, empty_ends);
+            let (sample, now) = Survey { remote_written_ms, ..survey }.collect(groups);
             *memory.lock() = now;
             sample
         };
@@ -92,6 +94,23 @@ impl Surveyor {
         sample.transactions.blocking.truncate(MAX_NAMED_TRANSACTIONS);
         services.transactions.add_ids(&mut sample.transactions.blocking).await;
         Some(sample)
+    }
+
+    /// The first unread records of these groups in the partitions with these high watermarks.
+    fn unread_elsewhere(
+        &self,
+        broker: &Broker,
+        groups: &[GroupMetrics],
+        high_watermarks: &HashMap<GroupId, Option<i64>>,
+    ) -> BTreeSet<Place> {
+        let (image, memory) = (broker.image(), self.memory.lock());
+        let unread =
+            groups.iter().flat_map(|group| &group.offsets).filter_map(|OffsetMetrics { key, offset }| {
+                let group = remote::group_of(&image, &key.topic, key.partition)?;
+                let next = memory.next_records.get(&(group, *offset)).unwrap_or(offset);
+                (*high_watermarks.get(&group)? > Some(*next)).then_some((group, *next))
+            });
+        unread.collect()
     }
 }
 
@@ -108,6 +127,8 @@ struct Survey<'a> {
     max_series: usize,
     /// High watermarks of partitions without a replica on this node.
     remote_high_watermarks: HashMap<GroupId, Option<i64>>,
+    /// When their first unread records were written.
+    remote_written_ms: HashMap<Place, i64>,
     empty_ends: EmptyEnds,
     before: Memory,
     now: Memory,
@@ -130,12 +151,14 @@ impl<'a> Survey<'a> {
             (*group, growth)
         });
         let now = Memory { growth: grown.collect(), ..Memory::default() };
-        Self { broker, image: broker.image(), max_series, remote_high_watermarks, empty_ends, before, now }
+        let (image, remote_written_ms) = (broker.image(), HashMap::new());
+        Self { broker, image, max_series, remote_high_watermarks, remote_written_ms, empty_ends, before, now }
     }
 
     fn collect(mut self, groups: Vec<GroupMetrics>) -> (ClusterSample, Memory) {
         let mut sample = ClusterSample {
             is_controller: self.broker.leader_node(METADATA_GROUP) == Some(self.broker.node()),
+            is_cut_off: self.broker.is_cut_off(),
             transactions: open_transactions::led_here(self.broker),
             max_series: self.max_series,
             ..ClusterSample::default()
@@ -221,18 +244,26 @@ impl<'a> Survey<'a> {
         let OffsetMetrics { key, offset } = committed;
         let topic = self.image.topic_named(&key.topic)?;
         let group = topic.partitions.get(usize::try_from(key.partition).ok()?)?.group;
-        let view = self.broker.partition(group);
+        let view = remote::current_replica(self.broker, group);
         let high_watermark = match &view {
             Some(view) => Some(view.high_watermark()),
             None => self.remote_high_watermarks.get(&group).copied().flatten(),
         };
-        let records_end = self.empty_ends.get(&group).map(|offsets| offsets.start).or(high_watermark);
+        let is_behind = view.is_none() && self.broker.partition(group).is_some();
+        let records_end = high_watermark.map(|end| {
+            // A replica that is behind has found an earlier end.
+            let empty = self.empty_ends.get(&group).filter(|_| !is_behind);
+            empty.map_or(end, |empty| empty.start)
+        });
         let lag = records_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
         let next = self.next_record(group, offset);
         let written_ms = match (lag, &view) {
             (None | Some(0), _) => None,
             (Some(_), Some(view)) => self.written_ms(view, next),
-            (Some(_), None) => self.now.growth.get(&group).and_then(|growth| growth.written_ms(next)),
+            (Some(_), None) => {
+                let estimate = || self.now.growth.get(&group)?.written_ms(next);
+                self.remote_written_ms.get(&(group, next)).copied().or_else(estimate)
+            }
         };
         let age = |written_ms: i64| (self.broker.env().unix_ms() - written_ms).max(0) as f64 / 1000.0;
         let lag_seconds = if lag == Some(0) { Some(0.0) } else { written_ms.map(age) };

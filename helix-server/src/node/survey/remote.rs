@@ -1,6 +1,7 @@
-//! Gets the high watermarks of partitions that have no replica on this node from their leaders.
+//! Gets the high watermarks of partitions that have no current replica on this node from their leaders.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use helix_raft::GroupId;
@@ -10,12 +11,13 @@ use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::groups::call::GroupMetrics;
 use crate::ids::NodeId;
+use crate::partition::view::PartitionView;
 
 /// Partitions in one request. Their messages must not hold up heartbeats.
 const MAX_PARTITIONS: usize = 5000;
 
-/// The high watermarks of all partitions that groups have read and that have no replica on this node. `None`
-/// if the leader doesn't respond in time, or its release doesn't know the request.
+/// The high watermarks of all partitions that groups have read and that have no current replica on this
+/// node. `None` if the leader doesn't respond in time, or its release doesn't know the request.
 pub(super) async fn high_watermarks(
     broker: &Broker,
     groups: &[GroupMetrics],
@@ -26,7 +28,7 @@ pub(super) async fn high_watermarks(
     let mut by_leader: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
     for key in groups.iter().flat_map(|group| &group.offsets).map(|committed| &committed.key) {
         let Some(group) = group_of(&image, &key.topic, key.partition) else { continue };
-        if broker.partition(group).is_some() || found.insert(group, None).is_some() {
+        if current_replica(broker, group).is_some() || found.insert(group, None).is_some() {
             continue;
         }
         if let Some(leader) = broker.live_leader(group) {
@@ -42,6 +44,13 @@ pub(super) async fn high_watermarks(
         found.insert(group, Some(high_watermark));
     }
     found
+}
+
+/// The replica on this node, if it knows the end of its partition: it has a leader, and is in sync.
+pub(super) fn current_replica(broker: &Broker, group: GroupId) -> Option<Arc<PartitionView>> {
+    let (leader, own) = (broker.live_leader(group)?, broker.image().broker(broker.node())?.replica);
+    let is_current = leader == broker.node() || broker.leaders().get(group)?.in_sync.contains(&own);
+    broker.partition(group).filter(|_| is_current)
 }
 
 pub(super) fn group_of(image: &ClusterImage, topic: &str, partition: i32) -> Option<GroupId> {
@@ -72,14 +81,12 @@ impl Growth {
         }
     }
 
-    /// When the record at `offset` was written, interpolated between the samples before and after it. Records
-    /// older than the first sample get its time; `None` if no later sample exists.
+    /// When the record at `offset` was written, interpolated between the samples before and after it; `None` if
+    /// one of them is missing.
     pub(super) fn written_ms(&self, offset: i64) -> Option<i64> {
         let after = self.samples.partition_point(|(_, high_watermark)| *high_watermark <= offset);
         let (end_ms, end) = *self.samples.get(after)?;
-        let Some((begin_ms, begin)) = after.checked_sub(1).and_then(|before| self.samples.get(before)) else {
-            return Some(end_ms);
-        };
+        let (begin_ms, begin) = *self.samples.get(after.checked_sub(1)?)?;
         let fraction = (offset - begin) as f64 / (end - begin) as f64;
         Some(begin_ms + ((end_ms - begin_ms) as f64 * fraction) as i64)
     }
@@ -98,10 +105,10 @@ mod tests {
         }
         assert_eq!(
             [5, 10, 15, 20].map(|offset| growth.written_ms(offset)),
-            [Some(1000), Some(2000), Some(2500), None]
+            [None, Some(2000), Some(2500), None]
         );
         growth.record(4000, 3);
-        assert_eq!(growth.written_ms(2), Some(4000), "the topic was created again, or records were lost");
+        assert_eq!(growth.written_ms(15), None, "the topic was created again, or records were lost");
     }
 
     #[test]

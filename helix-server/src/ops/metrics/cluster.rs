@@ -25,6 +25,8 @@ type Metric<Sample, Value> = (&'static str, &'static str, fn(&Sample) -> Value);
 pub struct ClusterSample {
     /// This node leads the cluster's metadata.
     pub is_controller: bool,
+    /// This node reaches no majority, so it knows nothing current about transactions.
+    pub is_cut_off: bool,
     /// Partitions of the cluster without a leader, if this node reports them; otherwise 0.
     pub without_leader: u64,
     /// Partitions led here with fewer replicas in sync than they should have.
@@ -394,7 +396,7 @@ impl ClusterSample {
                 *hanging,
             ),
         ];
-        for (name, help, value) in gauges {
+        for (name, help, value) in gauges.into_iter().filter(|_| !self.is_cut_off) {
             series.gauge(name, help, value)?;
         }
         let named = blocking.iter().map(|one| {
@@ -444,16 +446,24 @@ impl ClusterSample {
         };
         let seconds = topics().filter_map(|(labels, offsets)| {
             let most = offsets.iter().filter_map(|one| one.lag_seconds).reduce(f64::max)?;
-            Some((labels, ConstGauge::new(most)))
+            // A part can prove that a group is late, but not that it is on time.
+            let is_whole = offsets.iter().all(|one| one.lag_seconds.is_some());
+            (is_whole || most > 0.0).then(|| (labels, ConstGauge::new(most)))
         });
         let help = "Largest kafka_consumergroup_lag_seconds among the partitions of a topic";
         series.family("kafka_consumergroup_max_lag_seconds", help, seconds)?;
         let sums = topics().filter_map(|(labels, offsets)| {
-            let sum = offsets.iter().filter_map(|one| one.lag).reduce(|sum, lag| sum + lag)?;
+            let sum = offsets.iter().map(|one| one.lag).sum::<Option<u64>>()?;
             Some((labels, gauge(sum)))
         });
-        let help = "Sum of kafka_consumergroup_lag over the partitions of a topic";
-        series.family("kafka_consumergroup_lag_sum", help, sums)
+        let help =
+            "Sum of kafka_consumergroup_lag over the partitions of a topic; missing unless all are known";
+        series.family("kafka_consumergroup_lag_sum", help, sums)?;
+        let unknown = topics().map(|(labels, offsets)| {
+            (labels, gauge(offsets.iter().filter(|one| one.lag.is_none()).count() as u64))
+        });
+        let help = "Partitions of a topic for which the lag of a group is unknown";
+        series.family("helix_consumergroup_unknown_lag_partitions", help, unknown)
     }
 }
 
@@ -553,6 +563,20 @@ pub(super) mod tests {
             ],
         );
         assert!(!text.contains("left_out"), "{text}");
+    }
+
+    #[test]
+    fn what_is_unknown_is_missing() {
+        let mut sample = ClusterSample { max_series: 100, is_cut_off: true, ..sample(1) };
+        let [known, unknown] = &mut sample.groups[0].offsets[..] else { panic!("it has two") };
+        (known.lag, known.lag_seconds, unknown.lag, unknown.lag_seconds) = (Some(0), Some(0.0), None, None);
+        let text = text(sample);
+        for name in ["lag_sum", "max_lag_seconds", "helix_transactions_", "helix_transactional_ids"] {
+            assert!(!text.contains(name), "{name}");
+        }
+        assert!(
+            text.lines().any(|line| line.starts_with("helix_consumergroup_unknown") && line.ends_with(" 1"))
+        );
     }
 
     #[test]

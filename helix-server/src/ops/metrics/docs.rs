@@ -21,6 +21,10 @@ const WHAT_TO_DO: &[(&str, &str)] = &[
     ("kafka_consumergroup_lag", "The same, in records. See [Lag](#lag)."),
     ("kafka_consumergroup_lag_sum", "The same, for dashboards with many partitions."),
     (
+        "helix_consumergroup_unknown_lag_partitions",
+        "Above 0 while partitions have no leader, or it does not respond.",
+    ),
+    (
         "helix_transaction_blocking_seconds",
         "Names what holds up consumers. See [Transactions](#transactions).",
     ),

@@ -6,13 +6,14 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{
     GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
+use kafka_protocol::protocol::StrBytes;
 
-use crate::client::cluster::{Cluster, text, topic_name};
-use crate::client::error::{ClientError, check};
-use crate::client::offsets::Offsets;
+use super::cluster::{Cluster, text, topic_name};
+use super::error::{ClientError, check};
+use super::offsets::Offsets;
 
 /// Reads the offsets of all partitions for which the group has one.
-pub(super) async fn read(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
+pub(crate) async fn read(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
     let code = |response: &OffsetFetchResponse| response.error_code;
     let response = cluster.group(group, &request, 2..=7, code).await?;
@@ -30,8 +31,13 @@ pub(super) async fn read(cluster: &mut Cluster, group: &str) -> Result<Offsets, 
     Ok(offsets)
 }
 
-/// Commits offsets for a group without members.
-pub(super) async fn write(cluster: &mut Cluster, group: &str, offsets: &Offsets) -> Result<(), ClientError> {
+/// Commits offsets as the member with this id and generation, or for a group without members.
+pub(crate) async fn write(
+    cluster: &mut Cluster,
+    group: &str,
+    member: Option<(&StrBytes, i32)>,
+    offsets: &Offsets,
+) -> Result<(), ClientError> {
     let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
     for ((topic, index), offset) in offsets {
         let partition = OffsetCommitRequestPartition::default()
@@ -46,7 +52,10 @@ pub(super) async fn write(cluster: &mut Cluster, group: &str, offsets: &Offsets)
             ),
         }
     }
-    let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics);
+    let mut request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics);
+    if let Some((id, generation)) = member {
+        request = request.with_member_id(id.clone()).with_generation_id_or_member_epoch(generation);
+    }
     let code = |response: &OffsetCommitResponse| {
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.next().map_or(0, |first| first.error_code)

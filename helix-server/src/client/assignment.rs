@@ -1,0 +1,111 @@
+//! The subscriptions and assignments that consumers exchange through their coordinator. Other clients write
+//! them, and `kafka-protocol` would allocate whatever their lengths claim.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::topics::TopicPartition;
+
+/// Each partition has a copy of its topic's name, and no valid one is longer.
+const MAX_NAME_BYTES: usize = 249;
+const NO_USER_DATA: i32 = -1;
+
+/// The topics in a subscription, if it is one.
+pub(crate) fn read_subscription(mut bytes: &[u8]) -> Option<BTreeSet<String>> {
+    let _version = bytes.try_get_i16().ok()?;
+    (0..bytes.try_get_i32().ok()?).map(|_| take_name(&mut bytes)).collect()
+}
+
+/// The partitions in an assignment, if it is one. Other kinds of groups, such as Kafka Connect's, have their own.
+pub(crate) fn read_assignment(mut bytes: &[u8]) -> Option<Vec<TopicPartition>> {
+    let _version = bytes.try_get_i16().ok()?;
+    let mut partitions = Vec::new();
+    for _ in 0..bytes.try_get_i32().ok()? {
+        let topic = take_name(&mut bytes)?;
+        for _ in 0..bytes.try_get_i32().ok()? {
+            partitions.push((topic.clone(), bytes.try_get_i32().ok()?));
+        }
+    }
+    Some(partitions)
+}
+
+fn take_name(bytes: &mut &[u8]) -> Option<String> {
+    let length = Some(usize::from(bytes.try_get_u16().ok()?)).filter(|length| *length <= MAX_NAME_BYTES)?;
+    String::from_utf8(bytes.split_off(..length)?.to_vec()).ok()
+}
+
+pub(super) fn write_subscription(topics: &[String]) -> Bytes {
+    write(topics, |out, topic| put_name(out, topic))
+}
+
+/// The partitions must be in order.
+pub(super) fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
+    let topics: Vec<&[TopicPartition]> = partitions.chunk_by(|one, next| one.0 == next.0).collect();
+    write(&topics, |out, of_topic| {
+        put_name(out, &of_topic[0].0);
+        out.put_i32(of_topic.len() as i32);
+        of_topic.iter().for_each(|(_, index)| out.put_i32(*index));
+    })
+}
+
+/// Version 0 of both is a list, and user data.
+fn write<T>(items: &[T], put: impl Fn(&mut Vec<u8>, &T)) -> Bytes {
+    let mut out = vec![0, 0];
+    out.put_i32(items.len() as i32);
+    for item in items {
+        put(&mut out, item);
+    }
+    out.put_i32(NO_USER_DATA);
+    out.into()
+}
+
+fn put_name(out: &mut Vec<u8>, name: &str) {
+    out.put_u16(name.len() as u16);
+    out.put_slice(name.as_bytes());
+}
+
+/// Kafka's assignor `range`: the subscribers of each topic get consecutive partitions, the first ones one more.
+pub(super) fn assign_ranges(
+    subscriptions: &[BTreeSet<String>],
+    partition_counts: &BTreeMap<String, usize>,
+) -> Vec<Vec<TopicPartition>> {
+    let mut assigned = vec![Vec::new(); subscriptions.len()];
+    for (topic, count) in partition_counts {
+        let readers: Vec<usize> =
+            (0..subscriptions.len()).filter(|at| subscriptions[*at].contains(topic)).collect();
+        let mut partitions = (0..).map(|index| (topic.clone(), index));
+        for (place, reader) in readers.iter().enumerate() {
+            let share = count / readers.len() + usize::from(place < count % readers.len());
+            assigned[*reader].extend(partitions.by_ref().take(share));
+        }
+    }
+    assigned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn assignments_of_consumers_are_read_and_others_ignored() {
+        let bytes = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x05\xFF\xFF\xFF\xFF";
+        let partitions = [("t".to_owned(), 0), ("t".to_owned(), 5)];
+        assert_eq!(read_assignment(bytes).unwrap(), partitions);
+        assert_eq!(write_assignment(&partitions), bytes[..]);
+        for other in [&b""[..], b"\0\0\xFF", b"\0\0\x7F\xFF\xFF\xFF"] {
+            assert_eq!((read_assignment(other), read_subscription(other)), (None, None));
+        }
+    }
+
+    #[test]
+    fn each_partition_goes_to_one_subscriber() {
+        let names = ["a".to_owned(), "b".to_owned()];
+        let subscriptions =
+            [2, 1].map(|count| read_subscription(&write_subscription(&names[..count])).unwrap());
+        let counts = [("a", 3), ("b", 1), ("c", 1)].map(|(name, count)| (name.to_owned(), count));
+        let of = |topic: &str, index| (topic.to_owned(), index);
+        let expected = [vec![of("a", 0), of("a", 1), of("b", 0)], vec![of("a", 2)]];
+        assert_eq!(assign_ranges(&subscriptions, &counts.into()), expected);
+    }
+}

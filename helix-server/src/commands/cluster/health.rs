@@ -1,0 +1,118 @@
+//! `cluster health`.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::state::State;
+use crate::client::cluster::Cluster;
+use crate::client::configs::Resource;
+use crate::client::nodes::{Node, NodeState};
+use crate::client::topics::{Partition, partition_list};
+use crate::commands::failure::Failure;
+use crate::commands::output::{Output, counted};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Healthy,
+    /// Everything works, but another fault may stop something.
+    Degraded,
+    /// Some reads, writes or changes fail.
+    Unavailable,
+}
+
+pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+    let state = State::read(cluster).await?;
+    let problems = problems(&state, &min_in_sync(cluster, &state).await);
+    let verdict = problems.iter().map(|(verdict, _)| *verdict).max().unwrap_or(Verdict::Healthy);
+    let word = format!("{verdict:?}").to_lowercase();
+    let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
+    let problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
+    if output.is_json() {
+        output.json(&json!({
+            "verdict": word,
+            "problems": problems,
+            "controller": state.controller,
+            "nodes": state.node_table().to_json(),
+            "under_replicated": state.under_replicated().to_json(),
+        }))?;
+    } else {
+        let (nodes, partitions) =
+            (counted(state.nodes.len(), "node"), counted(state.partitions().count(), "partition"));
+        let lines: String = problems.iter().map(|problem| format!("* {problem}\n")).collect();
+        output.text(&format!("{word}: {up} of {nodes} up, {partitions}\n{lines}"))?;
+    }
+    match verdict {
+        Verdict::Healthy => Ok(()),
+        _ => Err(Failure::new("the cluster is not healthy")),
+    }
+}
+
+/// `min.insync.replicas` of the topics that lack replicas, as far as the user may see it.
+async fn min_in_sync(cluster: &mut Cluster, state: &State) -> BTreeMap<String, usize> {
+    let mut found = BTreeMap::new();
+    for topic in
+        state.topics.iter().filter(|topic| topic.partitions.iter().any(Partition::is_under_replicated))
+    {
+        let configs = cluster.configs(&Resource::Topic(topic.name.clone())).await.unwrap_or_default();
+        let config = configs.into_iter().find(|config| config.name == "min.insync.replicas");
+        found.extend(config.and_then(|config| Some((topic.name.clone(), config.value?.parse().ok()?))));
+    }
+    found
+}
+
+fn problems(state: &State, min_in_sync: &BTreeMap<String, usize>) -> Vec<(Verdict, String)> {
+    let mut problems: Vec<_> =
+        state.nodes.iter().filter_map(of_node).map(|text| (Verdict::Degraded, text)).collect();
+    if state.controller.is_none() {
+        let text = "No node leads the metadata, so topics and configurations can't change.";
+        problems.push((Verdict::Unavailable, text.to_owned()));
+    }
+    let mut by_fault: BTreeMap<(Verdict, &str), Vec<(&str, i32)>> = BTreeMap::new();
+    for (topic, partition) in state.partitions().filter(|(_, partition)| partition.is_under_replicated()) {
+        let fault = match min_in_sync.get(topic) {
+            _ if partition.leader.is_none() => (Verdict::Unavailable, "without a leader"),
+            Some(least) if partition.in_sync.len() < *least => {
+                (Verdict::Unavailable, "below min.insync.replicas")
+            }
+            _ => (Verdict::Degraded, "under-replicated"),
+        };
+        by_fault.entry(fault).or_default().push((topic, partition.index));
+    }
+    problems.extend(by_fault.into_iter().rev().map(|((verdict, fault), partitions)| {
+        let (count, verb) =
+            (counted(partitions.len(), "partition"), if partitions.len() == 1 { "is" } else { "are" });
+        (verdict, format!("{count} {verb} {fault}: {}", partition_list(partitions)))
+    }));
+    problems
+}
+
+fn of_node(Node { id, address, state, .. }: &Node) -> Option<String> {
+    let problem = match state {
+        NodeState::Up => return None,
+        NodeState::Down => "is down. Start it, and stop no other node meanwhile",
+        NodeState::Unreachable => {
+            "does not respond, although the cluster counts it as up. Check it and the network"
+        }
+        NodeState::Disconnected => {
+            "responds, but has no contact with the node that was asked. Check the network"
+        }
+    };
+    Some(format!("Node {id} ({address}) {problem}."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::topics::Topic;
+
+    #[test]
+    fn missing_replicas_degrade_until_writes_are_refused() {
+        let partition = Partition { index: 0, leader: Some(1), replicas: vec![1, 2, 3], in_sync: vec![1, 2] };
+        let topics = vec![Topic { name: "t".to_owned(), is_internal: false, partitions: vec![partition] }];
+        let state = State { nodes: Vec::new(), controller: Some(1), topics };
+        let with = |least| problems(&state, &[("t".to_owned(), least)].into());
+        assert_eq!(with(2), [(Verdict::Degraded, "1 partition is under-replicated: t-0".to_owned())]);
+        assert_eq!(with(3)[0].0, Verdict::Unavailable);
+    }
+}

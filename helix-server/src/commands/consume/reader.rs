@@ -1,0 +1,132 @@
+//! Reads partitions from where the user wants to begin to where they want to stop.
+
+use std::time::Duration;
+
+use super::printer::Printer;
+use crate::client::cluster::Cluster;
+use crate::client::consumer::Consumer;
+use crate::client::offsets::{Isolation, LATEST, Offsets};
+use crate::client::topics::TopicPartition;
+use crate::commands::failure::Failure;
+use crate::commands::output::warn;
+use crate::commands::position::{Position, limits};
+use crate::commands::time;
+
+/// How long a member without partitions waits before it asks its group again.
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
+/// Which records to read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Range {
+    pub(super) from: Position,
+    pub(super) until_ms: Option<i64>,
+    pub(super) follows: bool,
+    pub(super) isolation: Isolation,
+}
+
+pub(super) struct Reader<'a> {
+    range: Range,
+    /// How many more records may be printed.
+    left: u64,
+    printer: Printer<'a>,
+    consumer: Consumer,
+    /// Where to stop; `None` while new records are wanted.
+    ends: Option<Offsets>,
+    /// Everything before these offsets has reached standard output.
+    printed: Offsets,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(range: Range, count: Option<u64>, printer: Printer<'a>) -> Self {
+        let consumer = Consumer::new(Offsets::new(), range.isolation);
+        Self {
+            range,
+            left: count.unwrap_or(u64::MAX),
+            printer,
+            consumer,
+            ends: None,
+            printed: Offsets::new(),
+        }
+    }
+
+    /// Reads these partitions from now on. Those with a committed offset begin there.
+    pub(super) async fn start(
+        &mut self,
+        cluster: &mut Cluster,
+        partitions: &[TopicPartition],
+        committed: &Offsets,
+    ) -> Result<(), Failure> {
+        let (first, mut next) = limits(cluster, partitions).await?;
+        // An open transaction would keep the reader waiting for the end.
+        next.extend(cluster.list_offsets(partitions, LATEST, self.range.isolation).await?);
+        self.printed = self.range.from.offsets(cluster, partitions, &first, &next).await?;
+        for (partition, position) in &mut self.printed {
+            let Some((offset, first)) = committed.get(partition).zip(first.get(partition)) else { continue };
+            if offset < first {
+                let (topic, index) = partition;
+                warn(&format!(
+                    "offsets {offset} to {} of {topic}-{index} were deleted before the group read them",
+                    first - 1
+                ));
+            }
+            *position = *offset.max(first);
+        }
+        self.consumer = Consumer::new(self.printed.clone(), self.range.isolation);
+        self.ends = (!self.range.follows).then_some(next);
+        self.leave_ended();
+        Ok(())
+    }
+
+    pub(super) fn printed(&self) -> &Offsets {
+        &self.printed
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.left == 0 || (self.ends.is_some() && self.consumer.positions().is_empty())
+    }
+
+    /// Prints the next records. There may be none, after a short wait.
+    pub(super) async fn print_more(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
+        if self.consumer.positions().is_empty() {
+            tokio::time::sleep(IDLE_PAUSE).await;
+        } else {
+            self.print_polled(cluster).await?;
+        }
+        // A partition without new records would never reach the time.
+        if self.ends.is_none() && self.range.until_ms.is_some_and(|until_ms| time::now_ms() >= until_ms) {
+            let partitions: Vec<TopicPartition> = self.consumer.positions().keys().cloned().collect();
+            self.ends = Some(cluster.list_offsets(&partitions, LATEST, self.range.isolation).await?);
+        }
+        self.leave_ended();
+        Ok(())
+    }
+
+    async fn print_polled(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
+        let polled = self.consumer.poll(cluster).await?;
+        let mut reached = self.consumer.positions().clone();
+        for (partition, records) in polled {
+            let end = self.ends.as_ref().and_then(|ends| ends.get(&partition)).copied().unwrap_or(i64::MAX);
+            for record in records {
+                let is_late = self.range.until_ms.is_some_and(|until_ms| record.timestamp_ms >= until_ms);
+                if self.left == 0 || record.offset >= end || is_late {
+                    self.consumer.leave(&partition);
+                    reached.insert(partition, record.offset);
+                    break;
+                }
+                self.printer.print(&partition, record).await?;
+                self.left -= 1;
+            }
+        }
+        self.printer.flush()?;
+        self.printed.extend(reached);
+        Ok(())
+    }
+
+    fn leave_ended(&mut self) {
+        let Some(ends) = &self.ends else { return };
+        let positions = self.consumer.positions().iter();
+        let ended = positions.filter(|(partition, at)| ends.get(*partition).is_none_or(|end| *at >= end));
+        let ended: Vec<TopicPartition> = ended.map(|(partition, _)| partition.clone()).collect();
+        ended.iter().for_each(|partition| self.consumer.leave(partition));
+    }
+}

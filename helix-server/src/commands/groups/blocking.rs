@@ -1,0 +1,78 @@
+//! Finds the open transactions that hold up consumers with `read_committed`.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::client::cluster::Cluster;
+use crate::client::offsets::{Isolation, LATEST, Offsets};
+use crate::client::topics::{Topic, TopicPartition};
+use crate::client::transactions::OPEN_STATES;
+use crate::commands::table::Table;
+use crate::commands::time::now_ms;
+
+/// The oldest open transaction of a partition. The user may lack the rights to learn more than its offset.
+#[derive(Default)]
+struct Blocking {
+    start_offset: i64,
+    producer_id: Option<i64>,
+    id: Option<String>,
+    age_ms: Option<i64>,
+}
+
+pub(super) struct BlockedPartitions(BTreeMap<TopicPartition, Blocking>);
+
+impl BlockedPartitions {
+    /// Searches the partitions with these ends. `topics` are all of the cluster.
+    pub(super) async fn find(cluster: &mut Cluster, topics: &[Topic], ends: &Offsets) -> Self {
+        let partitions: Vec<TopicPartition> = ends.keys().cloned().collect();
+        let (stable, _) = cluster.offsets_now(&partitions, LATEST, Isolation::Committed).await;
+        let held = stable.into_iter().filter(|(partition, stable)| ends.get(partition) > Some(stable));
+        let held = held
+            .map(|(partition, start_offset)| (partition, Blocking { start_offset, ..Blocking::default() }));
+        let mut found: BTreeMap<TopicPartition, Blocking> = held.collect();
+        if found.is_empty() {
+            return Self(found);
+        }
+        let readable = cluster.readable(found.keys().cloned().collect()).await;
+        let is_wanted = |topic: &str, index| readable.binary_search(&(topic.to_owned(), index)).is_ok();
+        let search = cluster.open_transactions(topics, is_wanted).await;
+        let known = match search.open.is_empty() {
+            true => Vec::new(),
+            false => cluster.transactions(&OPEN_STATES, topics).await.0,
+        };
+        for open in search.open {
+            let oldest = found.get_mut(&open.partition).filter(|it| it.start_offset == open.start_offset);
+            let Some(blocking) = oldest else { continue };
+            let owner = known.iter().find(|one| one.will_end(open.producer_id, &open.partition));
+            blocking.producer_id = Some(open.producer_id);
+            blocking.id = owner.map(|owner| owner.id.clone());
+            blocking.age_ms = owner.and_then(|owner| owner.age_ms(now_ms()));
+        }
+        Self(found)
+    }
+
+    /// Those in these partitions.
+    pub(super) fn table(&self, partitions: &[TopicPartition]) -> Table {
+        let mut table = Table::new(&[
+            "topic",
+            "partition",
+            "start_offset",
+            "transactional_id",
+            "producer_id",
+            "age_seconds",
+        ]);
+        for ((topic, index), it) in partitions.iter().filter_map(|partition| self.0.get_key_value(partition))
+        {
+            table.row([
+                Value::from(topic.as_str()),
+                (*index).into(),
+                it.start_offset.into(),
+                it.id.clone().into(),
+                it.producer_id.into(),
+                it.age_ms.map(|age_ms| age_ms / 1000).into(),
+            ]);
+        }
+        table
+    }
+}
