@@ -1,7 +1,7 @@
 //! The Helix broker: Kafka's wire protocol in front of a multi-Raft log.
 //!
-//! `docs/internals/architecture.md` names the files that a request passes. Imports go one way, from `node` and
-//! `net` down to `config` and `ids`; `tests/imports.rs` has the order of the layers.
+//! `docs/internals/architecture.md` names the files that a request passes. Imports go one way, from `node`
+//! and `net` down to `config` and `ids`; `tests/imports.rs` has the order of the layers.
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 pub mod api;

@@ -17,7 +17,8 @@ pub(crate) fn read_subscription(mut bytes: &[u8]) -> Option<BTreeSet<String>> {
     (0..bytes.try_get_i32().ok()?).map(|_| take_name(&mut bytes)).collect()
 }
 
-/// The partitions in an assignment, if it is one. Other kinds of groups, such as Kafka Connect's, have their own.
+/// The partitions in an assignment, if it is one. Other kinds of groups, such as Kafka Connect's, have their
+/// own.
 pub(crate) fn read_assignment(mut bytes: &[u8]) -> Option<Vec<TopicPartition>> {
     let _version = bytes.try_get_i16().ok()?;
     let mut partitions = Vec::new();
@@ -65,7 +66,8 @@ fn put_name(out: &mut Vec<u8>, name: &str) {
     out.put_slice(name.as_bytes());
 }
 
-/// Kafka's assignor `range`: the subscribers of each topic get consecutive partitions, the first ones one more.
+/// Kafka's assignor `range`: the subscribers of each topic get consecutive partitions, the first ones one
+/// more.
 pub(super) fn assign_ranges(
     subscriptions: &[BTreeSet<String>],
     partition_counts: &BTreeMap<String, usize>,

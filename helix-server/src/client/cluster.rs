@@ -124,7 +124,8 @@ impl Cluster {
         Ok(response)
     }
 
-    /// Sends these nodes a request each, all at once. It waits only briefly, and only once, for a silent node.
+    /// Sends these nodes a request each, all at once. It waits only briefly, and only once, for a silent
+    /// node.
     pub(crate) async fn each<R: Request>(
         &mut self,
         requests: Vec<(i32, R)>,

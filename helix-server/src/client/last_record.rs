@@ -12,8 +12,8 @@ use super::topics::TopicPartition;
 use crate::partition::last_record::{Batches, Search};
 
 impl Cluster {
-    /// For each partition, the offset after its last record, searched from `ends` back to `from`. The end stays
-    /// if a transaction is open there, or if the user may not read the topic.
+    /// For each partition, the offset after its last record, searched from `ends` back to `from`. The end
+    /// stays if a transaction is open there, or if the user may not read the topic.
     pub(crate) async fn records_ends(
         &mut self,
         from: &Offsets,

@@ -1,4 +1,5 @@
-//! Which nodes of a cluster are up. Metadata can't tell: it leaves out dead nodes, or lists them like the others.
+//! Which nodes of a cluster are up. Metadata can't tell: it leaves out dead nodes, or lists them like the
+//! others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,27 +51,27 @@ impl Cluster {
     /// All nodes, in the order of their ids. Clusters older than Kafka 4 name only those that are up.
     pub(crate) async fn all_nodes(&mut self) -> Result<Vec<Node>, ClientError> {
         let (metadata, mut nodes) = (self.metadata(Some(&[])).await?, BTreeMap::new());
-        let listed =
-            metadata.brokers.into_iter().map(|it| (it.node_id, it.host, it.port, it.rack, NodeState::Up));
-        let fenced = self
-            .fenced()
-            .await
-            .into_iter()
-            .map(|it| (it.broker_id, it.host, it.port, it.rack, NodeState::Down));
-        for (id, host, port, rack, state) in listed.chain(fenced) {
+        let listed = metadata.brokers.into_iter().map(|it| (it.node_id, it.host, it.port, it.rack));
+        let fenced = self.fenced().await.into_iter().map(|it| (it.broker_id, it.host, it.port, it.rack));
+        for (id, host, port, rack) in listed.chain(fenced) {
             let address = HostPort::new(host.as_str(), u16::try_from(port).unwrap_or_default());
             self.add_node(id.0, address.clone());
-            nodes.insert(id.0, Node { id: id.0, address, rack: rack.map(|rack| rack.to_string()), state });
+            nodes.insert(id.0, (address, rack.map(|rack| rack.to_string())));
         }
         let requests = nodes.keys().map(|id| (*id, ApiVersionsRequest::default())).collect();
-        for (node, (_, response)) in nodes.values_mut().zip(self.each(requests, 0..=2).await) {
-            node.state = match (node.state, response) {
-                (NodeState::Up, Err(_)) => NodeState::Unreachable,
-                (NodeState::Down, Ok(_)) => NodeState::Disconnected,
-                (state, _) => state,
+        let responses = self.each(requests, 0..=2).await;
+        // The cluster may have noticed a silent node meanwhile.
+        let fenced: Vec<i32> = self.fenced().await.iter().map(|broker| broker.broker_id.0).collect();
+        let nodes = nodes.into_iter().zip(responses).map(|((id, (address, rack)), (_, response))| {
+            let state = match (fenced.contains(&id), response.is_ok()) {
+                (false, true) => NodeState::Up,
+                (false, false) => NodeState::Unreachable,
+                (true, true) => NodeState::Disconnected,
+                (true, false) => NodeState::Down,
             };
-        }
-        Ok(nodes.into_values().collect())
+            Node { id, address, rack, state }
+        });
+        Ok(nodes.collect())
     }
 
     /// Whether the metadata lacks a leader. Metadata names a controller even then.

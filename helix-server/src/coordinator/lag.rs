@@ -1,5 +1,5 @@
-//! What lag needs from partitions: the age of records, and the offsets at their end that hold only markers and
-//! aborted records. These are no lag.
+//! What lag needs from partitions: the age of records, and the offsets at their end that hold only markers
+//! and aborted records. These are no lag.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -64,7 +64,8 @@ pub(crate) async fn empty_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<
     found
 }
 
-/// When the records at these places were written, as far as their leaders tell in time. Earlier releases don't.
+/// When the records at these places were written, as far as their leaders tell in time. Earlier releases
+/// don't.
 pub(crate) async fn written_at(broker: &Broker, places: BTreeSet<Place>) -> HashMap<Place, i64> {
     let mut by_node: BTreeMap<NodeId, Vec<Place>> = BTreeMap::new();
     for place in places.into_iter().filter(|_| broker.has_transactions()) {

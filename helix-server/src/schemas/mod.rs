@@ -1,4 +1,5 @@
-//! Decodes keys and values in Confluent's wire format: a zero, the id of a schema, then Avro, Protobuf or JSON.
+//! Decodes keys and values in Confluent's wire format: a zero, the id of a schema, then Avro, Protobuf or
+//! JSON.
 
 mod avro;
 mod json;

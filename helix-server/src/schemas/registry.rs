@@ -1,6 +1,6 @@
 //! Gets schemas from a Confluent-compatible registry, and caches them.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ use crate::text_file;
 const TIME_LIMIT: Duration = Duration::from_secs(3);
 /// How long a failure is remembered.
 const PAUSE: Duration = Duration::from_secs(10);
+/// So many failures within that time also start a pause. Other binary data can look like millions of ids.
+const MAX_FAILURES: usize = 100;
 const MAX_REFERENCES: usize = 64;
 /// The cache counts the text of schemas, and at least this for each id.
 const MIN_ENTRY_BYTES: usize = 2 << 10;
@@ -119,17 +121,22 @@ impl Registry {
         let root = self.get(&format!("schemas/ids/{id}")).await?;
         let kind = root.kind.as_deref().unwrap_or("AVRO");
         // JSON can be read without its schema.
-        let mut wanted = root.references.filter(|_| kind != "JSON").unwrap_or_default();
-        let (mut references, mut bytes) = (Vec::<Source>::new(), root.schema.len());
-        while let Some(Reference { name, subject, version }) = wanted.pop() {
-            if references.iter().any(|known| known.name == name) {
-                continue;
+        let direct = root.references.filter(|_| kind != "JSON").unwrap_or_default();
+        // A reference is visited twice: to fetch it, and with its text after its own references.
+        let mut wanted: Vec<(Reference, Option<String>)> =
+            direct.into_iter().rev().map(|it| (it, None)).collect();
+        let (mut references, mut names, mut bytes) = (Vec::new(), HashSet::new(), root.schema.len());
+        while let Some((reference, text)) = wanted.pop() {
+            if let Some(text) = text {
+                references.push(Source { name: reference.name, text });
+            } else if names.insert(reference.name.clone()) {
+                let path = format!("subjects/{}/versions/{}", encoded(&reference.subject), reference.version);
+                let stored = self.get(&path).await?;
+                bytes += stored.schema.len();
+                wanted.push((reference, Some(stored.schema)));
+                wanted.extend(stored.references.into_iter().flatten().rev().map(|it| (it, None)));
             }
-            let stored = self.get(&format!("subjects/{}/versions/{version}", encoded(&subject))).await?;
-            bytes += stored.schema.len();
-            wanted.extend(stored.references.unwrap_or_default());
-            references.push(Source { name, text: stored.schema });
-            if references.len() > MAX_REFERENCES
+            if names.len() > MAX_REFERENCES
                 || wanted.len() > MAX_REFERENCES.pow(2)
                 || bytes > MAX_SCHEMA_BYTES
             {
@@ -186,6 +193,8 @@ struct Cache {
     bytes: usize,
     /// Until when the registry is left alone, and why.
     outage: Option<(Instant, SchemaError)>,
+    /// When the last few ids failed.
+    failures: VecDeque<Instant>,
 }
 
 struct Entry {
@@ -204,6 +213,9 @@ impl Cache {
 
     fn insert(&mut self, id: u32, found: Found, bytes: usize) -> Found {
         let entry = Entry { found: found.clone(), bytes: bytes.max(MIN_ENTRY_BYTES), since: Instant::now() };
+        if found.is_err() {
+            self.count_failure();
+        }
         self.bytes += entry.bytes;
         match self.entries.insert(id, entry) {
             Some(earlier) => self.bytes -= earlier.bytes,
@@ -215,6 +227,18 @@ impl Cache {
             self.bytes -= self.entries.remove(&oldest).map_or(0, |entry| entry.bytes);
         }
         found
+    }
+
+    fn count_failure(&mut self) {
+        self.failures.push_back(Instant::now());
+        if self.failures.len() == MAX_FAILURES
+            && self.failures.pop_front().is_some_and(|at| at.elapsed() < PAUSE)
+        {
+            let error = SchemaError::new(
+                "the schema registry is not asked for a moment, because many ids were unknown",
+            );
+            self.outage = Some((Instant::now() + PAUSE, error));
+        }
     }
 }
 
@@ -280,13 +304,14 @@ mod tests {
         assert!(registry.cached(1).is_none());
     }
 
-    #[tokio::test]
-    async fn the_cache_is_bounded() {
+    #[tokio::test(start_paused = true)]
+    async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
         let mut cache = Cache::default();
         for id in (0..5000).flat_map(|id| [id, id]) {
             cache.insert(id, Err(SchemaError::too_large()), 0).unwrap_err();
         }
         assert_eq!([cache.entries.len(), cache.order.len()], [MAX_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
-        assert!(cache.get(0).is_none() && cache.get(4999).is_some());
+        assert!(!cache.entries.contains_key(&0) && cache.entries.contains_key(&4999));
+        assert!(cache.get(5000).unwrap().unwrap_err().to_string().contains("many ids"));
     }
 }

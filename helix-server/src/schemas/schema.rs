@@ -29,7 +29,8 @@ enum Format {
 }
 
 impl Schema {
-    /// Parses a schema. `kind` is the registry's `schemaType`; `references` also has the indirect ones.
+    /// Parses a schema. `kind` is the registry's `schemaType`; `references` also has the indirect ones, each
+    /// after those that it refers to.
     ///
     /// # Errors
     /// If it is not valid, or lacks a reference.

@@ -81,6 +81,16 @@ fn hostile_avro_is_refused() {
     assert!(avro(r#""string""#, &billions).unwrap_err().contains("too early"));
     let endless = r#"{"type":"record","name":"R","fields":[{"name":"next","type":"R"}]}"#;
     assert!(avro(endless, &[]).unwrap_err().contains("deep"));
+    // Each is as deep as JSON may be, and ends in the one before.
+    let link = |number: usize| {
+        let last = if number == 0 { "int".to_owned() } else { format!("R{}", number - 1) };
+        let deep = format!(r#"{}"{last}"{}"#, r#"{"type":"array","items":"#.repeat(120), "}".repeat(120));
+        let text =
+            format!(r#"{{"type":"record","name":"R{number}","fields":[{{"name":"a","type":{deep}}}]}}"#);
+        Source { name: format!("R{number}"), text }
+    };
+    let chain = Schema::parse("AVRO", r#"["null","R63"]"#, &(0..64).map(link).collect::<Vec<_>>()).unwrap();
+    assert_eq!(decode(&chain, &[2, 0]).unwrap(), r#"{"a":[]}"#);
 }
 
 #[test]
@@ -92,6 +102,7 @@ fn protobuf_has_imports_nested_messages_and_unknown_options() {
         message Outer {
             map<string, int32> counts = 1;
             message Inner { google.protobuf.Timestamp at = 1; google.type.Date day = 2; }
+            message Other { bool flag = 9; }
         }"#;
     let item = "syntax = 'proto3'; package shop; enum Size { S = 0; L = 1; } message Item { Size size = 1; }";
     let item = Source { name: "item.proto".to_owned(), text: item.to_owned() };
@@ -99,8 +110,11 @@ fn protobuf_has_imports_nested_messages_and_unknown_options() {
     let order = [&[0, 8][..], &[0xFF; 9], &[1], &field(2, &[8, 1])].concat();
     let expected = r#"{"order_id":18446744073709551615,"item":{"size":"L"},"paid":false}"#;
     assert_eq!(decode(&schema, &order).unwrap(), expected);
-    let inner = [&[4, 2, 0][..], &field(1, &[8, 60])].concat();
-    assert_eq!(decode(&schema, &inner).unwrap(), r#"{"at":"1970-01-01T00:01:00Z"}"#);
+    // Without and with the map, which Confluent's Python serializer counts.
+    for path in [[4, 2, 0], [4, 2, 2]] {
+        let inner = [&path[..], &field(1, &[8, 60])].concat();
+        assert_eq!(decode(&schema, &inner).unwrap(), r#"{"at":"1970-01-01T00:01:00Z"}"#);
+    }
     assert!(decode(&schema, &[2, 18]).unwrap_err().contains("no such message"));
     assert!(Schema::parse("PROTOBUF", text, &[]).unwrap_err().to_string().contains("Item"));
 }

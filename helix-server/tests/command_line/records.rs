@@ -138,7 +138,7 @@ async fn a_group_shares_partitions_and_continues_after_what_was_printed() {
         Cluster::start(&["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"]).await;
     cluster.run("topics create orders -p 2").ok();
     cluster.run_with("produce orders -p 0", "1\n2\n3\n").ok();
-    for (flags, expected) in [("-n 2", "1\n2\n"), ("", "3\n"), ("", "")] {
+    for (flags, expected) in [("--from 9", ""), ("-n 2", "1\n2\n"), ("", "3\n"), ("", "")] {
         assert_eq!(cluster.run(&format!("consume orders --group shop {flags}")).ok(), expected);
     }
     let arguments = ["consume", "orders", "--group", "shop", "--follow", "-b", &cluster.node.kafka];

@@ -1,4 +1,5 @@
-//! `consume --group`. It commits a record only after printing it, so a failure may repeat records but loses none.
+//! `consume --group`. It commits a record only after printing it, so a failure may repeat records but loses
+//! none.
 
 use std::time::Duration;
 

@@ -54,8 +54,8 @@ pub struct ConsumeArgs {
     /// Also print the records of aborted and open transactions
     #[arg(long)]
     uncommitted: bool,
-    /// Decode Avro, Protobuf and JSON Schema with this Confluent-compatible registry. USER:PASSWORD comes from
-    /// HELIX_SCHEMA_REGISTRY_USER_INFO
+    /// Decode Avro, Protobuf and JSON Schema with this Confluent-compatible registry. USER:PASSWORD comes
+    /// from HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
 }

@@ -72,6 +72,8 @@ impl<'a> Reader<'a> {
             *position = *offset.max(first);
         }
         self.consumer = Consumer::new(self.printed.clone(), self.range.isolation);
+        // A group must not get an offset that doesn't exist.
+        self.printed.retain(|it, at| (first.get(it)..=next.get(it)).contains(&Some(&*at)));
         self.ends = (!self.range.follows).then_some(next);
         self.leave_ended();
         Ok(())

@@ -18,7 +18,8 @@ use crate::commands::output::{Change, Output};
 pub(super) struct DeleteOffsetsArgs {
     /// The group
     group: String,
-    /// The topics, which the group must not be reading; TOPIC:0,2 means two of its partitions. Can be repeated
+    /// The topics, which the group must not be reading; TOPIC:0,2 means two of its partitions. Can be
+    /// repeated
     #[arg(long, value_name = "TOPIC[:PARTITION,...]", value_parser = topic_partitions, required = true)]
     topic: Vec<(String, Vec<i32>)>,
     #[command(flatten)]

@@ -23,8 +23,8 @@ use crate::commands::table::Table;
 pub(super) struct ResetOffsetsArgs {
     /// The group, which must have no members
     group: String,
-    /// The new position: beginning or earliest, end or latest, an offset, -N for N records before the end, or a time
-    /// (2026-03-01T12:00:00Z, or 90m for 90 minutes ago)
+    /// The new position: beginning or earliest, end or latest, an offset, -N for N records before the end, or
+    /// a time (2026-03-01T12:00:00Z, or 90m for 90 minutes ago)
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     to: Option<Position>,
     /// Move by this many records: forwards, or with -N backwards

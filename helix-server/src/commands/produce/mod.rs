@@ -102,8 +102,8 @@ fn stopped_before(line: i64, written: u64) -> String {
     format!("{} written, and nothing from line {line} on", counted(written, "record"))
 }
 
-/// Says which lines are stored, so that the user can continue without duplicates. `missing` are those of the last
-/// batch without an acknowledgement.
+/// Says which lines are stored, so that the user can continue without duplicates. `missing` are those of the
+/// last batch without an acknowledgement.
 fn refused(error: &ClientError, missing: &[i64], last_line: i64, is_in_doubt: bool, written: u64) -> Failure {
     let first = missing.iter().copied().min().unwrap_or(last_line);
     let is_whole_rest = missing.len() as i64 == last_line - first + 1;

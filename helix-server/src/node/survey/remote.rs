@@ -81,8 +81,8 @@ impl Growth {
         }
     }
 
-    /// When the record at `offset` was written, interpolated between the samples before and after it; `None` if
-    /// one of them is missing.
+    /// When the record at `offset` was written, interpolated between the samples before and after it; `None`
+    /// if one of them is missing.
     pub(super) fn written_ms(&self, offset: i64) -> Option<i64> {
         let after = self.samples.partition_point(|(_, high_watermark)| *high_watermark <= offset);
         let (end_ms, end) = *self.samples.get(after)?;

@@ -1,10 +1,11 @@
-//! Avro. Apache's library parses schemas. Records become JSON here, because the library's decoder has no limit
-//! for depth, and builds a tree that is too slow for searches.
+//! Avro. Apache's library parses schemas. Records become JSON here, because the library's decoder has no
+//! limit for depth, and builds a tree that is too slow for searches.
 
 mod decode;
 mod types;
 
-use serde_json::Value;
+use apache_avro::Schema;
+use serde_json::{Value, json};
 
 use super::source::{SchemaError, Source};
 use types::{Names, Type};
@@ -18,15 +19,18 @@ pub(super) struct Avro {
 
 impl Avro {
     pub(super) fn parse(text: &str, references: &[Source]) -> Result<Self, SchemaError> {
-        let references: Vec<String> =
-            references.iter().map(|one| without_defaults(&one.text)).collect::<Result<_, _>>()?;
-        let (root, others) = apache_avro::Schema::parse_str_with_list(&without_defaults(text)?, references)
-            .map_err(SchemaError::new)?;
+        // As fields of one record, the references are defined in order. The library's own way would nest
+        // them.
+        let texts = references.iter().map(|one| one.text.as_str()).chain([text]);
+        let field = |(at, text)| Ok(json!({ "name": format!("f{at}"), "type": without_defaults(text)? }));
+        let fields: Vec<Value> = texts.enumerate().map(field).collect::<Result<_, SchemaError>>()?;
+        let all = json!({ "type": "record", "name": "HelixSchemaWithReferences", "fields": fields });
+        let Schema::Record(all) = Schema::parse(&all).map_err(SchemaError::new)? else {
+            unreachable!("it is a record")
+        };
         let mut names = Names::default();
-        for other in &others {
-            names.add(other);
-        }
-        Ok(Self { root: names.add(&root), named: names.into_definitions()? })
+        let root = all.fields.iter().fold(Type::Null, |_, field| names.add(&field.schema));
+        Ok(Self { root, named: names.into_definitions()? })
     }
 
     pub(super) fn write_json(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {
@@ -35,7 +39,7 @@ impl Avro {
 }
 
 /// Registries hold schemas with wrong defaults, which the library refuses. Decoding needs none.
-fn without_defaults(text: &str) -> Result<String, SchemaError> {
+fn without_defaults(text: &str) -> Result<Value, SchemaError> {
     fn remove(value: &mut Value) {
         match value {
             Value::Object(fields) => {
@@ -48,5 +52,5 @@ fn without_defaults(text: &str) -> Result<String, SchemaError> {
     }
     let mut schema = serde_json::from_str(text).map_err(SchemaError::new)?;
     remove(&mut schema);
-    Ok(schema.to_string())
+    Ok(schema)
 }

@@ -40,25 +40,37 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 pub(super) fn compile(text: &str, references: &[Source]) -> Result<FileDescriptor, SchemaError> {
-    let mut pool = DescriptorPool::global();
     let mut files = vec![parse(ROOT, text)?];
-    for reference in references.iter().filter(|one| pool.get_file_by_name(&one.name).is_none()) {
-        files.push(parse(&reference.name, &reference.text)?);
-    }
-    for (name, package, message) in BUILT_IN {
-        let is_imported = files.iter().flat_map(|file| &file.dependency).any(|import| import == name);
-        if is_imported && files.iter().all(|file| file.name() != name) {
-            files.push(parse(name, &format!("syntax = 'proto3'; package {package}; message {message}"))?);
+    let mut at = 0;
+    while let Some(file) = files.get(at) {
+        for name in file.dependency.clone() {
+            if files.iter().all(|file| file.name() != name) {
+                files.extend(import(&name, references)?);
+            }
         }
+        at += 1;
     }
     let names: Vec<String> = files.iter().map(|file| file.name().to_owned()).collect();
     for file in &mut files {
-        keep_imports(file, |name| {
-            names.iter().any(|known| known == name) || pool.get_file_by_name(name).is_some()
-        });
+        keep_imports(file, |name| names.iter().any(|known| known == name));
     }
+    // A copy of the library's own pool would take much more memory than most schemas.
+    let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_protos(in_order(files)?).map_err(SchemaError::new)?;
     pool.get_file_by_name(ROOT).ok_or_else(|| SchemaError::new("it has no file"))
+}
+
+/// The file of this name, if there is one. `descriptor.proto` is large, and serves only to define options.
+fn import(name: &str, references: &[Source]) -> Result<Option<FileDescriptorProto>, SchemaError> {
+    if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
+        return Ok((name != "google/protobuf/descriptor.proto").then(|| file.file_descriptor_proto().clone()));
+    }
+    let built_in = || {
+        let (_, package, message) = BUILT_IN.into_iter().find(|(known, ..)| *known == name)?;
+        Some(format!("syntax = 'proto3'; package {package}; message {message}"))
+    };
+    let text = references.iter().find(|one| one.name == name).map(|one| one.text.clone()).or_else(built_in);
+    text.map(|text| parse(name, &text)).transpose()
 }
 
 /// Puts each file after its imports. The library would follow a circle of public imports forever.

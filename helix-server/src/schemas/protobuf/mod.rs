@@ -28,28 +28,40 @@ impl Protobuf {
         if payload.len() > MAX_RECORD_BYTES {
             return Err(SchemaError::too_large());
         }
-        let message = self.take_message_type(&mut payload)?;
-        let message = DynamicMessage::decode(message, payload).map_err(SchemaError::mismatch)?;
+        let path = take_path(&mut payload)?;
+        let message = self.decode(&path, payload)?;
         let out = SizeLimit { out, max_bytes: max_json_bytes(payload.len()) };
         let mut json = serde_json::Serializer::with_formatter(out, DepthLimit::default());
         message.serialize_with_options(&mut json, &OPTIONS).map_err(SchemaError::new)
     }
 
-    /// A record begins with the path to its message in the file. An empty path stands for the first one.
-    fn take_message_type(&self, payload: &mut &[u8]) -> Result<MessageDescriptor, SchemaError> {
-        let missing = || SchemaError::mismatch("it has no such message");
-        let mut take = || usize::try_from(take_long(payload)?).map_err(|_| missing());
-        let length = take()?;
-        if length > MAX_DEPTH {
-            return Err(missing());
-        }
-        let first = if length == 0 { 0 } else { take()? };
-        let mut message = self.0.messages().nth(first).ok_or_else(missing)?;
-        for _ in 1..length {
-            // Confluent's Java serializer doesn't count the entries of maps, which the file doesn't declare.
-            let nested = message.child_messages().filter(|one| !one.is_map_entry()).nth(take()?);
-            message = nested.ok_or_else(missing)?;
-        }
-        Ok(message)
+    /// Some serializers count the hidden messages of maps in a path, and others don't. If that leaves two
+    /// messages, the one that knows all fields wins.
+    fn decode(&self, path: &[usize], payload: &[u8]) -> Result<DynamicMessage, SchemaError> {
+        let mut candidates: Vec<_> =
+            [false, true].into_iter().filter_map(|it| self.message(path, it)).collect();
+        candidates.dedup();
+        let decoded = candidates.into_iter().map(|message| DynamicMessage::decode(message, payload));
+        let best = decoded.min_by_key(|it| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count()));
+        best.ok_or_else(no_such_message)?.map_err(SchemaError::mismatch)
     }
+
+    fn message(&self, path: &[usize], counts_maps: bool) -> Option<MessageDescriptor> {
+        let (first, nested) = path.split_first().unwrap_or((&0, &[]));
+        let message = nested.iter().try_fold(self.0.messages().nth(*first)?, |outer, at| {
+            outer.child_messages().filter(|one| counts_maps || !one.is_map_entry()).nth(*at)
+        });
+        message.filter(|message| !message.is_map_entry())
+    }
+}
+
+/// A record begins with the path to its message in the file. An empty path stands for the first one.
+fn take_path(payload: &mut &[u8]) -> Result<Vec<usize>, SchemaError> {
+    let mut take = || usize::try_from(take_long(payload)?).map_err(|_| no_such_message());
+    let length = Some(take()?).filter(|length| *length <= MAX_DEPTH).ok_or_else(no_such_message)?;
+    (0..length).map(|_| take()).collect()
+}
+
+fn no_such_message() -> SchemaError {
+    SchemaError::mismatch("it has no such message")
 }

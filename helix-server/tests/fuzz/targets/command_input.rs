@@ -1,4 +1,5 @@
-//! What commands read from other people: exported records, and the subscriptions and assignments of consumers.
+//! What commands read from other people: exported records, and the subscriptions and assignments of
+//! consumers.
 
 use crate::support::allocations::within;
 use crate::target::Target;
