@@ -1,8 +1,12 @@
 //! Tests the console over HTTP, on whole nodes: what it shows, who may ask, and what it refuses.
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
+#[path = "console/changes.rs"]
+mod changes;
 #[path = "console/consumer_groups.rs"]
 mod consumer_groups;
+#[path = "console/paging.rs"]
+mod paging;
 mod support;
 
 use std::path::{Path, PathBuf};
@@ -131,7 +135,11 @@ async fn messages_and_groups_of_an_open_node_are_shown() {
     let group = answered(&node, "group", json!({ "group": "shop" })).await;
     assert_eq!((group["offsets"]["total"].as_u64(), group["lag"].as_u64()), (Some(3), Some(3)));
     let overview = answered(&node, "overview", json!(null)).await;
-    assert_eq!((&overview["nodes"][0]["is_alive"], &overview["sample"]["lag"]), (&json!(true), &json!(3)));
+    assert_eq!((&overview["nodes"][0]["is_alive"], &overview["sees_cluster"]), (&json!(true), &json!(true)));
+    let disk = &answered(&node, "disks", json!({})).await["nodes"]["1"];
+    let [topics, deleted, spare] =
+        ["topics", "deleted", "spare"].map(|part| disk[format!("{part}_bytes")].as_u64());
+    assert!(topics > Some(0) && deleted < Some(1 << 20) && spare > Some(1 << 20), "{disk}");
 
     assert_eq!(ask(&node, "delete-topic", json!({ "topic": "orders" })).await.status, 200);
     until("the end of the topic", async || {
@@ -147,12 +155,7 @@ async fn other_sites_can_ask_nothing_and_changes_are_off() {
     ready(&node).await;
     assert_eq!(answered(&node, "welcome", json!({})).await["may_change"], false);
     answered(&node, "overview", json!({})).await;
-    for (call, question) in [
-        ("create-topic", json!({ "topic": "t" })),
-        ("delete-topic", json!({ "topic": "t" })),
-        ("produce", json!({ "topic": "t", "value": "v" })),
-        ("reset-offsets", json!({ "group": "g", "topic": "t", "to": "newest" })),
-    ] {
+    for (call, question) in changes::all() {
         let refused = ask(&node, call, question).await;
         assert_eq!(refused.status, 403, "{call}");
         assert!(refused.body.contains("helix.console.changes"), "{}", refused.body);
@@ -238,17 +241,12 @@ async fn users_see_what_they_may_see_over_kafka() {
     let seen = ask_with(&node, "topics", &json!({}), &session).await.json();
     assert_eq!(seen["total"], 0);
     let overview = ask_with(&node, "overview", &json!({}), &session).await.json();
-    assert_eq!((&overview["sample"], &overview["topics"]), (&Value::Null, &json!(0)));
-    for (call, question) in [
-        ("topic", json!({ "topic": "orders" })),
-        ("messages", json!({ "topic": "orders" })),
-        ("messages", json!({ "topic": "missing" })),
-        ("produce", json!({ "topic": "orders", "value": "v" })),
-        ("create-topic", json!({ "topic": "mine" })),
-        ("delete-topic", json!({ "topic": "orders" })),
-        ("reset-offsets", json!({ "group": "g", "topic": "orders", "to": "newest" })),
-        ("group", json!({ "group": "g" })),
-    ] {
+    assert_eq!((&overview["sees_cluster"], &overview["topics"]), (&json!(false), &json!(0)));
+    let of_topic =
+        ["topic", "consumers", "messages", "export"].map(|call| (call, json!({ "topic": "orders" })));
+    let of_cluster = ["history", "disks", "users", "acls"].map(|call| (call, json!({})));
+    let others = [("messages", json!({ "topic": "missing" })), ("group", json!({ "group": "g" }))];
+    for (call, question) in changes::all().into_iter().chain(of_topic).chain(of_cluster).chain(others) {
         assert_eq!(ask_with(&node, call, &question, &session).await.status, 403, "{call}");
     }
     let seen = ask_with(&node, "topics", &json!({}), &[&admin]).await.json();
@@ -291,6 +289,15 @@ async fn every_node_shows_everything(nodes: &[Node], login: &[&str]) {
         })
         .await;
     }
+    // Whichever node coordinates them, each node can delete groups and lists that.
+    for group in ["two", "three", "four"] {
+        assert_eq!(ask(&nodes[0], "delete-group", &json!({ "group": group })).await.status, 200);
+    }
+    until("the events", async || {
+        let events = ask(&nodes[2], "history", &json!({})).await.body;
+        (events.matches("Consumer group deleted").count() == 3).then_some(())
+    })
+    .await;
     for partition in 0..3 {
         let lag =
             format!("kafka_consumergroup_lag{{consumergroup=\"one\",topic=\"t\",partition=\"{partition}\"}}");

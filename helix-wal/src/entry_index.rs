@@ -66,6 +66,17 @@ impl SegmentEntry {
         }
     }
 
+    /// The prepared space that follows its last record.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        let SegmentContents::Active(index) = &self.contents else { return 0 };
+        let ends = index.groups.values().flat_map(|contents| {
+            let entries = contents.runs.iter().filter_map(|run| run.entries.last());
+            let states = contents.states.iter().map(|state| state.position);
+            entries.map(|entry| entry.position + entry.frame_bytes()).chain(states)
+        });
+        self.file_bytes.saturating_sub(ends.max().unwrap_or(0))
+    }
+
     /// All groups with records in it, if it is sealed.
     pub(crate) fn sealed_groups(&self) -> &[GroupId] {
         match &self.contents {

@@ -35,6 +35,8 @@ pub struct WalStats {
     pub segments: u64,
     /// Bytes on disk of segments, prepared files and recycled files.
     pub disk_bytes: u64,
+    /// The part of them that waits for new records: those files, and the rest of the segment being written.
+    pub spare_bytes: u64,
     /// Times the writer had to prepare a segment itself.
     pub roll_stalls: u64,
     /// Segments sealed.
@@ -166,6 +168,7 @@ impl Stats {
             unsynced_bytes: self.unsynced_bytes.get(),
             segments: 0,
             disk_bytes: 0,
+            spare_bytes: 0,
             roll_stalls: self.roll_stalls.get(),
             seals: self.seals.get(),
             segments_retired: self.segments_retired.get(),

@@ -366,8 +366,11 @@ impl Wal {
             let index = self.shared().index.read();
             stats.segments = index.segments.len() as u64;
             stats.disk_bytes = index.segments.values().map(|entry| entry.file_bytes).sum();
+            stats.spare_bytes = index.segments.values().map(|entry| entry.unwritten_bytes()).sum();
         }
-        stats.disk_bytes += self.shared().pool.bytes();
+        let pool_bytes = self.shared().pool.bytes();
+        stats.disk_bytes += pool_bytes;
+        stats.spare_bytes += pool_bytes;
         stats
     }
 

@@ -125,7 +125,7 @@ fn hash_of(mechanism: i8) -> Option<ScramHash> {
     ScramHash::ALL.into_iter().find(|hash| code_of(*hash) == mechanism)
 }
 
-pub(super) const fn code_of(hash: ScramHash) -> i8 {
+pub(crate) const fn code_of(hash: ScramHash) -> i8 {
     match hash {
         ScramHash::Sha256 => 1,
         ScramHash::Sha512 => 2,

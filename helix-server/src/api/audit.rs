@@ -1,4 +1,5 @@
-//! Logs one line for each change that a client makes in the cluster, with the client's id and address.
+//! Logs one line for each change that a client makes in the cluster, with the client's id and address. The
+//! console lists the same changes as events.
 
 use std::fmt::Display;
 
@@ -15,8 +16,9 @@ use kafka_protocol::messages::{
 };
 
 use super::configs;
-use super::context::Session;
+use super::context::{Context, Services, Session};
 use crate::controller::image::ClusterImage;
+use crate::ops::journal::Happening;
 use crate::secrets::is_secret;
 
 /// The longest client id, value or list that is logged, in characters. Clients may send thousands.
@@ -28,35 +30,78 @@ pub(super) trait Administrative {
     type Response;
 
     /// Logs the changes that succeeded.
-    fn log_changes(&self, response: &Self::Response, client: &Session, image: &ClusterImage);
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, image: &ClusterImage);
+}
+
+/// Who has made a change, and on which node.
+pub(super) struct Client<'a> {
+    session: &'a Session,
+    services: &'a Services,
+}
+
+impl Client<'_> {
+    fn host(&self) -> &str {
+        self.session.host.trim_start_matches('/')
+    }
+
+    fn note(&self, action: &str, fields: &[(&str, serde_json::Value)]) {
+        let text = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), shortened);
+        let given = fields.iter().filter(|(_, value)| !value.is_null() && value != "");
+        self.services.note(Happening::Changed {
+            action: action.to_owned(),
+            details: given.map(|(name, value)| ((*name).to_owned(), text(value))).collect(),
+            user: shortened(self.session.principal.name()),
+            host: self.host().to_owned(),
+        });
+    }
 }
 
 /// Logs what a request has changed.
-pub(super) fn log<R: Administrative>(
-    request: &R,
-    response: &R::Response,
-    session: &Session,
-    image: &ClusterImage,
-) {
-    let mut session = session.clone();
-    session.client_id = shortened(&session.client_id);
-    request.log_changes(response, &session, image);
+pub(super) fn log<R: Administrative>(request: &R, response: &R::Response, context: &Context) {
+    let client = Client { session: &context.session, services: &context.services };
+    request.log_changes(response, &client, &context.broker().image());
 }
 
+/// Each field is `name = value`, or the name of a variable.
 macro_rules! log {
-    ($client:expr, $message:literal, $($field:tt)*) => {
+    (@value $name:ident) => { $name };
+    (@value $name:ident $value:expr) => { $value };
+    ($client:expr, $message:literal, $($name:ident $(= $value:expr)?),+) => {{
+        let ($($name,)+) = ($(log!(@value $name $($value)?),)+);
+        $client.note($message, &[$((stringify!($name), serde_json::json!($name))),+]);
         tracing::info!(
-            $($field)*,
-            user = $client.principal.name(), client = $client.client_id, host = $client.host.trim_start_matches('/'),
+            $($name = $name,)+
+            user = $client.session.principal.name(),
+            client = shortened(&$client.session.client_id),
+            host = $client.host(),
             $message
+        );
+    }};
+}
+
+/// Logs new offsets that a user of the console has given a group: the partitions, with the old and new
+/// offsets.
+pub(crate) fn offsets_reset(
+    services: &Services,
+    session: &Session,
+    group: &str,
+    topic: &str,
+    moves: impl Iterator<Item = (i32, Option<i64>, i64)>,
+) {
+    let offsets = listed(moves.map(|(partition, from, to)| {
+        format!(
+            "partition {partition} from {} to {to}",
+            from.map_or("none".to_owned(), |from| from.to_string())
         )
-    };
+    }));
+    let client = Client { session, services };
+    log!(client, "offsets of a consumer group reset", consumer_group = shortened(group), topic, offsets);
 }
 
 impl Administrative for CreateTopicsRequest {
     type Response = CreateTopicsResponse;
 
-    fn log_changes(&self, response: &CreateTopicsResponse, client: &Session, image: &ClusterImage) {
+    fn log_changes(&self, response: &CreateTopicsResponse, client: &Client<'_>, image: &ClusterImage) {
         let created = response.topics.iter().filter(|topic| topic.error_code == 0 && !self.validate_only);
         for topic in created {
             let requested = self.topics.iter().find(|requested| requested.name == topic.name);
@@ -78,7 +123,7 @@ impl Administrative for CreateTopicsRequest {
 impl Administrative for CreateAclsRequest {
     type Response = CreateAclsResponse;
 
-    fn log_changes(&self, response: &CreateAclsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &CreateAclsResponse, client: &Client<'_>, _: &ClusterImage) {
         let created =
             self.creations.iter().zip(&response.results).filter(|(_, result)| result.error_code == 0);
         for (acl, _) in created {
@@ -98,7 +143,7 @@ impl Administrative for CreateAclsRequest {
 impl Administrative for DeleteAclsRequest {
     type Response = DeleteAclsResponse;
 
-    fn log_changes(&self, response: &DeleteAclsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &DeleteAclsResponse, client: &Client<'_>, _: &ClusterImage) {
         for acl in response.filter_results.iter().flat_map(|result| &result.matching_acls) {
             let (principal, resource) = (shortened(&acl.principal), shortened(&acl.resource_name));
             log!(
@@ -116,7 +161,12 @@ impl Administrative for DeleteAclsRequest {
 impl Administrative for AlterUserScramCredentialsRequest {
     type Response = AlterUserScramCredentialsResponse;
 
-    fn log_changes(&self, response: &AlterUserScramCredentialsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(
+        &self,
+        response: &AlterUserScramCredentialsResponse,
+        client: &Client<'_>,
+        _: &ClusterImage,
+    ) {
         for result in response.results.iter().filter(|result| result.error_code == 0) {
             if self.upsertions.iter().any(|one| one.name == result.user) {
                 log!(client, "user changed", changed = shortened(&result.user));
@@ -130,7 +180,7 @@ impl Administrative for AlterUserScramCredentialsRequest {
 impl Administrative for AlterClientQuotasRequest {
     type Response = AlterClientQuotasResponse;
 
-    fn log_changes(&self, response: &AlterClientQuotasResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &AlterClientQuotasResponse, client: &Client<'_>, _: &ClusterImage) {
         for (entry, done) in self.entries.iter().zip(&response.entries) {
             if done.error_code == 0 && !self.validate_only {
                 let name = |part: &EntityData| {
@@ -156,7 +206,7 @@ impl Administrative for AlterClientQuotasRequest {
 impl Administrative for DeleteTopicsRequest {
     type Response = DeleteTopicsResponse;
 
-    fn log_changes(&self, response: &DeleteTopicsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &DeleteTopicsResponse, client: &Client<'_>, _: &ClusterImage) {
         for topic in response.responses.iter().filter(|topic| topic.error_code == 0) {
             let name = topic.name.as_ref().map(|name| name.as_str()).unwrap_or_default();
             log!(client, "topic deleted", topic = name);
@@ -167,7 +217,7 @@ impl Administrative for DeleteTopicsRequest {
 impl Administrative for CreatePartitionsRequest {
     type Response = CreatePartitionsResponse;
 
-    fn log_changes(&self, response: &CreatePartitionsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &CreatePartitionsResponse, client: &Client<'_>, _: &ClusterImage) {
         let grown = response.results.iter().filter(|topic| topic.error_code == 0 && !self.validate_only);
         for topic in grown {
             let requested = self.topics.iter().find(|requested| requested.name == topic.name);
@@ -180,7 +230,7 @@ impl Administrative for CreatePartitionsRequest {
 impl Administrative for UpdateFeaturesRequest {
     type Response = UpdateFeaturesResponse;
 
-    fn log_changes(&self, response: &UpdateFeaturesResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &UpdateFeaturesResponse, client: &Client<'_>, _: &ClusterImage) {
         if response.error_code != 0 || self.validate_only {
             return;
         }
@@ -194,7 +244,7 @@ impl Administrative for UpdateFeaturesRequest {
 impl Administrative for DeleteRecordsRequest {
     type Response = DeleteRecordsResponse;
 
-    fn log_changes(&self, response: &DeleteRecordsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &DeleteRecordsResponse, client: &Client<'_>, _: &ClusterImage) {
         for topic in &response.topics {
             let deleted = topic.partitions.iter().filter(|partition| partition.error_code == 0);
             let starts: Vec<String> = deleted
@@ -210,7 +260,7 @@ impl Administrative for DeleteRecordsRequest {
 impl Administrative for WriteTxnMarkersRequest {
     type Response = WriteTxnMarkersResponse;
 
-    fn log_changes(&self, response: &WriteTxnMarkersResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &WriteTxnMarkersResponse, client: &Client<'_>, _: &ClusterImage) {
         for marker in &response.markers {
             for topic in &marker.topics {
                 for aborted in topic.partitions.iter().filter(|partition| partition.error_code == 0) {
@@ -231,7 +281,7 @@ impl Administrative for WriteTxnMarkersRequest {
 impl Administrative for DeleteGroupsRequest {
     type Response = DeleteGroupsResponse;
 
-    fn log_changes(&self, response: &DeleteGroupsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &DeleteGroupsResponse, client: &Client<'_>, _: &ClusterImage) {
         for group in response.results.iter().filter(|group| group.error_code == 0) {
             log!(client, "consumer group deleted", consumer_group = shortened(&group.group_id));
         }
@@ -241,7 +291,7 @@ impl Administrative for DeleteGroupsRequest {
 impl Administrative for OffsetDeleteRequest {
     type Response = OffsetDeleteResponse;
 
-    fn log_changes(&self, response: &OffsetDeleteResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &OffsetDeleteResponse, client: &Client<'_>, _: &ClusterImage) {
         let topics = response
             .topics
             .iter()
@@ -261,7 +311,7 @@ impl Administrative for OffsetDeleteRequest {
 impl Administrative for AlterConfigsRequest {
     type Response = AlterConfigsResponse;
 
-    fn log_changes(&self, response: &AlterConfigsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &AlterConfigsResponse, client: &Client<'_>, _: &ClusterImage) {
         for (requested, done) in self.resources.iter().zip(&response.responses) {
             if done.error_code == 0 && !self.validate_only {
                 let changes = requested.configs.iter();
@@ -276,7 +326,7 @@ impl Administrative for AlterConfigsRequest {
 impl Administrative for IncrementalAlterConfigsRequest {
     type Response = IncrementalAlterConfigsResponse;
 
-    fn log_changes(&self, response: &IncrementalAlterConfigsResponse, client: &Session, _: &ClusterImage) {
+    fn log_changes(&self, response: &IncrementalAlterConfigsResponse, client: &Client<'_>, _: &ClusterImage) {
         for (requested, done) in self.resources.iter().zip(&response.responses) {
             if done.error_code == 0 && !self.validate_only {
                 let changes = requested.configs.iter().map(|config| match config.config_operation {

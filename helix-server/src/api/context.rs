@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::response_budget::ResponseBudget;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
+use crate::ops::journal::{Event, Happening, Journal};
 use crate::security::principal::Principal;
 use crate::security::stand_in::SaltSecret;
 use crate::security::users::UserDirectory;
@@ -20,6 +23,16 @@ pub struct Services {
     /// The users of the users file.
     pub(crate) users: Arc<UserDirectory>,
     pub(crate) salt_secret: SaltSecret,
+    /// The recent past, for the console.
+    pub(crate) journal: Mutex<Journal>,
+}
+
+impl Services {
+    /// Adds an event of this node to its journal.
+    pub(crate) fn note(&self, what: Happening) {
+        let event = Event { at_ms: self.broker.env().unix_ms(), node: self.broker.node(), what };
+        self.journal.lock().add_event(event);
+    }
 }
 
 /// The client at the other end of a connection.

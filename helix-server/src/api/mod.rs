@@ -20,7 +20,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_user_scram_credentials;
 mod api_versions;
-mod audit;
+pub(crate) mod audit;
 mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -85,6 +85,7 @@ mod txn_offset_commit;
 mod update_features;
 mod write_txn_markers;
 
+pub(crate) use alter_user_scram_credentials::code_of as scram_code;
 pub(crate) use api_versions::unsupported as unsupported_api_versions;
 pub use context::{Services, Session};
 pub use produce::refused as refused_produce;

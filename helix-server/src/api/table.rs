@@ -109,7 +109,7 @@ macro_rules! audited {
             started!(services, request, |context, decoded| {
                 let requested = Clone::clone(&decoded);
                 let response = super::$api::handle(&mut context, decoded).await;
-                audit::log(&requested, &response, &context.session, &context.broker().image());
+                audit::log(&requested, &response, &context);
                 response
             })
         }

@@ -38,7 +38,7 @@ pub(super) async fn handle(
         }
     }
     let response = response(&request, codes.into_iter());
-    audit::log(&request, &response, &context.session, &context.broker().image());
+    audit::log(&request, &response, context);
     Some(response)
 }
 

@@ -391,7 +391,7 @@ properties! {
     "helix.console.enable" => console_enable: bool = true, "", None;
     /// Whether everyone who reaches the HTTP address can read all messages in the console, without a login.
     "helix.console.open" => console_open: bool = false, "", None;
-    /// Whether users can change topics, messages and consumer groups in the console.
+    /// Whether users can change topics, messages, consumer groups, users and ACLs in the console.
     "helix.console.changes" => console_changes: bool = false, "", None;
     /// Further host names under which browsers open the console, for example that of a proxy.
     "helix.console.hosts" => console_hosts: HostNames = HostNames::default(), "", None;

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use helix_wal::DiskSpace;
 use serde::Serialize;
 
+use super::words::{plural, sentence_case};
 use crate::ids::NodeId;
 use crate::security::listener::CertificateInUse;
 
@@ -36,24 +37,44 @@ pub(super) struct Alarm {
     pub(super) advice: String,
     /// What to run, after the advice.
     pub(super) command: Option<String>,
+    pub(super) links: Vec<Link>,
+}
+
+/// A page that tells more.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "to", rename_all = "lowercase")]
+pub(super) enum Link {
+    Message { topic: String, partition: i32, offset: i64 },
+    Group { group: String },
+    Disks,
+}
+
+impl Alarm {
+    pub(super) const fn new(level: Level, title: String, advice: String) -> Self {
+        Self { level, title, advice, command: None, links: Vec::new() }
+    }
 }
 
 /// Partitions with the same trouble.
 #[derive(Debug, Default)]
-pub(super) struct Affected {
+pub(crate) struct Affected {
     count: usize,
     first: Vec<String>,
 }
 
 impl Affected {
-    pub(super) fn add(&mut self, topic: &str, number: usize) {
+    pub(crate) const fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(crate) fn add(&mut self, topic: &str, number: usize) {
         self.count += 1;
         if self.first.len() < MAX_NAMES {
             self.first.push(format!("{topic}-{number}"));
         }
     }
 
-    pub(super) fn names(&self) -> String {
+    pub(crate) fn names(&self) -> String {
         let mut names = self.first.join(", ");
         if self.count > self.first.len() {
             write!(names, " and {} more", self.count - self.first.len())
@@ -62,9 +83,9 @@ impl Affected {
         names
     }
 
-    fn title(&self, what: &str) -> String {
-        let partitions = if self.count == 1 { "partition" } else { "partitions" };
-        format!("{} {partitions} {what}", self.count)
+    /// A sentence with the verb for one partition, or that for several.
+    fn title(&self, [one, several]: [&str; 2], what: &str) -> String {
+        format!("{} {} {what}", plural(self.count, "partition"), if self.count == 1 { one } else { several })
     }
 }
 
@@ -81,19 +102,19 @@ pub(super) struct Findings {
     pub(super) now_s: u64,
     /// Why this node is not ready, and what it warns about.
     pub(super) own: Vec<String>,
-    pub(super) transactions: Vec<Alarm>,
+    /// Groups that are stuck, and transactions that hold them up.
+    pub(super) consumers: Vec<Alarm>,
 }
 
 impl Findings {
     /// The alarms, the most urgent first.
     pub(super) fn alarms(&self) -> Vec<Alarm> {
         let mut alarms = Vec::new();
-        let mut add =
-            |level, title: String, advice: String| alarms.push(Alarm { level, title, advice, command: None });
+        let mut add = |level, title: String, advice: String| alarms.push(Alarm::new(level, title, advice));
         for (node, host) in &self.down {
             let advice = format!(
-                "Start it again, or look at its log on {host}. Other nodes serve its partitions if they have \
-                 replicas."
+                "Restart it, or check its log on {host}. Its partitions stay available as long as most of their \
+                 replicas are running."
             );
             add(Level::Error, format!("Node {node} is down"), advice);
         }
@@ -101,7 +122,7 @@ impl Findings {
             let names = self.without_leader.names();
             let advice =
                 format!("Clients can't read or write {names}. Start the nodes that hold their replicas.");
-            add(Level::Error, self.without_leader.title("without a leader"), advice);
+            add(Level::Error, self.without_leader.title(["has", "have"], "no leader"), advice);
         }
         if self.lacking_replicas.count > 0 {
             let names = self.lacking_replicas.names();
@@ -112,17 +133,17 @@ impl Findings {
                 ),
                 false => format!(
                     "Another failure may stop {names}. Start the missing nodes; their replicas then catch up \
-                     by themselves."
+                     on their own."
                 ),
             };
-            add(Level::Warning, self.lacking_replicas.title("with too few replicas in sync"), advice);
+            add(Level::Warning, self.lacking_replicas.title(["is", "are"], "under-replicated"), advice);
         }
         for text in &self.own {
-            add(Level::Error, "This node needs attention".to_owned(), sentence(text));
+            add(Level::Error, "This node needs attention".to_owned(), sentence_case(text) + ".");
         }
         alarms.extend(self.disks.iter().filter_map(|(node, space)| disk(*node, *space)));
         alarms.extend(self.certificates.iter().filter_map(|used| certificate(used, self.now_s)));
-        alarms.extend(self.transactions.iter().cloned());
+        alarms.extend(self.consumers.iter().cloned());
         alarms.sort_by_key(|alarm| alarm.level);
         alarms
     }
@@ -137,6 +158,7 @@ fn disk(node: NodeId, space: DiskSpace) -> Option<Alarm> {
                  the disk."
             .to_owned(),
         command: None,
+        links: vec![Link::Disks],
     })
 }
 
@@ -148,14 +170,8 @@ fn certificate(used: &CertificateInUse, now_s: u64) -> Option<Alarm> {
         advice: "Replace its file. This node uses the new one after ten seconds, without a restart."
             .to_owned(),
         command: None,
+        links: Vec::new(),
     })
-}
-
-/// Log messages and reasons begin in lower case and have no full stop.
-fn sentence(text: &str) -> String {
-    let mut rest = text.chars();
-    let first = rest.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-    format!("{first}{}.", rest.as_str())
 }
 
 #[cfg(test)]
@@ -193,7 +209,7 @@ mod tests {
             "Node 2 is down",
             "This node needs attention",
             "The certificate of SSL expires in 6 days",
-            "7 partitions with too few replicas in sync",
+            "7 partitions are under-replicated",
             "The disk of node 1 is 91 % full",
         ];
         assert_eq!(titles(&findings), expected);

@@ -17,25 +17,44 @@ const IMAGE: &str = "image/svg+xml";
 pub(super) type Asset = (&'static str, &'static str, &'static str);
 
 macro_rules! asset {
-    ($path:literal, $kind:ident, $file:literal) => {
-        ($path, $kind, include_str!(concat!("page/", $file)))
+    ($kind:ident, $file:literal) => {
+        (concat!("/console/", $file), $kind, include_str!(concat!("page/", $file)))
     };
 }
 
 pub(super) const ASSETS: &[Asset] = &[
-    asset!("/", HTML, "index.html"),
-    asset!("/console/style.css", CSS, "style.css"),
-    asset!("/console/icon.svg", IMAGE, "icon.svg"),
-    asset!("/console/app.js", SCRIPT, "app.js"),
-    asset!("/console/alarms.js", SCRIPT, "alarms.js"),
-    asset!("/console/api.js", SCRIPT, "api.js"),
-    asset!("/console/dom.js", SCRIPT, "dom.js"),
-    asset!("/console/format.js", SCRIPT, "format.js"),
-    asset!("/console/graph.js", SCRIPT, "graph.js"),
-    asset!("/console/overview.js", SCRIPT, "overview.js"),
-    asset!("/console/topics.js", SCRIPT, "topics.js"),
-    asset!("/console/messages.js", SCRIPT, "messages.js"),
-    asset!("/console/groups.js", SCRIPT, "groups.js"),
+    ("/", HTML, include_str!("page/index.html")),
+    asset!(CSS, "style.css"),
+    asset!(IMAGE, "icon.svg"),
+    asset!(CSS, "vendor/uPlot.min.css"),
+    asset!(SCRIPT, "vendor/uPlot.iife.min.js"),
+    asset!(SCRIPT, "access.js"),
+    asset!(SCRIPT, "alarms.js"),
+    asset!(SCRIPT, "api.js"),
+    asset!(SCRIPT, "app.js"),
+    asset!(SCRIPT, "browser.js"),
+    asset!(SCRIPT, "disks.js"),
+    asset!(SCRIPT, "dom.js"),
+    asset!(SCRIPT, "events.js"),
+    asset!(SCRIPT, "format.js"),
+    asset!(SCRIPT, "forms.js"),
+    asset!(SCRIPT, "graph.js"),
+    asset!(SCRIPT, "group.js"),
+    asset!(SCRIPT, "group_changes.js"),
+    asset!(SCRIPT, "groups.js"),
+    asset!(SCRIPT, "history.js"),
+    asset!(SCRIPT, "links.js"),
+    asset!(SCRIPT, "message.js"),
+    asset!(SCRIPT, "messages.js"),
+    asset!(SCRIPT, "overview.js"),
+    asset!(SCRIPT, "page.js"),
+    asset!(SCRIPT, "search.js"),
+    asset!(SCRIPT, "shown.js"),
+    asset!(SCRIPT, "tables.js"),
+    asset!(SCRIPT, "topic.js"),
+    asset!(SCRIPT, "topic_changes.js"),
+    asset!(SCRIPT, "topics.js"),
+    asset!(SCRIPT, "writing.js"),
 ];
 
 /// Headers that protect the page in the user's browser.
@@ -61,7 +80,9 @@ mod tests {
     #[test]
     fn the_page_loads_nothing_from_elsewhere() {
         for (path, _, text) in ASSETS {
-            let without_names = text.replace("http://www.w3.org/", "");
+            let code =
+                text.split_once("*/").filter(|_| text.starts_with("/*!")).map_or(*text, |(_, code)| code);
+            let without_names = code.replace("http://www.w3.org/", "");
             assert!(!without_names.contains("://"), "{path}");
             for unsafe_sink in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
                 assert!(!text.contains(unsafe_sink), "{path} uses {unsafe_sink}");
@@ -72,7 +93,7 @@ mod tests {
     #[test]
     fn every_file_that_the_page_names_exists() {
         let exists = |path: &str| ASSETS.iter().any(|(known, ..)| *known == path);
-        let named = regex::Regex::new(r##"(?:from|src=|href=) ?"([^"#]+)""##).unwrap();
+        let named = regex::Regex::new(r##"(?m)(?:^(?:import .*|\}) from |src=|href=)"([^"#]+)""##).unwrap();
         for (path, _, text) in ASSETS {
             for name in named.captures_iter(text).map(|found| found[1].to_owned()) {
                 let name = name.strip_prefix("./").map_or(name.clone(), |file| format!("/console/{file}"));

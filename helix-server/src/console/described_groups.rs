@@ -33,17 +33,28 @@ impl Described {
     pub(super) fn is_dead(&self) -> bool {
         self.state == DEAD
     }
+
+    /// The topics of which members have partitions, each once for every member.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
+        self.members.iter().flat_map(|member| &member.assignment).flat_map(Assignment::keys)
+    }
+
+    /// The member that has a partition.
+    pub(super) fn reader(&self, topic: &str, partition: i32) -> Option<&Member> {
+        let has = |assignment: &Assignment| assignment.get(topic).is_some_and(|all| all.contains(&partition));
+        self.members.iter().find(|member| member.assignment.as_ref().is_some_and(has))
+    }
 }
 
 #[derive(Debug, Serialize)]
 pub(super) struct Member {
     id: String,
     instance: Option<String>,
-    client: String,
+    pub(super) client: String,
     host: String,
     protocol: &'static str,
     /// `None` if this isn't a consumer.
-    pub(super) assignment: Option<Assignment>,
+    assignment: Option<Assignment>,
     /// What the broker wants it to have; `None` in a classic group.
     target: Option<Assignment>,
 }

@@ -5,8 +5,9 @@
 //! client connection (`client`), so users have the same rights here. Lists come from the node's own view of
 //! the cluster and leave out what the user may not see.
 //!
-//! The console has no tasks of its own: it computes nothing while no page asks.
+//! The console has no tasks of its own. The past comes from the node's journal, which `node::recorder` fills.
 
+mod access;
 mod alarms;
 mod assets;
 mod changes;
@@ -14,8 +15,12 @@ mod client;
 mod configs;
 mod described_groups;
 mod doorway;
+mod events;
+mod group_survey;
 mod groups;
 mod health;
+mod history;
+mod lag;
 mod login;
 mod members;
 mod messages;
@@ -24,12 +29,17 @@ mod open_addresses;
 mod overview;
 mod pages;
 mod refusal;
+pub(crate) mod reports;
+mod resets;
 mod routes;
 mod sessions;
-mod shown;
+mod stuck;
 mod topics;
 mod transactions;
+mod usage;
 mod viewer;
+mod words;
+mod writing;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -41,8 +51,11 @@ use crate::env::Env;
 use crate::log_limit::LogLimit;
 use crate::ops::metrics::Metrics;
 use crate::ops::readiness::ReadinessCheck;
+use crate::schemas::Registry;
 use crate::security::listener::Security;
+pub(crate) use alarms::Affected;
 use doorway::Doorway;
+use messages::Readers;
 pub(crate) use open_addresses::OpenAddresses;
 use sessions::Sessions;
 
@@ -63,6 +76,7 @@ pub(crate) struct Console {
     open_addresses: OpenAddresses,
     doorway: Doorway,
     sessions: Sessions,
+    readers: Readers,
     password_checks: Budget,
     refused_logins: LogLimit,
 }
@@ -86,6 +100,7 @@ impl Console {
             open_addresses,
             doorway: Doorway::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
+            readers: Readers::new(Registry::of_config(&config.broker)),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),
         })

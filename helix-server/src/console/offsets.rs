@@ -12,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::broker::lookup;
+use crate::controller::image::TopicImage;
 use crate::coordinator::lag;
 use crate::ids::NodeId;
 use crate::partition::view::PartitionView;
@@ -52,8 +53,7 @@ pub(super) fn source(viewer: &Viewer, group: GroupId) -> Result<NodeId, Refusal>
     if local(viewer, group).is_some() {
         return Ok(viewer.node());
     }
-    let leader = viewer.broker().live_leader(group);
-    let leader = leader.ok_or_else(|| Refusal::unavailable("no node leads the partition at the moment"))?;
+    let leader = viewer.broker().live_leader(group).ok_or_else(Refusal::no_leader)?;
     viewer.is_out_of_reach(leader).map_or(Ok(leader), Err)
 }
 
@@ -78,8 +78,35 @@ pub(super) async fn find(viewer: &Viewer, wanted: &Partitions, spot: Spot) -> Of
     found
 }
 
+/// The same within one topic, by partition.
+pub(super) async fn in_topic(
+    viewer: &Viewer,
+    topic: &str,
+    numbers: &BTreeSet<i32>,
+    spot: Spot,
+) -> BTreeMap<i32, i64> {
+    let found = find(viewer, &Partitions::from([(topic.to_owned(), numbers.clone())]), spot).await;
+    found.into_iter().map(|((_, number), offset)| (number, offset)).collect()
+}
+
+/// The numbers of a topic's partitions.
+pub(super) fn numbers(topic: &TopicImage) -> BTreeSet<i32> {
+    (0..).take(topic.partitions.len()).collect()
+}
+
+/// The partition that the user has named, or else all.
+pub(super) fn chosen(topic: &TopicImage, named: Option<i32>) -> Result<BTreeSet<i32>, Refusal> {
+    match named {
+        None => Ok(numbers(topic)),
+        Some(number) if usize::try_from(number).is_ok_and(|at| at < topic.partitions.len()) => {
+            Ok([number].into())
+        }
+        Some(number) => Err(Refusal::unknown(format!("topic {} has no partition {number}", topic.name))),
+    }
+}
+
 /// The Raft group of a partition.
-pub(super) fn group_of(viewer: &Viewer, topic: &str, number: i32) -> Option<GroupId> {
+fn group_of(viewer: &Viewer, topic: &str, number: i32) -> Option<GroupId> {
     Some(viewer.image.topic_named(topic)?.partitions.get(usize::try_from(number).ok()?)?.group)
 }
 

@@ -13,6 +13,20 @@ pub(super) struct Wanted {
     pub(super) filter: String,
     /// The number of the page, from 0 on.
     pub(super) page: usize,
+    pub(super) sort: Order,
+}
+
+/// What a list is sorted by. Numbers begin with the largest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Order {
+    #[default]
+    Name,
+    Messages,
+    Size,
+    Written,
+    Read,
+    Lag,
 }
 
 impl Wanted {
@@ -62,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_filter_ignores_case() {
-        let wanted = Wanted { filter: " Ord".to_owned(), page: 0 };
+        let wanted = Wanted { filter: " Ord".to_owned(), ..Wanted::default() };
         assert!(wanted.names("my-ORDERS") && !wanted.names("payments"));
         assert!(Wanted::default().names("anything"));
     }

@@ -32,6 +32,14 @@ impl Refusal {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
     }
 
+    pub(super) fn no_response() -> Self {
+        Self::unavailable("the node's response is incomplete: try again")
+    }
+
+    pub(super) fn no_leader() -> Self {
+        Self::unavailable("there is no leader at the moment")
+    }
+
     /// The error in a Kafka response. `message` is the text that came with it, if there was one.
     pub(super) fn of_kafka(code: i16, message: Option<&str>) -> Self {
         let error = ResponseError::try_from_code(code).unwrap_or(ResponseError::UnknownServerError);
@@ -40,9 +48,15 @@ impl Refusal {
             ResponseError::TopicAuthorizationFailed
             | ResponseError::GroupAuthorizationFailed
             | ResponseError::ClusterAuthorizationFailed => {
-                Self::denied("you have no right for this: ask an administrator for an ACL")
+                Self::denied("you don't have permission for this: ask an administrator for an ACL")
             }
             ResponseError::UnknownTopicOrPartition | ResponseError::GroupIdNotFound => Self::unknown(reason),
+            ResponseError::CoordinatorNotAvailable | ResponseError::NotCoordinator => {
+                Self::unavailable("the group's coordinator is down, or waiting for a majority of the nodes")
+            }
+            ResponseError::CoordinatorLoadInProgress => {
+                Self::unavailable("a coordinator is still loading its groups")
+            }
             _ => Self::new(StatusCode::CONFLICT, reason),
         }
     }

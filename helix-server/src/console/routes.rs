@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::refusal::Refusal;
 use super::viewer::Viewer;
-use super::{Console, assets, changes, groups, messages, overview, topics};
+use super::{Console, access, assets, changes, groups, history, messages, overview, resets, topics, writing};
 use crate::ids::NodeId;
 use crate::ops::http::{Caller, Origin};
 use crate::security::principal::Principal;
@@ -32,6 +32,8 @@ struct Welcome {
     user: Option<String>,
     /// Whether users can change something.
     may_change: bool,
+    /// This node reaches no majority of the nodes, so what it knows may be old.
+    is_cut_off: bool,
 }
 
 impl Console {
@@ -105,6 +107,7 @@ impl Console {
                 release: env!("CARGO_PKG_VERSION"),
                 user: user.map(|user| user.name().to_owned()),
                 may_change: self.config.broker.console_changes,
+                is_cut_off: self.services().is_ok_and(|services| services.broker.is_cut_off()),
             });
         }
         let services = self.services()?;
@@ -117,15 +120,37 @@ impl Console {
         let viewer = Arc::new(Viewer::new(services, user.unwrap_or_default(), from));
         match call {
             "overview" => written(&overview::show(self, &viewer).await?),
-            "topics" => written(&topics::list(&viewer, &read(body)?)),
+            "history" => written(&history::show(&viewer, &read(body)?).await?),
+            "disks" => written(&topics::disks(&viewer, read(body)?).await?),
+            "topics" => written(&topics::list(&viewer, &read(body)?).await),
             "topic" => written(&topics::show(&viewer, &read(body)?).await?),
-            "messages" => written(&messages::show(&viewer, &read(body)?).await?),
+            "consumers" => written(&groups::consumers(&viewer, &read(body)?).await?),
+            "messages" => written(&messages::show(&self.readers, &viewer, &read(body)?).await?),
+            "export" => written(&messages::export(&self.readers, &viewer, &read(body)?).await?),
             "groups" => written(&groups::list(&viewer, &read(body)?).await),
-            "group" => written(&groups::show(&viewer, read(body)?).await?),
-            "create-topic" => written(&changes::create_topic(&viewer, read(body)?).await?),
-            "delete-topic" => written(&changes::delete_topic(&viewer, &read(body)?).await?),
-            "produce" => written(&changes::produce(&viewer, read(body)?).await?),
-            "reset-offsets" => written(&changes::reset_offsets(&viewer, &read(body)?).await?),
+            "group" => written(&groups::show(&viewer, &read(body)?).await?),
+            "users" => written(&access::users(&viewer, &read(body)?)?),
+            "acls" => written(&access::acls(&viewer, &read(body)?)?),
+            // The futures of changes would make that of every question large.
+            _ => Box::pin(self.change(call, &viewer, body)).await,
+        }
+    }
+
+    async fn change(&self, call: &str, viewer: &Viewer, body: &[u8]) -> Result<Response, Refusal> {
+        match call {
+            "create-topic" => written(&changes::create_topic(viewer, read(body)?).await?),
+            "alter-topic" => written(&changes::alter_topic(viewer, read(body)?).await?),
+            "add-partitions" => written(&changes::add_partitions(viewer, &read(body)?).await?),
+            "delete-topic" => written(&changes::delete_topic(viewer, &read(body)?).await?),
+            "produce" => written(&writing::produce(viewer, read(body)?).await?),
+            "republish" => written(&writing::republish(&self.readers, viewer, &read(body)?).await?),
+            "preview-reset" => written(&resets::preview(viewer, &read(body)?).await?),
+            "reset-offsets" => written(&resets::reset(viewer, &read(body)?).await?),
+            "delete-group" => written(&resets::delete_group(viewer, read(body)?).await?),
+            "set-user" => written(&access::set_user(viewer, read(body)?).await?),
+            "delete-user" => written(&access::delete_user(viewer, &read(body)?).await?),
+            "create-acl" => written(&access::create_acl(viewer, read(body)?).await?),
+            "delete-acl" => written(&access::delete_acl(viewer, read(body)?).await?),
             _ => Err(Refusal::unknown(format!("there is no question {call:?}"))),
         }
     }

@@ -1,75 +1,114 @@
-//! Topics with their partitions.
+//! Topics with their partitions, and what they take of the disks.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::alarms::Alarm;
 use super::configs::{self, Config};
 use super::health::Nodes;
-use super::pages::{Page, Wanted};
+use super::pages::{Order, Page, Wanted};
 use super::refusal::Refusal;
+use super::reports::DiskUse;
 use super::transactions;
+use super::usage::ClusterUse;
 use super::viewer::Viewer;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::ids::NodeId;
 use crate::ops::compaction_report::CompactionReport;
-use crate::partition::reader::{dirt, stored_bytes};
+use crate::ops::journal::Rates;
+use crate::partition::reader::dirt;
 use crate::security::acl::Operation;
 
-/// A topic in the list.
+/// A topic in the list. Sizes and traffic are `None` if the user may not see the state of the nodes.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct TopicRow {
     name: String,
     is_internal: bool,
     partitions: usize,
     replicas: usize,
-    /// Records and bytes of the partitions that have a replica on this node.
     records: i64,
     /// `records` also counts offsets without one, because of compaction or transactions.
     has_gaps: bool,
-    /// `None` if the user may not see the state of the nodes.
+    /// The size of one replica of each partition, and that of all.
     bytes: Option<u64>,
-    /// Partitions without a replica on this node.
-    elsewhere: usize,
+    disk_bytes: Option<u64>,
+    rates: Option<Rates>,
+    /// Partitions without a current replica that reports, which may have more than `records` and `bytes`
+    /// count.
+    unknown: usize,
+    /// Replicas that `disk_bytes` lacks.
+    unknown_replicas: usize,
     without_leader: usize,
     lacking_replicas: usize,
 }
 
 /// All topics that the user may see.
-pub(super) fn list(viewer: &Viewer, wanted: &Wanted) -> Page<TopicRow> {
-    let mut named: Vec<&Arc<TopicImage>> =
-        viewer.topics().filter(|topic| wanted.names(&topic.name)).collect();
-    named.sort_by_key(|&topic| (internal_topics::is_internal(topic), topic.name.as_str()));
-    let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
-    Page::of(named, wanted.page).map(|topic| row(viewer, &nodes, topic, sees_cluster))
+pub(super) async fn list(viewer: &Viewer, wanted: &Wanted) -> Page<TopicRow> {
+    rows(viewer, &ClusterUse::ask(viewer).await, wanted)
 }
 
-fn row(viewer: &Viewer, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: bool) -> TopicRow {
+fn rows(viewer: &Viewer, usage: &ClusterUse, wanted: &Wanted) -> Page<TopicRow> {
+    let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
+    let named = viewer.topics().filter(|topic| wanted.names(&topic.name));
+    let mut rows: Vec<TopicRow> = named.map(|topic| row(usage, &nodes, topic, sees_cluster)).collect();
+    let weight = |row: &TopicRow| match wanted.sort {
+        Order::Messages => row.records as f64,
+        Order::Size => row.disk_bytes.unwrap_or(0) as f64,
+        Order::Written => row.rates.map_or(0.0, |rates| rates.bytes_in),
+        Order::Read => row.rates.map_or(0.0, |rates| rates.bytes_out),
+        Order::Name | Order::Lag => 0.0,
+    };
+    rows.sort_by(|one, other| {
+        let by_name = || (one.is_internal, &one.name).cmp(&(other.is_internal, &other.name));
+        weight(other).total_cmp(&weight(one)).then_with(by_name)
+    });
+    Page::of(rows, wanted.page)
+}
+
+fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: bool) -> TopicRow {
     let mut row = TopicRow {
         name: topic.name.clone(),
         is_internal: internal_topics::is_internal(topic),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |first| first.replicas.len()),
-        bytes: sees_cluster.then_some(0),
         ..TopicRow::default()
     };
+    let (mut bytes, mut disk_bytes, mut leaders) = (0, 0, Vec::new());
     for partition in &topic.partitions {
-        let health = nodes.health(partition);
+        let (health, used) = (nodes.health(partition), usage.partitions.get(&partition.group));
+        leaders.extend(health.leader);
         row.without_leader += usize::from(health.leader.is_none());
         row.lacking_replicas += usize::from(health.lacks_replicas());
-        let Some(view) = viewer.broker().partition(partition.group) else {
-            row.elsewhere += 1;
-            continue;
-        };
-        row.has_gaps |= view.head().exists() || !view.transactions().producers().is_empty();
-        row.records += (view.high_watermark() - view.log_start()).max(0);
-        if let Some(bytes) = &mut row.bytes {
-            *bytes += stored_bytes(viewer.broker().wal(), &view).unwrap_or(0);
-        }
+        row.unknown += usize::from(!used.is_some_and(|used| used.best.is_current));
+        row.unknown_replicas += health.replicas.saturating_sub(used.map_or(0, |used| used.replicas));
+        let Some(used) = used else { continue };
+        row.has_gaps |= used.best.has_gaps;
+        row.records += (used.best.newest - used.best.oldest).max(0);
+        (bytes, disk_bytes) = (bytes + used.best.bytes, disk_bytes + used.disk_bytes);
+    }
+    if sees_cluster {
+        (row.bytes, row.disk_bytes, row.rates) =
+            (Some(bytes), Some(disk_bytes), usage.rates(&topic.name, &leaders));
     }
     row
+}
+
+/// What fills the disks.
+#[derive(Debug, Serialize)]
+pub(super) struct Disks {
+    /// `None` for a node that doesn't tell.
+    nodes: BTreeMap<NodeId, Option<DiskUse>>,
+    /// The largest first.
+    topics: Page<TopicRow>,
+}
+
+pub(super) async fn disks(viewer: &Viewer, wanted: Wanted) -> Result<Disks, Refusal> {
+    viewer.check_cluster()?;
+    let usage = ClusterUse::ask(viewer).await;
+    let topics = rows(viewer, &usage, &Wanted { sort: Order::Size, ..wanted });
+    Ok(Disks { nodes: usage.disks, topics })
 }
 
 /// Asks for a topic and a page of its partitions.
@@ -86,8 +125,9 @@ pub(super) struct Topic {
     #[serde(flatten)]
     summary: TopicRow,
     list: Page<PartitionRow>,
-    /// Empty if the user may not see them.
     configs: Vec<Config>,
+    /// Why `configs` is empty.
+    configs_problem: Option<String>,
     /// Transactions that hold up its consumers.
     alarms: Vec<Alarm>,
 }
@@ -98,7 +138,7 @@ struct PartitionRow {
     leader: Option<NodeId>,
     replicas: Vec<NodeId>,
     in_sync: Vec<NodeId>,
-    /// Offsets of the first record and after the last one, if this node has a replica.
+    /// Offsets of the first record and after the last one, if a current replica tells.
     oldest: Option<i64>,
     newest: Option<i64>,
     bytes: Option<u64>,
@@ -109,28 +149,36 @@ struct PartitionRow {
 /// One topic.
 pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<Topic, Refusal> {
     let topic = viewer.topic(Operation::Describe, &question.topic)?;
-    let configs = configs::of_topic(viewer, &topic.name).await.unwrap_or_default();
-    let alarms = transactions::alarms(viewer, |name| name == topic.name).await;
+    let (configs, alarms, usage) = tokio::join!(
+        configs::of_topic(viewer, &topic.name),
+        transactions::alarms(viewer, |name| name == topic.name),
+        ClusterUse::ask(viewer),
+    );
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
     let level = viewer.broker().image().levels().helix();
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);
     let list = numbers.map(|number| {
         let partition = &topic.partitions[number];
         let health = nodes.health(partition);
-        let view = viewer.broker().partition(partition.group);
-        let bytes = view.as_ref().and_then(|view| stored_bytes(viewer.broker().wal(), view));
+        let best =
+            usage.partitions.get(&partition.group).map(|used| used.best).filter(|best| best.is_current);
+        let view = viewer.broker().partition(partition.group).filter(|_| sees_cluster);
         PartitionRow {
             partition: number,
             leader: health.leader,
             replicas: partition.replicas.iter().map(|place| place.node).collect(),
             in_sync: health.in_sync,
-            oldest: view.as_ref().map(|view| view.log_start()),
-            newest: view.as_ref().map(|view| view.high_watermark()),
-            bytes: bytes.filter(|_| sees_cluster),
-            compaction: view
-                .filter(|_| sees_cluster)
-                .and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
+            oldest: best.map(|best| best.oldest),
+            newest: best.map(|best| best.newest),
+            bytes: best.filter(|_| sees_cluster).map(|best| best.bytes),
+            compaction: view.and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
         }
     });
-    Ok(Topic { summary: row(viewer, &nodes, &topic, sees_cluster), list, configs, alarms })
+    Ok(Topic {
+        summary: row(&usage, &nodes, &topic, sees_cluster),
+        list,
+        configs_problem: configs.as_ref().err().map(|refusal| refusal.reason.clone()),
+        configs: configs.unwrap_or_default(),
+        alarms,
+    })
 }

@@ -2,6 +2,7 @@
 
 use super::alarms::{Affected, Alarm, Level};
 use super::viewer::Viewer;
+use super::words::age;
 use crate::ops::transaction_report::{BlockingTransaction, abort_by_id, abort_in_partition, shell_word};
 use crate::security::acl::{Operation, ResourceKind};
 
@@ -61,14 +62,6 @@ fn alarm(viewer: &Viewer, one: &BlockingTransaction, places: &Affected) -> Alarm
             age(one.age_ms)
         ),
         command: Some(command),
-    }
-}
-
-/// The text seldom changes, because screen readers repeat it then, and the page loses the selection.
-fn age(age_ms: i64) -> String {
-    match age_ms / 60_000 {
-        ..1 => "less than a minute".to_owned(),
-        1 => "a minute".to_owned(),
-        minutes => format!("{minutes} minutes"),
+        links: Vec::new(),
     }
 }

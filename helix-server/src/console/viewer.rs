@@ -73,6 +73,36 @@ impl Viewer {
         self.sees(Operation::Describe, ResourceKind::Cluster, CLUSTER)
     }
 
+    /// Refuses what the user may not do.
+    pub(super) fn check(&self, operation: Operation, kind: ResourceKind, name: &str) -> Result<(), Refusal> {
+        if self.may(operation, kind, name) {
+            return Ok(());
+        }
+        let what =
+            if kind == ResourceKind::Cluster { "the cluster".to_owned() } else { format!("topic {name}") };
+        Err(Refusal::denied(format!(
+            "you don't have permission to {} {what}",
+            operation.word().to_lowercase()
+        )))
+    }
+
+    /// Refuses a user who may not see the state of the nodes.
+    pub(super) fn check_cluster(&self) -> Result<(), Refusal> {
+        self.check(Operation::Describe, ResourceKind::Cluster, CLUSTER)
+    }
+
+    /// Runs work that takes long on a thread where it holds up no request.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        self.broker()
+            .env()
+            .spawn_blocking(work)
+            .await
+            .map_err(|error| Refusal::unavailable(error.to_string()))
+    }
+
     /// The topics that the user may see.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.image.topics().filter(|topic| self.sees(Operation::Describe, ResourceKind::Topic, &topic.name))
@@ -81,12 +111,7 @@ impl Viewer {
     /// A topic that the user has named.
     pub(super) fn topic(&self, operation: Operation, name: &str) -> Result<Arc<TopicImage>, Refusal> {
         // The right is checked first, so that no answer tells which topics exist.
-        if !self.may(operation, ResourceKind::Topic, name) {
-            return Err(Refusal::denied(format!(
-                "you have no right to {} topic {name}",
-                operation.word().to_lowercase()
-            )));
-        }
+        self.check(operation, ResourceKind::Topic, name)?;
         let known = self.image.topic_named(name).cloned();
         known.ok_or_else(|| Refusal::unknown(format!("there is no topic {name}")))
     }
@@ -97,7 +122,7 @@ impl Viewer {
             return Ok(());
         }
         Err(Refusal::denied(
-            "the console only reads: set helix.console.changes=true on this node and restart it",
+            "the console is read-only: set helix.console.changes=true on this node and restart it",
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! What nodes ask each other about transactions.
+//! What nodes ask each other about transactions, and for the console.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use super::transactions::call::Join;
 use super::transactions::state::Member;
 use crate::broker::Broker;
 use crate::ids::NodeId;
+use crate::ops::journal::ReportCall;
 use crate::partition::batch::Marker;
 use crate::versioned;
 
@@ -37,11 +38,13 @@ pub(crate) enum NodeCall {
     EmptyEnds(Vec<GroupId>),
     /// For the times at which the records at these offsets were written.
     WrittenAt(Vec<(GroupId, i64)>),
+    /// For what the console shows of the node.
+    Report(ReportCall),
 }
 
 impl NodeCall {
     /// Sends it to another node; `None` without a response.
-    pub(super) async fn send<T: DeserializeOwned>(&self, broker: &Broker, to: NodeId) -> Option<T> {
+    pub(crate) async fn send<T: DeserializeOwned>(&self, broker: &Broker, to: NodeId) -> Option<T> {
         versioned::decode(&broker.call_node(to, versioned::encode(self).into()).await?).ok()
     }
 }

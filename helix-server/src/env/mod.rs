@@ -150,6 +150,10 @@ impl Env {
         Self { platform, stepper: Some(stepper), observer: Some(observer), newest: Level::NEWEST }
     }
 
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.stepper.is_some()
+    }
+
     pub(crate) fn platform(&self) -> &dyn Platform {
         &*self.platform
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::api::Services;
 use crate::broker::user_calls::Caller;
+use crate::console::reports;
 use crate::coordinator::node_call::NodeCall;
 use crate::coordinator::{lag, markers, open_transactions};
 use crate::ids::NodeId;
@@ -47,6 +48,7 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         NodeCall::EmptyEnds(groups) => {
             versioned::encode(&lag::empty_ends_here(&services.broker, &groups).await)
         }
+        NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into())
 }

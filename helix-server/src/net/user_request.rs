@@ -24,7 +24,9 @@ const ANSWERED: &[ApiKey] = &[
     ApiKey::DescribeGroups,
     ApiKey::ConsumerGroupDescribe,
     ApiKey::ListGroups,
+    ApiKey::DeleteGroups,
     ApiKey::DescribeLogDirs,
+    ApiKey::DescribeUserScramCredentials,
 ];
 /// No request may take longer, however long its sender waits.
 const MAX_TIME: Duration = Duration::from_secs(10);

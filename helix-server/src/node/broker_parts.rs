@@ -43,7 +43,7 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     let (users, salt_secret) = (Arc::clone(security.users()), salt_secret(&broker.parts.founded));
     let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker)));
     let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
-    Arc::new(Services { broker, groups, transactions, users, salt_secret })
+    Arc::new(Services { broker, groups, transactions, users, salt_secret, journal: Default::default() })
 }
 
 /// Runs the coordinators of both kinds until `stop` is true.

@@ -17,6 +17,7 @@ mod parts;
 mod raise_levels;
 mod reclaim;
 pub mod reconcile;
+mod recorder;
 mod registration;
 mod replacing_disk;
 mod storage;
@@ -331,6 +332,7 @@ async fn serve(
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }
         console.caught_up();
+        let _recorder = recorder::Recorder::start(&services);
         let (stop_clients, clients_stop) = watch::channel(false);
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);

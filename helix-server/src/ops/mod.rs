@@ -8,6 +8,7 @@ pub mod fatal;
 pub mod force_election;
 pub mod http;
 pub mod https;
+pub(crate) mod journal;
 pub mod logging;
 pub mod metrics;
 pub mod missing_acls;

@@ -1,90 +1,41 @@
-// Shows the page that the address names, and asks the node again while someone looks.
+// Shows the page that the address names.
 
-import { ask, Refusal } from "./api.js";
-import { field, h, show } from "./dom.js";
-import { group, groups } from "./groups.js";
+/** @import { Welcome } from "./answers.js" */
+
+import { access } from "./access.js";
+import { ask } from "./api.js";
+import { disks } from "./disks.js";
+import { byId, h, replace, show } from "./dom.js";
+import { events } from "./events.js";
+import { sentence } from "./format.js";
+import { button, field, valuesOf } from "./forms.js";
+import { group } from "./group.js";
+import { groups } from "./groups.js";
+import { message } from "./message.js";
 import { messages } from "./messages.js";
 import { overview } from "./overview.js";
-import { topic, topics } from "./topics.js";
+import { Page } from "./page.js";
+import { topic } from "./topic.js";
+import { topics } from "./topics.js";
 
-const main = document.getElementById("main");
-const problem = document.getElementById("problem");
+/** @typedef {(main: HTMLElement, page: Page, ...parts: string[]) => void} View */
+
+const WELCOME_SECONDS = 3;
+const main = byId("main");
+/** @type {Page | null} */
 let current = null;
-
-function explain(text) {
-  problem.hidden = !text;
-  if (problem.textContent !== text) problem.textContent = text ?? "";
-}
-
-/** A page that is open. Everything that it has begun ends with it. */
-class Page {
-  #end = new AbortController();
-
-  constructor(welcome) {
-    this.welcome = welcome;
-  }
-
-  end() {
-    this.#end.abort();
-  }
-
-  ask(call, question) {
-    return ask(call, question, this.#end.signal);
-  }
-
-  /**
-   * Does the work now and again after each pause, while the page is visible. Returns a function that does it
-   * at once.
-   */
-  every(seconds, work) {
-    const { signal } = this.#end;
-    let timer;
-    let again = false;
-    let isRunning = false;
-    const run = async () => {
-      clearTimeout(timer);
-      if (signal.aborted || document.hidden) return;
-      if (isRunning) {
-        again = true;
-        return;
-      }
-      isRunning = true;
-      do {
-        again = false;
-        await this.attempt(work);
-      } while (again && !signal.aborted);
-      isRunning = false;
-      if (!signal.aborted) timer = setTimeout(run, 1000 * seconds);
-    };
-    document.addEventListener("visibilitychange", run, { signal });
-    signal.addEventListener("abort", () => clearTimeout(timer));
-    run();
-    return run;
-  }
-
-  /** Does something, and explains why if it fails. Work that returns `false` had nothing to do. */
-  async attempt(work) {
-    try {
-      if ((await work()) !== false && !this.#end.signal.aborted) explain(null);
-    } catch (error) {
-      if (this.#end.signal.aborted) return;
-      if (error instanceof Refusal && error.status === 401) logIn();
-      else explain(error.message);
-    }
-  }
-}
 
 function logIn() {
   current?.end();
   const wrong = h("p", { class: "error", role: "alert", hidden: true });
+  /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
     try {
-      await ask("login", Object.fromEntries(new FormData(event.target)));
-      await open();
+      await ask("login", valuesOf(form));
+      open();
     } catch (error) {
-      wrong.textContent = error.message;
-      wrong.hidden = false;
+      [wrong.textContent, wrong.hidden] = [sentence(error), false];
     }
   };
   const name = h("input", { name: "user", autocomplete: "username", required: true });
@@ -94,47 +45,41 @@ function logIn() {
     autocomplete: "current-password",
     required: true,
   });
-  show(document.getElementById("who"));
-  show(
-    main,
-    h(
-      "section",
-      { class: "card login" },
-      h("h1", null, "Log in"),
-      h("p", { class: "soft" }, "Users and rights are the same as for Kafka clients."),
-      h(
-        "form",
-        { submit },
-        field("User", name),
-        field("Password", password),
-        wrong,
-        h("button", { class: "main" }, "Log in"),
-      ),
-    ),
-  );
+  const fields = [field("User", name), field("Password", password)];
+  const form = h("form", { submit }, fields, wrong, h("button", { class: "main" }, "Log in"));
+  const hint = h("p", { class: "soft" }, "Use the same user and password as for Kafka clients.");
+  for (const id of ["who", "cut-off", "notice"]) show(byId(id));
+  replace(main, h("section", { class: "card login" }, h("h1", null, "Log in"), hint, form));
   name.focus();
 }
 
+/** @param {Welcome} welcome */
 function greet(welcome) {
   const leave = async () => {
     await ask("logout").catch(() => null);
     logIn();
   };
   show(
-    document.getElementById("who"),
-    h("span", { class: "node" }, `Node ${welcome.node}, release ${welcome.release}`),
-    welcome.user && [
-      h("span", null, welcome.user),
-      h("button", { class: "plain", type: "button", click: leave }, "Log out"),
-    ],
+    byId("who"),
+    h("span", { class: "node" }, `Node ${welcome.node}, version ${welcome.release}`),
+    welcome.user && [h("span", null, welcome.user), button("Log out", leave, "plain")],
   );
+  const warning = `Node ${welcome.node} can't reach a majority of the nodes. What it shows may be old or incomplete.`;
+  show(byId("cut-off"), welcome.is_cut_off && h("p", null, warning));
 }
 
-function viewOf(parts) {
-  const [kind, name, part] = parts;
-  if (kind === "topics" && part === "messages") return [messages, `Messages of ${name}`];
+/**
+ * @param {string[]} parts
+ * @returns {[View, string]}
+ */
+function viewOf([kind, name, part, partition, offset]) {
+  if (kind === "topics" && offset) return [message, `Message ${offset} of ${name}-${partition}`];
+  if (kind === "topics" && part === "messages") return [messages, `Messages in ${name}`];
   if (kind === "topics") return name ? [topic, `Topic ${name}`] : [topics, "Topics"];
-  if (kind === "groups") return name ? [group, `Group ${name}`] : [groups, "Groups"];
+  if (kind === "groups") return name ? [group, `Group ${name}`] : [groups, "Consumer groups"];
+  if (kind === "disks") return [disks, "Disks"];
+  if (kind === "events") return [events, "Events"];
+  if (kind === "access") return [access, "Access"];
   return [overview, "Cluster"];
 }
 
@@ -148,30 +93,32 @@ function address() {
   }
 }
 
-async function open(event) {
+/** @param {Event} [event] */
+function open(event) {
   current?.end();
   const parts = address();
   const [view, title] = viewOf(parts);
   for (const link of document.querySelectorAll("#pages a")) {
-    const isCurrent = link.getAttribute("href") === `#/${parts[0] ?? ""}`;
-    if (isCurrent) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
+    link.ariaCurrent = link.getAttribute("href") === `#/${parts[0] ?? ""}` ? "page" : null;
   }
   document.title = `${title} – Helix`;
-  const page = new Page(null);
+  // Nothing of the last page stays, even if the node never answers.
+  replace(main, h("h1", null, title), h("p", { class: "soft loading" }, "Loading…"));
+  const page = new Page(logIn);
   current = page;
-  await page.attempt(async () => {
+  page.every(WELCOME_SECONDS, async () => {
+    const isFirst = page.welcome === null;
     page.welcome = await page.ask("welcome");
-    if (page !== current) return;
     greet(page.welcome);
+    if (!isFirst) return;
     view(main, page, ...parts.slice(1));
-    // Whoever follows a link with a screen reader hears the new page.
-    if (event) main.focus({ preventScroll: true });
+    // Someone who follows a link with a screen reader hears the new page.
+    if (event && !main.contains(document.activeElement)) main.focus({ preventScroll: true });
   });
 }
 
 // The address names the page, so this link can't be a normal one.
-document.querySelector(".skip").addEventListener("click", (event) => {
+byId("skip").addEventListener("click", (event) => {
   event.preventDefault();
   main.focus();
 });

@@ -1,123 +1,126 @@
-// Builds elements. Text always becomes a text node, so that no message can add markup to the page.
+// Builds and updates elements. Text always becomes a text node, so that no message can add markup to the page.
 
-const SVG = "http://www.w3.org/2000/svg";
+/** @typedef {Node | string | number | false | null | undefined | Children} Child */
+/** @typedef {ReadonlyArray<Child>} Children */
+/**
+ * @typedef {Record<string, string | number | boolean | null | undefined | ((event: Event) => unknown)>}
+ *   Attributes
+ */
 
-function fill(element, attributes, children) {
-  for (const [name, value] of Object.entries(attributes ?? {})) {
-    if (typeof value === "function") element.addEventListener(name, value);
-    else if (value === true) element.setAttribute(name, "");
-    else if (value !== false && value !== null && value !== undefined) element.setAttribute(name, value);
+/** The events that elements listen to. */
+const EVENTS = ["onclick", "onchange", "oninput", "onsubmit", "onclose"];
+
+/**
+ * @param {Child} child
+ * @returns {Node[]}
+ */
+function nodesOf(child) {
+  if (child === null || child === undefined || child === false || child === "") return [];
+  if (child instanceof Node) return [child];
+  return typeof child === "object" ? child.flatMap(nodesOf) : [document.createTextNode(String(child))];
+}
+
+/**
+ * An element with attributes, listeners (functions) and children (elements or text).
+ * @template {keyof HTMLElementTagNameMap} Name
+ * @param {Name} name
+ * @param {Attributes | null} attributes
+ * @param {Child[]} children
+ */
+export function h(name, attributes, ...children) {
+  const element = document.createElement(name);
+  for (const [key, value] of Object.entries(attributes ?? {})) {
+    if (typeof value === "function")
+      Reflect.set(element, `on${key}`, (/** @type {Event} */ it) => void value(it));
+    else if (value !== false && value !== null && value !== undefined)
+      element.setAttribute(key, value === true ? "" : String(value));
   }
-  element.append(
-    ...children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false),
-  );
+  element.append(...nodesOf(children));
   return element;
 }
 
-/** An element with attributes, listeners (functions) and children (elements or text). */
-export const h = (name, attributes, ...children) => fill(document.createElement(name), attributes, children);
+/** @param {string} id An element of index.html. */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
-/** The same for drawings. */
-export const drawn = (name, attributes, ...children) =>
-  fill(document.createElementNS(SVG, name), attributes, children);
+/**
+ * Puts new elements into a parent, which the caller can keep using.
+ * @param {Element} parent
+ * @param {Child[]} children
+ */
+export const replace = (parent, ...children) => parent.replaceChildren(...nodesOf(children));
 
-/** How to find the element again that has the focus, after new ones have replaced it. */
-function mark(element) {
-  for (const name of ["id", "href", "name"]) {
-    const value = element.getAttribute?.(name);
-    if (value) return `[${name}="${CSS.escape(value)}"]`;
-  }
-  return null;
-}
-
-/** Replaces the contents of an element. The focus stays where it was. */
+/**
+ * Makes the contents of a parent look like the children, and changes only what differs. So the selection, the
+ * focus, what is scrolled and what is opened all stay. Rows are recognised by their `data-key`.
+ * @param {Node} parent
+ * @param {Child[]} children
+ */
 export function show(parent, ...children) {
-  const focused = document.activeElement;
-  const found = parent.contains(focused) && focused !== parent ? mark(focused) : null;
-  parent.replaceChildren();
-  fill(parent, null, children);
-  if (found) parent.querySelector(found)?.focus({ preventScroll: true });
+  const old = byKey([...parent.childNodes]);
+  const wanted = [...byKey(nodesOf(children))].map(([key, node]) => {
+    const known = old.get(key);
+    old.delete(key);
+    if (known) update(known, node);
+    return known ?? node;
+  });
+  for (const gone of old.values()) parent.removeChild(gone);
+  wanted.forEach((node, at) => {
+    const isHeld = node.parentNode === parent && isInUse(node);
+    // A node that is moved loses the focus and the selection, so the others move around it.
+    while (isHeld && parent.childNodes[at] !== node) parent.appendChild(parent.childNodes[at]);
+    if (parent.childNodes[at] !== node) parent.insertBefore(node, parent.childNodes[at] ?? null);
+  });
+}
+
+/** @param {Node} node */
+const isInUse = (node) => node.contains(document.activeElement) || isSelected(node);
+
+/** @param {Node} node */
+function isSelected(node) {
+  const selection = getSelection();
+  return selection !== null && !selection.isCollapsed && selection.containsNode(node, true);
 }
 
 /**
- * A table. Each column has a title, a function that makes its cell from a row, and perhaps `number` or
- * `head`.
+ * Nodes without a key are counted among those of their kind.
+ * @param {Node[]} nodes
  */
-export function table(label, columns, rows, empty = "Nothing here.") {
-  if (rows.length === 0) return h("p", { class: "empty" }, empty);
-  const kind = (column) => (column.number ? "number" : "text");
-  const head = columns.map((column) => h("th", { scope: "col", class: kind(column) }, column.title));
-  const body = rows.map((row) =>
-    h(
-      "tr",
-      null,
-      columns.map((column) =>
-        h(
-          column.head ? "th" : "td",
-          { scope: column.head ? "row" : null, class: kind(column) },
-          column.cell(row),
-        ),
-      ),
-    ),
-  );
-  return h(
-    "div",
-    { class: "scroll", role: "region", "aria-label": label, tabindex: "0" },
-    h("table", null, h("thead", null, h("tr", null, head)), h("tbody", null, body)),
+function byKey(nodes) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  return new Map(
+    nodes.map((node) => {
+      const kind = `${node.nodeName} ${node instanceof HTMLElement ? (node.dataset.key ?? "") : ""}`;
+      counts.set(kind, (counts.get(kind) ?? 0) + 1);
+      return [`${counts.get(kind)} ${kind}`, node];
+    }),
   );
 }
-
-/** Buttons for the pages of a long list. */
-export function pager(list, turn) {
-  if (list.pages < 2) return null;
-  const button = (text, page) =>
-    h(
-      "button",
-      { type: "button", name: text, disabled: page < 0 || page >= list.pages, click: () => turn(page) },
-      text,
-    );
-  return h(
-    "div",
-    { class: "pager" },
-    button("Previous", list.page - 1),
-    button("Next", list.page + 1),
-    h("span", { role: "status" }, `Page ${list.page + 1} of ${list.pages}, ${list.total} in all`),
-  );
-}
-
-/** A labelled field. */
-export const field = (label, input) => h("label", null, label, input);
-
-/** Choices as an array of value and text. */
-export const choices = (attributes, all) =>
-  h(
-    "select",
-    attributes,
-    all.map(([value, text]) => h("option", { value }, text)),
-  );
 
 /**
- * A form in a dialog. `submit` gets the values and returns a promise; the dialog stays open if it fails.
+ * @param {Node} known
+ * @param {Node} node
  */
-export function dialog(title, fields, action, submit, isDangerous = false) {
-  const problem = h("p", { class: "error", role: "alert", hidden: true });
-  const done = h("button", { class: isDangerous ? "danger" : "main" }, action);
-  const close = h("button", { type: "button", click: () => box.close() }, "Cancel");
-  const send = async (event) => {
-    event.preventDefault();
-    done.disabled = true;
-    problem.hidden = true;
-    try {
-      await submit(Object.fromEntries(new FormData(event.target)));
-      box.close();
-    } catch (error) {
-      problem.textContent = error.message;
-      problem.hidden = false;
-    }
-    done.disabled = false;
-  };
-  const form = h("form", { submit: send }, fields, problem, h("div", { class: "tools" }, close, done));
-  const box = h("dialog", { "aria-label": title, close: () => box.remove() }, h("h2", null, title), form);
-  document.body.append(box);
-  box.showModal();
+function update(known, node) {
+  if (!(known instanceof HTMLElement && node instanceof HTMLElement)) {
+    if (known.nodeValue !== node.nodeValue) known.nodeValue = node.nodeValue;
+    return;
+  }
+  for (const name of new Set([...known.getAttributeNames(), ...node.getAttributeNames()])) {
+    const value = node.getAttribute(name);
+    if (name === "open" || value === known.getAttribute(name)) continue;
+    // The page's policy forbids the attribute, and allows the property.
+    if (name === "style") known.style.cssText = node.style.cssText;
+    else if (value === null) known.removeAttribute(name);
+    else known.setAttribute(name, value);
+  }
+  for (const name of EVENTS) Reflect.set(known, name, Reflect.get(node, name));
+  show(known, [...node.childNodes]);
 }
+
+/**
+ * Text in a colour: `good`, `warning`, `error` or `soft`.
+ * @param {string} kind
+ * @param {Child[]} text
+ */
+export const marked = (kind, ...text) => h("span", { class: kind }, text);

@@ -1,150 +1,66 @@
-// Consumer groups: members, offsets and lag.
+// The list of consumer groups.
 
-import { alarms } from "./alarms.js";
-import { choices, dialog, field, h, pager, show, table } from "./dom.js";
-import { count, plural } from "./format.js";
-import { tile } from "./graph.js";
-import { link as topicLink, searchable } from "./topics.js";
+/** @import { GroupRow, Groups } from "./answers.js" */
+/** @import { Page } from "./page.js" */
+/** @import { Column, Order } from "./tables.js" */
 
-const SECONDS = 5;
-const MAX_POINTS = 120;
-const link = (group) => `#/groups/${encodeURIComponent(group)}`;
+import { h, marked, replace } from "./dom.js";
+import { count } from "./format.js";
+import { groupLink } from "./links.js";
+import { searchable, table } from "./tables.js";
+import { atLeast } from "./topics.js";
 
+/** @type {Column<GroupRow>[]} */
 const COLUMNS = [
-  { title: "Group", head: true, cell: (row) => h("a", { href: link(row.group) }, row.group) },
-  { title: "State", cell: (row) => row.state },
-  { title: "Protocol", cell: (row) => row.protocol },
-  { title: "Members", number: true, cell: (row) => count(row.members) },
-  { title: "Lag", number: true, cell: (row) => (row.partitions === 0 ? "" : count(row.lag)) },
-  { title: "Partitions", number: true, cell: (row) => count(row.partitions) },
-  { title: "Coordinator", cell: (row) => `node ${row.coordinator}` },
+  {
+    title: "Group",
+    kind: "head",
+    sort: "name",
+    cell: (row) => h("a", { href: groupLink(row.group) }, row.group),
+  },
+  {
+    title: "Lag",
+    kind: "number",
+    sort: "lag",
+    cell: (row) =>
+      row.partitions === 0 ? marked("soft", "no offsets") : atLeast(row.unknown, row.lag, count),
+  },
+  {
+    title: "State",
+    cell: (row) => (row.is_stuck ? marked("error", "Stuck") : (row.state ?? marked("soft", "unknown"))),
+  },
+  { title: "Members", kind: "number minor", cell: (row) => count(row.members) },
+  { title: "Partitions", kind: "number minor", cell: (row) => count(row.partitions) },
+  { title: "Protocol", kind: "minor", cell: (row) => row.protocol },
+  { title: "Coordinator", kind: "minor", cell: (row) => `node ${row.coordinator}` },
 ];
 
+/**
+ * A list that may lack groups never says that there are none.
+ * @param {Groups} list
+ * @param {string} empty
+ * @param {Order} [order]
+ */
+export function groupList({ rows, missing }, empty, order) {
+  const warning = `${rows.length > 0 ? "Some groups may be missing" : "The groups are unknown"}: ${missing.join("; ")}.`;
+  return [
+    missing.length > 0 && h("p", { class: "empty warning" }, warning),
+    (rows.length > 0 || missing.length === 0) &&
+      table("Groups", COLUMNS, rows, { key: (row) => row.group, empty, order }),
+  ];
+}
+
+/**
+ * @param {HTMLElement} main
+ * @param {Page} page
+ */
 export function groups(main, page) {
-  const render = (list) => [
-    table("Groups", COLUMNS, list.rows, "There is no such group, or you may not see it."),
-    list.missing.length > 0 && h("p", { class: "empty" }, `Groups are missing: ${list.missing.join("; ")}.`),
-  ];
-  const list = searchable(page, "Filter by name", (wanted) => page.ask("groups", wanted), render);
-  show(main, h("h1", null, "Consumer groups"), h("div", { class: "tools" }, list.tools), list.rows);
-}
-
-function partitions(assignment) {
-  if (!assignment) return "unknown";
-  const topics = Object.entries(assignment);
-  return topics.length === 0
-    ? "nothing"
-    : topics.map(([topic, numbers]) => `${topic}: ${numbers.join(", ")}`).join("; ");
-}
-
-const MEMBERS = [
-  { title: "Client", head: true, cell: (row) => row.client },
-  { title: "Host", cell: (row) => row.host },
-  { title: "Reads", cell: (row) => partitions(row.assignment) },
-  { title: "Member id", cell: (row) => row.instance ?? row.id },
-];
-
-// The broker moves each member towards its target.
-const ASSIGNED_MEMBERS = [
-  ...MEMBERS.slice(0, -1),
-  { title: "Target", cell: (row) => partitions(row.target) },
-  { title: "Protocol", cell: (row) => row.protocol },
-  ...MEMBERS.slice(-1),
-];
-
-const OFFSETS = [
-  { title: "Topic", head: true, cell: (row) => h("a", { href: topicLink(row.topic) }, row.topic) },
-  { title: "Partition", number: true, cell: (row) => row.partition },
-  { title: "Next to read", number: true, cell: (row) => count(row.committed) },
-  { title: "End", number: true, cell: (row) => count(row.newest) },
-  { title: "Lag", number: true, cell: (row) => count(row.lag) },
-];
-
-function reset(name, topics, page, refresh) {
-  const targets = [
-    ["newest", "The end"],
-    ["oldest", "The beginning"],
-    ["offset", "An offset"],
-    ["time", "A time"],
-  ];
-  const offset = field("Offset", h("input", { name: "offset", type: "number", min: 0, value: 0 }));
-  const since = field("Time", h("input", { name: "time", type: "datetime-local", step: 1 }));
-  const to = choices({ name: "to", change: () => arrange() }, targets);
-  const arrange = () => {
-    offset.hidden = to.value !== "offset";
-    since.hidden = to.value !== "time";
-  };
-  arrange();
-  const list = h(
-    "datalist",
-    { id: "topics" },
-    topics.map((topic) => h("option", { value: topic })),
+  const list = searchable(page, "groups", { sort: "lag" }, (now, order, filter) =>
+    groupList(
+      now,
+      filter ? "No group that you can see matches the filter." : "There are no groups that you can see.",
+      order,
+    ),
   );
-  const topic = h("input", { name: "topic", required: true, list: "topics", value: topics[0] ?? "" });
-  const fields = [
-    h("p", null, "The group must have no members. It then continues from the new offsets."),
-    list,
-    field("Topic", topic),
-    field("Partition (empty: all)", h("input", { name: "partition", type: "number", min: 0 })),
-    field("Continue at", to),
-    offset,
-    since,
-  ];
-  dialog("Reset offsets", fields, "Reset", async (values) => {
-    const millis = new Date(values.time).getTime();
-    if (values.to === "time" && Number.isNaN(millis)) throw new Error("Choose a date and a time.");
-    const target =
-      { offset: { offset: Number(values.offset) }, time: { time: millis } }[values.to] ?? values.to;
-    const partition = values.partition === "" ? null : Number(values.partition);
-    await page.ask("reset-offsets", { group: name, topic: values.topic, partition, to: target });
-    refresh();
-  });
-}
-
-export function group(main, page, name) {
-  let number = 0;
-  let topics = [];
-  let lags = [];
-  const [warnings, warn] = alarms();
-  const [members, offsets] = [h("div", { class: "card" }), h("div", { class: "card", id: "offsets" })];
-  const [summary, graph] = [h("p", { class: "soft" }), h("div", { class: "tiles" })];
-  const refresh = page.every(SECONDS, async () => {
-    const now = await page.ask("group", { group: name, page: number });
-    const turn = (next) => {
-      number = next;
-      refresh();
-    };
-    [topics, lags] = [now.topics, [...lags, now.lag].slice(-MAX_POINTS)];
-    const size = plural(now.members.length, "member");
-    summary.textContent = `${now.state}, ${size}, ${now.protocol} protocol, coordinated by node ${now.coordinator}`;
-    warn(now.alarms);
-    show(graph, tile("Lag", count, [lags], "messages not read yet"));
-    const columns = now.protocol === "consumer" ? ASSIGNED_MEMBERS : MEMBERS;
-    show(members, table("Members", columns, now.members, "The group has no members."));
-    show(
-      offsets,
-      table("Offsets", OFFSETS, now.offsets.rows, "The group has committed no offsets."),
-      pager(now.offsets, turn),
-    );
-  });
-  const change =
-    page.welcome.may_change &&
-    h(
-      "button",
-      { type: "button", name: "reset", click: () => reset(name, topics, page, refresh) },
-      "Reset offsets",
-    );
-  show(
-    main,
-    h("p", { class: "path" }, h("a", { href: "#/groups" }, "Consumer groups")),
-    h("h1", null, name),
-    summary,
-    warnings,
-    graph,
-    h("h2", null, "Members"),
-    members,
-    h("h2", null, "Offsets"),
-    h("div", { class: "tools" }, change),
-    offsets,
-  );
+  replace(main, h("h1", null, "Consumer groups"), h("div", { class: "tools" }, list.filter), list.rows);
 }

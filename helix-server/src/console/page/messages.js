@@ -1,234 +1,264 @@
-// Browses, searches, follows and writes messages.
+// The messages of a topic: browses, searches, follows and exports them. The address holds the search.
 
-import { choices, dialog, field, h, show } from "./dom.js";
-import { bytes, count, plural, time } from "./format.js";
-import { link } from "./topics.js";
+/** @import { Message } from "./answers.js" */
+/** @import { Values } from "./forms.js" */
+/** @import { Page } from "./page.js" */
+/** @import { Question } from "./search.js" */
+/** @import { Column } from "./tables.js" */
+
+import { Browser } from "./browser.js";
+import { h, replace, show } from "./dom.js";
+import { clock, day, time } from "./format.js";
+import { button, field, optional, placeFields, placeOf, valuesOf } from "./forms.js";
+import { messageLink, messagesLink, parameters, topicLink } from "./links.js";
+import { extent, gaps } from "./search.js";
+import { brief, contents, isCut, isLoading } from "./shown.js";
+import { table } from "./tables.js";
+import { publish } from "./writing.js";
 
 const FOLLOW_SECONDS = 1;
-/** Messages that stay on the page while it follows new ones. */
-const MAX_SHOWN = 500;
 const STARTS = [
   ["newest", "Newest"],
   ["oldest", "Oldest"],
-  ["offset", "From an offset"],
-  ["time", "From a time"],
+  ["offset", "An offset"],
+  ["time", "A time"],
+];
+/** Where a search looks, each with an example. */
+const SCOPES = [
+  ["text", "Anywhere", "text in the key, value or headers"],
+  ["key", "Key", "the exact key"],
+  ["header", "Header", "name or name=value"],
+  ["field", "JSON field", "customer.id=42"],
+];
+/** The address leaves these out. @type {Values} */
+const DEFAULTS = { search: "", scope: "text", start: "newest", partition: "" };
+
+/**
+ * @param {string} topic
+ * @returns {Column<Message>[]}
+ */
+const columns = (topic) => [
+  { title: "Time", kind: "time", cell: (row) => time(row.timestamp_ms) },
+  { title: "Partition", kind: "number partition", cell: (row) => row.partition },
+  {
+    title: "Offset",
+    kind: "number offset",
+    cell: (row) => h("a", { href: messageLink(topic, row) }, row.offset),
+  },
+  { title: "Key", kind: "key", cell: (row) => brief(row.key) },
+  {
+    title: "Value",
+    kind: "value",
+    cell: (row) => {
+      const whole = h(
+        "a",
+        { href: messageLink(topic, row) },
+        isCut(row) ? "Show the whole message" : "Open this message",
+      );
+      return h("details", null, h("summary", null, brief(row.value)), contents(row), h("p", null, whole));
+    },
+  },
 ];
 
-function pretty(shown) {
-  if (shown.kind !== "json" || shown.is_cut) return shown.text;
-  // Numbers beyond 2^53 would change, so such a text stays as it is.
-  return /\d{16}/.test(shown.text) ? shown.text : JSON.stringify(JSON.parse(shown.text), null, 2);
+/**
+ * The form, with the values of the address.
+ * @param {() => void} search
+ */
+function searchForm(search) {
+  const text = h("input", { name: "search", type: "search", "aria-label": "Search for" });
+  const place = placeFields("Start from", STARTS);
+  const hint = () => (text.placeholder = SCOPES.find(([scope]) => scope === valuesOf(form).scope)?.[2] ?? "");
+  const change = () => {
+    hint();
+    text.focus();
+  };
+  const scopes = SCOPES.map(([value, title]) =>
+    h(
+      "label",
+      null,
+      h("input", { type: "radio", name: "scope", value, checked: value === "text", change }),
+      title,
+    ),
+  );
+  /** @type {HTMLInputElement} */
+  const uncommitted = h("input", {
+    type: "checkbox",
+    name: "uncommitted",
+    value: "true",
+    change: () => form.requestSubmit(),
+  });
+  /** @param {Event} event */
+  const submit = (event) => {
+    event.preventDefault();
+    search();
+  };
+  const form = h(
+    "form",
+    { submit, role: "search" },
+    h(
+      "div",
+      { class: "tools" },
+      h("div", { class: "scopes", role: "radiogroup", "aria-label": "Search in" }, scopes),
+      text,
+      h("button", { class: "main" }, "Search"),
+    ),
+    h(
+      "div",
+      { class: "tools" },
+      place.fields,
+      field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "all" })),
+      h("label", { class: "check" }, uncommitted, "Include aborted and open transactions"),
+    ),
+  );
+  /** @param {Values} values */
+  const fill = (values) => {
+    for (const [name, value] of Object.entries(values)) {
+      const input = form.elements.namedItem(name);
+      if (input === uncommitted) uncommitted.checked = value === "true";
+      else if (input)
+        Reflect.set(
+          input,
+          "value",
+          name === "time" ? `${day(Number(value))}T${clock(Number(value))}` : value,
+        );
+    }
+    place.arrange();
+    hint();
+  };
+  fill(parameters());
+  return { form, fill };
 }
 
-function brief(shown) {
-  if (shown.kind === "null") return h("span", { class: "soft" }, "null");
-  const text = shown.text.length > 160 ? `${shown.text.slice(0, 160)}…` : shown.text;
-  return text === "" ? h("span", { class: "soft" }, "empty") : text;
+/**
+ * @param {string} topic
+ * @param {Values} values
+ * @returns {Question}
+ */
+const questionOf = (topic, values) => ({
+  topic,
+  start: placeOf({ ...DEFAULTS, ...values, start: values.start || "newest" }),
+  search: values.search,
+  scope: values.scope,
+  partition: optional(values.partition),
+  uncommitted: "uncommitted" in values,
+});
+
+/** A link works in other time zones too. @param {Values} values */
+function addressOf(values) {
+  const given = Object.fromEntries(
+    Object.entries(values).filter(([name, value]) => DEFAULTS[name] !== value),
+  );
+  return values.time ? { ...given, time: String(new Date(values.time).getTime()) } : given;
 }
 
-const about = (shown) => `${shown.kind}, ${bytes(shown.size)}`;
+/**
+ * @param {Browser} browser
+ * @param {boolean} isFollowing
+ */
+function statusOf(browser, isFollowing) {
+  const { known, busy, question, interrupted } = browser;
+  const isUnordered = known?.is_cut_short && !question.search && !isFollowing;
+  const warnings = [
+    ...(known ? gaps(known) : []),
+    isFollowing && browser.backlog(),
+    isUnordered && "Not all partitions could be read in time, so some messages may appear on a later page.",
+  ];
+  const text = [busy?.text, browser.outcome, known && extent(known, question)].filter(Boolean).join(" ");
+  return [
+    h(
+      "div",
+      { class: "status" },
+      busy && [
+        h("progress", { value: busy.part, "aria-label": "Progress" }),
+        button("Stop", () => browser.stop()),
+      ],
+      !busy && interrupted !== null && button("Keep searching", () => browser.turn(interrupted, true)),
+      h("p", { role: "status", "aria-busy": String(busy !== null || isFollowing) }, text),
+    ),
+    browser.problem && h("p", { class: "error", role: "alert" }, browser.problem),
+    warnings.filter(Boolean).map((warning) => h("p", { class: "warning" }, warning)),
+  ];
+}
 
-function content(message, load) {
-  const value = h("pre", null, pretty(message.value));
-  const more =
-    message.value.is_cut &&
+/** @param {Browser} browser */
+function listOf(browser) {
+  const { known, question } = browser;
+  if (!known) return null;
+  // The answers of a long search overlap in time.
+  const isMixed = question.search !== "" && question.partition === null;
+  const rows = isMixed
+    ? known.messages.toSorted((one, other) => one.timestamp_ms - other.timestamp_ms)
+    : known.messages;
+  const isNewestFirst = question.start === "newest";
+  const turns = [
+    button("Newer", () => browser.turn(false)),
     h(
       "button",
       {
         type: "button",
-        click: async (event) => {
-          event.target.disabled = true;
-          const whole = await load();
-          if (whole) value.textContent = pretty(whole.value);
-        },
+        disabled: known.older === 0 && known.missing.length === 0,
+        click: () => browser.turn(true),
       },
-      `Show all ${bytes(message.value.size)}`,
-    );
-  const headers = message.headers.map(([name, header]) => [
-    h("dt", null, name.text),
-    h("dd", null, brief(header)),
-  ]);
-  return h(
-    "details",
-    null,
-    h("summary", null, brief(message.value)),
-    h("p", { class: "soft" }, `Value: ${about(message.value)}. Key: ${about(message.key)}.`),
-    value,
-    more,
-    headers.length > 0 && [h("p", { class: "soft" }, "Headers"), h("dl", null, headers)],
-  );
-}
-
-function write(topic, page, refresh) {
-  const fields = [
-    field("Key (empty: none)", h("input", { name: "key" })),
-    field("Value", h("textarea", { name: "value" })),
-    field("Headers, one NAME=VALUE in each line", h("textarea", { name: "headers" })),
-    field("Partition (empty: chosen by the key)", h("input", { name: "partition", type: "number", min: 0 })),
-  ];
-  dialog("Write a message", fields, "Write", async (values) => {
-    const lines = values.headers
-      .split("\n")
-      .map((line) => line.trim())
-      .filter(Boolean);
-    if (lines.some((line) => !line.includes("=")))
-      throw new Error("Each header needs a name, = and a value.");
-    await page.ask("produce", {
-      topic,
-      key: values.key === "" ? null : values.key,
-      value: values.value,
-      partition: values.partition === "" ? null : Number(values.partition),
-      headers: Object.fromEntries(
-        lines.map((line) => [line.slice(0, line.indexOf("=")), line.slice(line.indexOf("=") + 1)]),
-      ),
-    });
-    refresh();
-  });
-}
-
-/** What the fields ask for. */
-function questionOf(topic, form) {
-  const values = Object.fromEntries(new FormData(form));
-  const start = {
-    newest: "newest",
-    oldest: "oldest",
-    offset: { offset: Number(values.offset) },
-    time: { time: new Date(values.time).getTime() },
-  }[values.start];
-  if (values.start === "time" && Number.isNaN(start.time)) throw new Error("Choose a date and a time.");
-  return {
-    topic,
-    start,
-    search: values.search,
-    uncommitted: "uncommitted" in values,
-    partition: values.partition === "" ? null : Number(values.partition),
-  };
-}
-
-export function messages(main, page, topic) {
-  const body = h("tbody", { id: "messages" });
-  const status = h("p", { class: "soft", role: "status" });
-  const next = h("button", { type: "button", name: "next", hidden: true, click: () => more() }, "Read on");
-  const follow = h("input", { type: "checkbox", name: "follow" });
-  const uncommitted = h("input", {
-    type: "checkbox",
-    name: "uncommitted",
-    checked: new URLSearchParams(location.hash.split("?")[1]).get("uncommitted") === "true",
-    change: () => {
-      history.replaceState(null, "", link(topic, "messages") + (uncommitted.checked ? "?uncommitted=true" : ""));
-      restart();
-    },
-  });
-  const offset = field("Offset", h("input", { name: "offset", type: "number", min: 0, value: 0 }));
-  const since = field("Time", h("input", { name: "time", type: "datetime-local", step: 1 }));
-  const start = choices({ name: "start", change: () => arrange() }, STARTS);
-  const arrange = () => {
-    offset.hidden = start.value !== "offset";
-    since.hidden = start.value !== "time";
-  };
-  let question = { topic, start: "newest" };
-  let searched = 0;
-
-  const load = (message) => async () => {
-    const exact = {
-      topic,
-      partition: message.partition,
-      start: { offset: message.offset },
-      limit: 1,
-      whole: true,
-      uncommitted: question.uncommitted,
-    };
-    let found = null;
-    await page.attempt(async () => {
-      found = (await page.ask("messages", exact)).messages.find((one) => one.offset === message.offset);
-    });
-    return found;
-  };
-  const row = (message) =>
-    h(
-      "tr",
-      null,
-      h("td", { class: "number" }, time(message.timestamp_ms)),
-      h("td", { class: "number" }, message.partition),
-      h("td", { class: "number" }, message.offset),
-      h("td", { class: "text" }, brief(message.key)),
-      h("td", { class: "content" }, content(message, load(message))),
-    );
-
-  async function ask() {
-    const asked = question;
-    const answer = await page.ask("messages", asked);
-    // The user may have asked for something else meanwhile.
-    if (asked !== question) return;
-    question = { ...asked, positions: answer.positions };
-    searched += answer.searched;
-    body.append(...answer.messages.map(row));
-    while (follow.checked && body.children.length > MAX_SHOWN) body.firstElementChild.remove();
-    next.hidden = answer.is_end || follow.checked;
-    next.textContent = asked.search ? "Search on" : "Read on";
-    const notes = [
-      asked.search && `${plural(searched, "message")} searched`,
-      answer.is_end && "this is the end",
-      answer.held_back > 0 && `an open transaction holds back ${plural(answer.held_back, "more offset")}`,
-      answer.unreadable > 0 && `${count(answer.unreadable)} batches can't be shown`,
-      ...answer.missing,
-    ];
-    const text = [plural(body.children.length, "message"), ...notes.filter(Boolean)].join("; ");
-    if (status.textContent !== text) status.textContent = text;
-  }
-  const more = () => page.attempt(ask);
-  const restart = () =>
-    page.attempt(async () => {
-      question = questionOf(topic, form);
-      searched = 0;
-      show(body);
-      await ask();
-    });
-  const submit = (event) => {
-    event.preventDefault();
-    restart();
-  };
-  const form = h(
-    "form",
-    { class: "tools", submit },
-    field("Begin", start),
-    offset,
-    since,
-    field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "all" })),
-    field("Only with this text", h("input", { name: "search", type: "search" })),
-    h("button", { class: "main" }, "Show"),
-    h("label", { class: "check" }, follow, "Follow new messages"),
-    h("label", { class: "check" }, uncommitted, "Include aborted and open transactions"),
-  );
-  const add =
-    page.welcome.may_change &&
-    h("button", { type: "button", name: "write", click: () => write(topic, page, more) }, "Write a message");
-  const head = ["Time", "Partition", "Offset", "Key", "Value"].map((title) =>
-    h("th", { scope: "col" }, title),
-  );
-  arrange();
-  show(
-    main,
-    h("p", { class: "path" }, h("a", { href: link(topic) }, `Topic ${topic}`)),
-    h("h1", null, "Messages"),
-    form,
-    add,
-    status,
-    h(
-      "div",
-      { class: "card" },
-      h(
-        "div",
-        { class: "scroll", role: "region", tabindex: 0, "aria-label": "Messages" },
-        h("table", { class: "messages" }, h("thead", null, h("tr", null, head)), body),
-      ),
+      "Older",
     ),
-    h("p", null, next),
+  ];
+  const key = (/** @type {Message} */ row) => `${row.partition} ${row.offset}`;
+  return [
+    rows.length > 0 &&
+      table("Messages", columns(question.topic), isNewestFirst ? rows.toReversed() : rows, { key }),
+    h("div", { class: "pager", "data-key": "pager" }, isNewestFirst ? turns : turns.toReversed()),
+  ];
+}
+
+/**
+ * @param {HTMLElement} main
+ * @param {Page} page
+ * @param {string} topic
+ */
+export function messages(main, page, topic) {
+  const [status, list] = [h("div", { id: "status" }), h("div", { class: "card messages", id: "messages" })];
+  const render = () => {
+    show(status, statusOf(browser, follow.checked));
+    show(list, listOf(browser));
+  };
+  const begin = () => {
+    browser?.stop();
+    browser = new Browser(page, questionOf(topic, valuesOf(form)), render);
+    browser.turn(browser.question.start === "newest");
+  };
+  const search = () => {
+    const address = messagesLink(topic, addressOf(valuesOf(form)));
+    if (address !== location.hash) history.pushState(null, "", address);
+    follow.checked &&= valuesOf(form).start === "newest";
+    begin();
+  };
+  const { form, fill } = searchForm(search);
+  const change = () => {
+    if (!follow.checked) return render();
+    fill({ start: "newest" });
+    search();
+  };
+  const follow = h("input", { type: "checkbox", change });
+  /** @type {Browser} */
+  let browser;
+  const tools = [
+    h("label", { class: "check" }, follow, "Follow new messages"),
+    button("Export", () => browser.export()),
+    page.mayChange &&
+      button("Publish a message", () => publish(page, topic, () => follow.checked || begin())),
+  ];
+  const path = [h("a", { href: "#/topics" }, "Topics"), " / ", h("a", { href: topicLink(topic) }, topic)];
+  const heading = h(
+    "div",
+    { class: "heading" },
+    h("h1", null, "Messages"),
+    h("div", { class: "tools" }, tools),
   );
-  restart();
+  replace(main, h("p", { class: "path" }, path), heading, form, status, list);
+  begin();
   page.every(FOLLOW_SECONDS, async () => {
-    if (!follow.checked) return false;
-    await ask();
-    return true;
+    if (browser.isWaiting) await browser.turn(browser.question.start === "newest");
+    if (follow.checked) await browser.follow();
+    if (browser.known?.messages.some(isLoading)) await browser.decode();
   });
 }

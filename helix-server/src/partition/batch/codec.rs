@@ -132,26 +132,54 @@ pub(crate) fn read_records(batches: Bytes, from: i64, limit_bytes: u64) -> ReadR
 /// compression. A batch may begin before `from`. Leaves out the records of aborted transactions, each given by
 /// its first offset and its producer id.
 pub(crate) fn read_committed(
-    mut batches: Bytes,
+    batches: Bytes,
     from: i64,
     limit_bytes: u64,
-    mut aborted: Vec<(i64, i64)>,
+    aborted: Vec<(i64, i64)>,
 ) -> ReadRecords {
+    let mut read = ReadRecords::default();
+    for batch in committed_batches(batches, aborted) {
+        let records = batch.and_then(|FetchedBatch { header, bytes, is_aborted }| {
+            read.next_offset = Some(header.next_offset());
+            if is_aborted {
+                Ok(Vec::new())
+            } else {
+                decode_records(&header, &bytes[BATCH_HEADER_BYTES..], limit_bytes)
+            }
+        });
+        match records {
+            Ok(records) => read.records.extend(records.into_iter().filter(|record| record.offset >= from)),
+            Err(error) => read.errors.push(error),
+        }
+    }
+    read
+}
+
+/// A whole batch of a fetch response.
+pub(crate) struct FetchedBatch {
+    pub(crate) header: BatchHeader,
+    /// With the header.
+    pub(crate) bytes: Bytes,
+    pub(crate) is_aborted: bool,
+}
+
+/// Splits a fetch response as [`read_committed`] does, without decoding records.
+pub(crate) fn committed_batches(
+    mut batches: Bytes,
+    mut aborted: Vec<(i64, i64)>,
+) -> impl Iterator<Item = Result<FetchedBatch, BatchError>> {
     aborted.sort_unstable();
-    let (mut read, mut coming, mut aborting) =
-        (ReadRecords::default(), aborted.into_iter().peekable(), BTreeSet::new());
-    while batches.len() >= BATCH_HEADER_BYTES {
-        let header = match BatchHeader::parse(&batches) {
-            Ok(header) if header.total_bytes() > batches.len() => break,
+    let (mut coming, mut aborting) = (aborted.into_iter().peekable(), BTreeSet::new());
+    std::iter::from_fn(move || {
+        let header = match BatchHeader::parse(batches.get(..BATCH_HEADER_BYTES)?) {
+            Ok(header) if header.total_bytes() > batches.len() => return None,
             Ok(header) => header,
             // It hides where the next batch begins.
             Err(error) => {
-                read.errors.push(error);
-                break;
+                batches.clear();
+                return Some(Err(error));
             }
         };
-        let body = batches.split_to(header.total_bytes()).slice(BATCH_HEADER_BYTES..);
-        read.next_offset = Some(header.next_offset());
         while let Some((_, producer_id)) =
             coming.next_if(|(first_offset, _)| *first_offset < header.next_offset())
         {
@@ -159,15 +187,10 @@ pub(crate) fn read_committed(
         }
         if header.is_control() {
             aborting.remove(&header.producer_id);
-        } else if header.is_transactional() && aborting.contains(&header.producer_id) {
-            continue;
         }
-        match decode_records(&header, &body, limit_bytes) {
-            Ok(records) => read.records.extend(records.into_iter().filter(|record| record.offset >= from)),
-            Err(error) => read.errors.push(error),
-        }
-    }
-    read
+        let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+        Some(Ok(FetchedBatch { header, bytes: batches.split_to(header.total_bytes()), is_aborted }))
+    })
 }
 
 fn malformed(ordinal: i32, reason: &'static str) -> BatchError {

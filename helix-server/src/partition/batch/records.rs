@@ -74,12 +74,12 @@ fn check_record(
     }
 }
 
-/// The fields of a stored record that compaction needs.
+/// The fields of a stored record that compaction and searches need.
 pub(super) struct Fields<'a> {
     pub(super) timestamp_delta_ms: i64,
     pub(super) offset_delta: i32,
     pub(super) key: Option<&'a [u8]>,
-    pub(super) has_value: bool,
+    pub(super) value: Option<&'a [u8]>,
     /// The size of the record with the length in front.
     pub(super) bytes: usize,
 }
@@ -93,7 +93,7 @@ pub(super) fn fields(records: &[u8]) -> Result<Fields<'_>, &'static str> {
         timestamp_delta_ms: record.varlong()?,
         offset_delta: record.varint()?,
         key: record.nullable()?,
-        has_value: record.skip_nullable()?,
+        value: record.nullable()?,
         bytes: records.len() - batch.rest.len(),
     })
 }

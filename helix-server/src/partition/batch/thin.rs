@@ -11,7 +11,7 @@ use super::compression::{self, Encoder};
 use super::recompress::read_record;
 use super::{
     BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES, MAX_DECOMPRESSED_BYTES,
-    TRANSACTIONAL_BIT, records,
+    TRANSACTIONAL_BIT, codec, records,
 };
 use crate::config::StoredCompression;
 
@@ -24,8 +24,17 @@ pub struct StoredRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// It has no value, so it deletes its key.
     pub is_tombstone: bool,
-    timestamp_ms: i64,
-    encoded: &'a [u8],
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) timestamp_ms: i64,
+    /// All of it, with the length in front.
+    pub(crate) encoded: &'a [u8],
+}
+
+impl StoredRecord<'_> {
+    /// A copy with all fields; `None` if its headers are malformed.
+    pub(crate) fn decode(&self, header: &BatchHeader) -> Option<codec::Record> {
+        codec::first_record(header, Bytes::copy_from_slice(self.encoded))
+    }
 }
 
 /// Calls `visit` for each record of a batch.
@@ -59,7 +68,8 @@ pub fn for_each_record<E: From<BatchError>>(
         visit(StoredRecord {
             offset,
             key: fields.key,
-            is_tombstone: !fields.has_value,
+            is_tombstone: fields.value.is_none(),
+            value: fields.value,
             timestamp_ms: header.base_timestamp_ms.saturating_add(fields.timestamp_delta_ms),
             encoded: &rest[..fields.bytes],
         })?;

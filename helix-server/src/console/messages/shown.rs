@@ -3,6 +3,9 @@
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::decoder::{Decoder, Undecoded, schema_id};
+use crate::partition::batch::codec::Record;
+
 /// Bytes of a value that a list shows. The rest comes on request.
 pub(super) const EXCERPT_BYTES: usize = 2048;
 
@@ -29,12 +32,68 @@ pub(super) struct Shown {
     pub(super) size: usize,
     /// The text has only the beginning.
     pub(super) is_cut: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<SchemaNote>,
+}
+
+/// The schema that a value names.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct SchemaNote {
+    id: u32,
+    /// `None` if the value couldn't be decoded.
+    format: Option<&'static str>,
+    problem: Option<String>,
+    /// The registry may still answer.
+    is_loading: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(in crate::console) struct Message {
+    partition: i32,
+    offset: i64,
+    timestamp_ms: i64,
+    key: Shown,
+    value: Shown,
+    headers: Vec<(Shown, Shown)>,
+}
+
+impl Message {
+    pub(super) fn of(partition: i32, record: &Record, limit_bytes: usize, decoder: &mut Decoder) -> Self {
+        let headers = record.headers.iter().map(|(name, value)| {
+            (show(Some(name.as_bytes()), limit_bytes), show(value.as_deref(), limit_bytes))
+        });
+        Self {
+            partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: show_decoded(record.key.as_ref(), limit_bytes, decoder),
+            value: show_decoded(record.value.as_ref(), limit_bytes, decoder),
+            headers: headers.collect(),
+        }
+    }
+}
+
+/// Shows a value through its schema, if it names one.
+fn show_decoded(value: Option<&Bytes>, limit: usize, decoder: &mut Decoder) -> Shown {
+    let value = value.map(|value| &value[..]);
+    let Some((bytes, id)) = value.zip(value.and_then(schema_id)) else { return show(value, limit) };
+    match decoder.decode(id, bytes) {
+        Ok((format, json)) => {
+            let schema = Some(SchemaNote { id, format: Some(format), problem: None, is_loading: false });
+            let text = String::from_utf8_lossy(&json[..json.len().min(limit)]).into_owned();
+            Shown { kind: Kind::Json, text, size: bytes.len(), is_cut: json.len() > limit, schema }
+        }
+        Err(why) => {
+            let (problem, is_loading) = (Some(why.reason().to_owned()), why == Undecoded::NotLoaded);
+            Shown { schema: Some(SchemaNote { id, format: None, problem, is_loading }), ..show(value, limit) }
+        }
+    }
 }
 
 /// Shows at most `limit` bytes of a value.
-pub(super) fn show(value: Option<&Bytes>, limit: usize) -> Shown {
+fn show(value: Option<&[u8]>, limit: usize) -> Shown {
     let Some(value) = value else {
-        return Shown { kind: Kind::Null, text: String::new(), size: 0, is_cut: false };
+        return Shown { kind: Kind::Null, text: String::new(), size: 0, is_cut: false, schema: None };
     };
     let (size, is_cut) = (value.len(), value.len() > limit);
     let start = &value[..size.min(limit)];
@@ -46,7 +105,7 @@ pub(super) fn show(value: Option<&Bytes>, limit: usize) -> Shown {
             None => (Kind::Bytes, hexadecimal(start)),
         },
     };
-    Shown { kind, text, size, is_cut }
+    Shown { kind, text, size, is_cut, schema: None }
 }
 
 /// The bytes as text, unless they have control characters. A cut may have split the last character.
@@ -68,8 +127,10 @@ fn is_json(text: &str, is_cut: bool) -> bool {
         && (is_cut || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
 }
 
-fn number(value: &[u8]) -> Option<i64> {
+/// The integer that four or eight bytes are shown as, unless they are text.
+pub(super) fn number(value: &[u8]) -> Option<i64> {
     match value.len() {
+        4 | 8 if text(value, false).is_some() => None,
         4 => Some(i32::from_be_bytes(value.try_into().ok()?).into()),
         8 => Some(i64::from_be_bytes(value.try_into().ok()?)),
         _ => None,
@@ -92,7 +153,7 @@ mod tests {
     #[test]
     fn each_kind_of_value_is_recognised() {
         let show = |value: &'static [u8]| {
-            let shown = show(Some(&Bytes::from_static(value)), EXCERPT_BYTES);
+            let shown = show(Some(value), EXCERPT_BYTES);
             (shown.kind, shown.text)
         };
         for (value, kind, text) in [
@@ -112,7 +173,10 @@ mod tests {
 
     #[test]
     fn a_long_value_is_cut_between_characters() {
-        let shown = show(Some(&Bytes::from("{\"ä\": 1}")), 3);
-        assert_eq!(shown, Shown { kind: Kind::Json, text: "{\"".to_owned(), size: 9, is_cut: true });
+        let shown = show(Some("{\"ä\": 1}".as_bytes()), 3);
+        assert_eq!(
+            shown,
+            Shown { kind: Kind::Json, text: "{\"".to_owned(), size: 9, is_cut: true, schema: None }
+        );
     }
 }

@@ -1,0 +1,275 @@
+//! Reads and searches the messages of a topic, from any place on and in both directions.
+//!
+//! An answer covers a range of offsets in each partition, and names both of its edges. The next question
+//! continues at one of them: for an older or a newer page, for a longer search, and to follow new messages.
+//! The node keeps nothing in between, so a search stops when the page stops asking.
+
+mod decoder;
+mod filter;
+mod lane;
+mod reading;
+mod scan;
+mod selection;
+mod shown;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::alarms::Affected;
+use super::offsets::{self, Spot};
+use super::refusal::Refusal;
+use super::viewer::Viewer;
+use crate::controller::image::TopicImage;
+use crate::partition::batch::codec::Record;
+use crate::partition::batch::export;
+use crate::security::acl::Operation;
+use decoder::Decoder;
+use filter::{Filter, Scope};
+use lane::{Lane, Source};
+pub(super) use reading::Readers;
+use reading::{Reading, Tally};
+use selection::Direction;
+use shown::Message;
+
+/// Messages in an answer: for the page, and for a file.
+const MAX_MESSAGES: usize = 200;
+const MAX_EXPORTED: usize = 5000;
+/// The most of one value that an answer holds.
+const WHOLE_BYTES: usize = 4 << 20;
+/// How long a list waits for schemas. After that it shows their ids, and the page asks again.
+const SCHEMA_PATIENCE: Duration = Duration::from_millis(300);
+/// The edge of a partition that couldn't be asked yet. It begins at the question's `start` once it can.
+const NOT_BEGUN: i64 = -1;
+
+/// By partition, the offset at which a range begins or before which it ends.
+type Edges = BTreeMap<i32, i64>;
+
+/// Where to begin. The newest messages are read backwards, all others forwards.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Start {
+    #[default]
+    Newest,
+    Oldest,
+    Offset(i64),
+    /// In milliseconds since 1970.
+    Time(i64),
+}
+
+/// Asks for messages.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MessagesQuestion {
+    topic: String,
+    /// All partitions if it is missing.
+    partition: Option<i32>,
+    #[serde(default)]
+    start: Start,
+    /// Continues forwards from these edges of an answer, or backwards from those.
+    positions: Option<Edges>,
+    before: Option<Edges>,
+    #[serde(default)]
+    search: String,
+    #[serde(default)]
+    scope: Scope,
+    #[serde(default = "default_limit")]
+    limit: usize,
+    /// Show whole values.
+    #[serde(default)]
+    whole: bool,
+    /// Also show the messages of aborted and open transactions.
+    #[serde(default)]
+    uncommitted: bool,
+}
+
+const fn default_limit() -> usize {
+    50
+}
+
+/// What an answer has covered, and what not.
+#[derive(Debug, Serialize)]
+struct Coverage {
+    /// The lower and the upper edges.
+    before: Edges,
+    positions: Edges,
+    /// The offsets below and above them.
+    older: i64,
+    newer: i64,
+    /// Nothing is left in the direction of reading, except in the `missing` partitions.
+    is_end: bool,
+    /// The time was over before all partitions had got equally far.
+    is_cut_short: bool,
+    /// Offsets that were left out because an open transaction precedes them, or has them.
+    held_back: i64,
+    /// Messages read, also those that don't match, and the size of their batches.
+    searched: usize,
+    read_bytes: usize,
+    /// Batches that can't be shown.
+    unreadable: usize,
+    /// Keys and values whose fields couldn't be searched, and why.
+    undecoded: Option<(usize, String)>,
+    /// Why partitions are missing.
+    missing: Vec<String>,
+}
+
+/// Messages in some form, the oldest first.
+#[derive(Debug, Serialize)]
+pub(super) struct Messages<T> {
+    messages: Vec<T>,
+    #[serde(flatten)]
+    coverage: Coverage,
+}
+
+pub(super) async fn show(
+    readers: &Readers,
+    viewer: &Viewer,
+    question: &MessagesQuestion,
+) -> Result<Messages<Message>, Refusal> {
+    let Messages { messages, coverage } = read(readers, viewer, question, MAX_MESSAGES).await?;
+    let (found, limit_bytes) =
+        (Arc::new(messages), if question.whole { WHOLE_BYTES } else { shown::EXCERPT_BYTES });
+    let present = |mut decoder: Decoder| {
+        let found = Arc::clone(&found);
+        viewer.blocking(move || {
+            let shown = found.iter().map(|(at, record)| Message::of(*at, record, limit_bytes, &mut decoder));
+            (shown.collect(), decoder)
+        })
+    };
+    let (mut messages, mut decoder) = present(readers.decoder()).await?;
+    if decoder.load_lacking(viewer.broker().env(), SCHEMA_PATIENCE).await {
+        (messages, _) = present(decoder).await?;
+    }
+    Ok(Messages { messages, coverage })
+}
+
+/// The same as lines that `helix-server produce` reads back.
+pub(super) async fn export(
+    readers: &Readers,
+    viewer: &Viewer,
+    question: &MessagesQuestion,
+) -> Result<Messages<String>, Refusal> {
+    let Messages { messages, coverage } = read(readers, viewer, question, MAX_EXPORTED).await?;
+    let topic = question.topic.clone();
+    let lines = move || {
+        messages.iter().map(|(at, record)| export::to_json(&topic, *at, record).to_string()).collect()
+    };
+    Ok(Messages { messages: viewer.blocking(lines).await?, coverage })
+}
+
+/// The record at exactly this place.
+pub(super) async fn record_at(
+    readers: &Readers,
+    viewer: &Viewer,
+    (topic, partition, offset): (&str, i32, i64),
+) -> Result<Record, Refusal> {
+    let (topic, partition, start) = (topic.to_owned(), Some(partition), Start::Offset(offset));
+    let question =
+        MessagesQuestion { topic, partition, start, uncommitted: true, ..MessagesQuestion::default() };
+    let mut found = read(readers, viewer, &question, 1).await?;
+    if let Some(reason) = found.coverage.missing.pop() {
+        return Err(Refusal::unavailable(reason));
+    }
+    let record = found.messages.pop().map(|(_, record)| record).filter(|record| record.offset == offset);
+    record.ok_or_else(|| Refusal::unknown(format!("there is no message at offset {offset}")))
+}
+
+async fn read(
+    readers: &Readers,
+    viewer: &Viewer,
+    question: &MessagesQuestion,
+    max_messages: usize,
+) -> Result<Messages<(i32, Record)>, Refusal> {
+    let topic = viewer.topic(Operation::Read, &question.topic)?;
+    let numbers = offsets::chosen(&topic, question.partition)?;
+    let filter = Arc::new(Filter::new(question.scope, &question.search).map_err(Refusal::invalid)?);
+    let (direction, given) = match (&question.before, &question.positions, question.start) {
+        (Some(edges), ..) => (Direction::Backwards, Some(edges)),
+        (None, Some(edges), _) => (Direction::Forwards, Some(edges)),
+        (None, None, Start::Newest) => (Direction::Backwards, None),
+        (None, None, _) => (Direction::Forwards, None),
+    };
+    let source = Source { viewer, topic: &topic.name, direction, is_committed_only: !question.uncommitted };
+    let reading = Reading { readers, source, filter, limit: question.limit.clamp(1, max_messages) };
+    let (mut lanes, held_back) = begin(&reading, &topic, &numbers, question.start, given).await;
+    let begun: BTreeSet<i32> = lanes.iter().map(|lane| lane.number).collect();
+    let why = |number: &i32| {
+        let source = offsets::source(viewer, topic.partitions[*number as usize].group);
+        (*number, source.err().map_or("the leader doesn't answer".to_owned(), |refusal| refusal.reason))
+    };
+    let mut tally = Tally { missing: numbers.difference(&begun).map(why).collect(), ..Tally::default() };
+    if lanes.is_empty() {
+        return Err(Refusal::unavailable(reasons(&topic.name, &tally.missing).join("; ")));
+    }
+    let messages = reading.run(&mut lanes, &mut tally).await.into_messages();
+    let kept =
+        |number: &i32| (*number, given.and_then(|edges| edges.get(number)).copied().unwrap_or(NOT_BEGUN));
+    let edges = |edge: fn(i64, i64) -> i64| -> Edges {
+        let read = lanes.iter().map(|lane| (lane.number, edge(lane.began, lane.edge)));
+        read.chain(numbers.difference(&begun).map(kept)).collect()
+    };
+    let coverage = Coverage {
+        before: edges(i64::min),
+        positions: edges(i64::max),
+        older: lanes.iter().map(|lane| lane.began.min(lane.edge) - lane.extent.start).sum(),
+        newer: lanes.iter().map(|lane| lane.extent.end - lane.began.max(lane.edge)).sum(),
+        is_end: lanes
+            .iter()
+            .all(|lane| lane.left(direction) == 0 || tally.missing.contains_key(&lane.number)),
+        is_cut_short: tally.is_cut_short,
+        held_back,
+        searched: tally.searched,
+        read_bytes: tally.read_bytes,
+        unreadable: tally.unreadable,
+        undecoded: tally.undecoded.map(|(count, why)| (count, why.reason().to_owned())),
+        missing: reasons(&topic.name, &tally.missing),
+    };
+    Ok(Messages { messages, coverage })
+}
+
+/// A lane for each partition whose offsets are known, and the offsets that open transactions hold back.
+async fn begin(
+    reading: &Reading<'_>,
+    topic: &TopicImage,
+    numbers: &BTreeSet<i32>,
+    start: Start,
+    given: Option<&Edges>,
+) -> (Vec<Lane>, i64) {
+    let find = |spot| offsets::in_topic(reading.source.viewer, &topic.name, numbers, spot);
+    let end = if reading.source.is_committed_only { Spot::Stable } else { Spot::Newest };
+    // In this order, messages that arrive meanwhile don't look held back.
+    let all_ends = find(Spot::Newest).await;
+    let (oldest, ends) = tokio::join!(find(Spot::Oldest), find(end));
+    let held = ends.iter().filter_map(|(number, end)| Some((all_ends.get(number)? - end).max(0)));
+    let held_back = held.sum();
+    let is_beginning = given.is_none_or(|edges| edges.values().any(|edge| *edge == NOT_BEGUN));
+    let since = match start {
+        Start::Time(time_ms) if is_beginning => find(Spot::Time(time_ms)).await,
+        _ => Edges::new(),
+    };
+    let lane = |(number, end): (&i32, &i64)| {
+        let first = *oldest.get(number)?;
+        // A partition that is newer than the last answer has only newer messages.
+        let continued = given.map(|edges| edges.get(number).copied().unwrap_or(first));
+        let edge = match (continued.filter(|edge| *edge != NOT_BEGUN), start) {
+            (Some(edge), _) | (None, Start::Offset(edge)) => edge,
+            (None, Start::Newest) => *end,
+            (None, Start::Oldest) => first,
+            (None, Start::Time(_)) => *since.get(number)?,
+        };
+        let (group, span) = (topic.partitions[*number as usize].group, reading.first_span(numbers.len()));
+        Some(Lane::new(*number, group, first..first.max(*end), edge, span))
+    };
+    (ends.iter().filter_map(lane).collect(), held_back)
+}
+
+/// One text for all partitions with the same reason.
+fn reasons(topic: &str, missing: &BTreeMap<i32, String>) -> Vec<String> {
+    let mut by_reason: BTreeMap<&str, Affected> = BTreeMap::new();
+    for (number, reason) in missing {
+        by_reason.entry(reason).or_default().add(topic, number.unsigned_abs() as usize);
+    }
+    by_reason.into_iter().map(|(reason, all)| format!("{} can't be read: {reason}", all.names())).collect()
+}

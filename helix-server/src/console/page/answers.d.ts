@@ -1,0 +1,260 @@
+// What the node answers, for the type checker. The structures of the same names in the Rust code explain it.
+
+export interface Welcome {
+  node: number;
+  release: string;
+  user: string | null;
+  may_change: boolean;
+  is_cut_off: boolean;
+}
+export interface List<Row> {
+  rows: Row[];
+  page: number;
+  pages: number;
+  total: number;
+}
+
+export type Link =
+  | { to: "message"; topic: string; partition: number; offset: number }
+  | { to: "group"; group: string }
+  | { to: "disks" };
+export interface Alarm {
+  level: string;
+  title: string;
+  advice: string;
+  command: string | null;
+  links: Link[];
+}
+
+export interface NodeRow {
+  node: number;
+  host: string;
+  port: number;
+  rack: string | null;
+  is_alive: boolean;
+  leads_metadata: boolean;
+  leaders: number;
+  replicas: number;
+  disk: { total_bytes: number; free_bytes: number } | null;
+}
+export interface Overview {
+  cluster: string;
+  nodes: NodeRow[];
+  topics: number;
+  partitions: number;
+  alarms: Alarm[];
+  sees_cluster: boolean;
+}
+
+export interface Rates {
+  records_in: number;
+  bytes_in: number;
+  bytes_out: number;
+}
+export interface Moment extends Rates {
+  at_ms: number;
+  is_partial: boolean;
+  lag: number | null;
+  under_replicated: number;
+  without_leader: number;
+  produce_p99_us: Record<string, number>;
+  log_bytes: Record<string, number>;
+}
+export interface EventRow {
+  at_ms: number;
+  kind: string;
+  title: string;
+  detail: string;
+}
+export interface History {
+  interval_ms: number;
+  moments: Moment[];
+  events: EventRow[];
+  has_changes: boolean;
+  silent: number[];
+}
+
+export interface TopicRow {
+  name: string;
+  is_internal: boolean;
+  partitions: number;
+  replicas: number;
+  records: number;
+  has_gaps: boolean;
+  bytes: number | null;
+  disk_bytes: number | null;
+  rates: Rates | null;
+  unknown: number;
+  unknown_replicas: number;
+  without_leader: number;
+  lacking_replicas: number;
+}
+export interface Compaction {
+  dirty_ratio: number;
+  last_pass_ms: number | null;
+  freed_bytes: number;
+  state: string;
+  reason: string;
+}
+export interface PartitionRow {
+  partition: number;
+  leader: number | null;
+  replicas: number[];
+  in_sync: number[];
+  oldest: number | null;
+  newest: number | null;
+  bytes: number | null;
+  compaction: Compaction | null;
+}
+export interface Config {
+  name: string;
+  value: string | null;
+  with_unit: string | null;
+  is_own: boolean;
+  about: string;
+}
+export interface Topic extends TopicRow {
+  list: List<PartitionRow>;
+  configs: Config[];
+  configs_problem: string | null;
+  alarms: Alarm[];
+}
+export type DiskUse = Record<`${"total" | "topics" | "deleted" | "spare" | "other" | "free"}_bytes`, number>;
+export interface Disks {
+  nodes: Record<string, DiskUse | null>;
+  topics: List<TopicRow>;
+}
+
+export interface Lag {
+  lag: number | null;
+  uncommitted: number;
+  unknown: number;
+}
+export interface GroupRow extends Lag {
+  group: string;
+  state: string | null;
+  protocol: string | null;
+  members: number | null;
+  partitions: number | null;
+  is_stuck: boolean;
+  coordinator: number;
+}
+export interface Groups extends List<GroupRow> {
+  missing: string[];
+}
+export type Assignment = Record<string, number[]> | null;
+export interface Member {
+  id: string;
+  instance: string | null;
+  client: string;
+  host: string;
+  protocol: string;
+  assignment: Assignment;
+  target: Assignment;
+}
+export interface OffsetRow {
+  topic: string;
+  partition: number;
+  committed: number | null;
+  next: number | null;
+  newest: number | null;
+  lag: number | null;
+  is_stuck: boolean;
+  reader: string | null;
+}
+export interface Group extends Lag {
+  state: string;
+  protocol: string;
+  coordinator: number;
+  members: Member[];
+  offsets: List<OffsetRow>;
+  topics: string[];
+  alarms: Alarm[];
+}
+export interface Step {
+  partition: number;
+  from: number | null;
+  to: number;
+  skipped: number;
+}
+
+export interface Shown {
+  kind: "null" | "text" | "json" | "number" | "bytes";
+  text: string;
+  size: number;
+  is_cut: boolean;
+  schema?: { id: number; format: string | null; problem: string | null; is_loading: boolean };
+}
+export interface Message {
+  partition: number;
+  offset: number;
+  timestamp_ms: number;
+  key: Shown;
+  value: Shown;
+  headers: [Shown, Shown][];
+}
+export type Edges = Record<string, number>;
+export interface Messages<One = Message> {
+  messages: One[];
+  before: Edges;
+  positions: Edges;
+  older: number;
+  newer: number;
+  is_end: boolean;
+  is_cut_short: boolean;
+  held_back: number;
+  searched: number;
+  unreadable: number;
+  undecoded: [number, string] | null;
+  missing: string[];
+}
+export interface Written {
+  partition: number;
+  offset: number;
+}
+
+export interface UserRow {
+  user: string;
+  mechanisms: string[];
+}
+export interface Acl {
+  kind: string;
+  pattern: string;
+  name: string;
+  principal: string;
+  host: string;
+  operation: string;
+  permission: string;
+}
+
+/** The answer to each question. */
+export interface Answers {
+  welcome: Welcome;
+  login: null;
+  logout: null;
+  overview: Overview;
+  history: History;
+  disks: Disks;
+  topics: List<TopicRow>;
+  topic: Topic;
+  consumers: Groups;
+  groups: Groups;
+  group: Group;
+  messages: Messages;
+  export: Messages<string>;
+  produce: Written;
+  republish: Written;
+  users: List<UserRow> & { in_file: number };
+  acls: List<Acl> & { is_enforced: boolean };
+  "create-topic": null;
+  "alter-topic": (string | null)[];
+  "add-partitions": null;
+  "delete-topic": null;
+  "preview-reset": Step[];
+  "reset-offsets": Edges;
+  "delete-group": null;
+  "set-user": string[];
+  "delete-user": string[];
+  "create-acl": null;
+  "delete-acl": null;
+}

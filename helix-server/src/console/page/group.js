@@ -1,0 +1,169 @@
+// One consumer group: its members, offsets and lag.
+
+/** @import { Assignment, Group, Member, OffsetRow } from "./answers.js" */
+/** @import { Page } from "./page.js" */
+/** @import { Column } from "./tables.js" */
+
+import { alarms } from "./alarms.js";
+import { h, marked, replace, show } from "./dom.js";
+import { count, plural } from "./format.js";
+import { button } from "./forms.js";
+import { Graph } from "./graph.js";
+import { deleteGroup, resetOffsets } from "./group_changes.js";
+import { messageLink, topicLink } from "./links.js";
+import { card, pager, table } from "./tables.js";
+import { atLeast } from "./topics.js";
+
+const SECONDS = 5;
+const MAX_POINTS = 720;
+const LEAST_MS = 60_000;
+
+/** @param {Assignment} assignment */
+function partitions(assignment) {
+  if (!assignment) return "unknown";
+  return (
+    Object.entries(assignment)
+      .map(([topic, all]) => `${topic}: ${all.join(", ")}`)
+      .join("; ") || "nothing"
+  );
+}
+
+/**
+ * With the consumer protocol, the broker moves each member towards its target.
+ * @param {boolean} hasTargets
+ * @returns {Column<Member>[]}
+ */
+const memberColumns = (hasTargets) => [
+  { title: "Client", kind: "head", cell: (row) => row.client },
+  { title: "Host", cell: (row) => row.host },
+  { title: "Reads", cell: (row) => partitions(row.assignment) },
+  ...(hasTargets ? TARGETS : []),
+  { title: "Member ID", kind: "minor", cell: (row) => row.instance ?? row.id },
+];
+
+/** @type {Column<Member>[]} */
+const TARGETS = [
+  { title: "Target", kind: "minor", cell: (row) => partitions(row.target) },
+  { title: "Protocol", kind: "minor", cell: (row) => row.protocol },
+];
+
+/** The committed offset, as a link to the message that the group reads next. @param {OffsetRow} row */
+function next({ topic, partition, committed, next: offset, lag }) {
+  const text = committed === null ? "no commit" : count(committed);
+  if (!lag || offset === null) return text;
+  return h(
+    "a",
+    { href: messageLink(topic, { partition, offset }), title: "Show the first unread message" },
+    text,
+  );
+}
+
+/** @type {Column<OffsetRow>[]} */
+const OFFSETS = [
+  {
+    title: "Partition",
+    kind: "head",
+    sort: "name",
+    cell: (row) => [h("a", { href: topicLink(row.topic) }, row.topic), `-${row.partition}`],
+  },
+  {
+    title: "Lag",
+    kind: "number",
+    sort: "lag",
+    cell: (row) => [row.is_stuck && marked("error", "stuck "), count(row.lag)],
+  },
+  { title: "Committed", kind: "number", cell: next },
+  { title: "End", kind: "number minor", cell: (row) => count(row.newest) },
+  { title: "Read by", kind: "minor", cell: (row) => row.reader ?? marked("soft", "no member") },
+];
+
+/** @param {Group} group */
+const facts = (group) =>
+  Object.entries({
+    Lag: group.offsets.total === 0 ? "no offsets" : atLeast(group.unknown, group.lag, count),
+    State: group.state,
+    Members: count(group.members.length),
+    Protocol: group.protocol,
+    Coordinator: `node ${group.coordinator}`,
+  }).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)));
+
+/** @param {Group} group */
+const caveats = ({ uncommitted, unknown }) => [
+  uncommitted > 0 && `The lag includes ${plural(uncommitted, "message")} in partitions without a commit. `,
+  unknown > 0 && marked("warning", `The lag of ${plural(unknown, "partition")} is unknown.`),
+];
+
+/**
+ * @param {HTMLElement} main
+ * @param {Page} page
+ * @param {string} name
+ */
+export function group(main, page, name) {
+  const wanted = { group: name, page: 0, sort: "lag" };
+  /** @type {[number, number | null][]} */
+  let seen = [];
+  const [warnings, warn] = alarms();
+  const [summary, note, tools] = [
+    h("dl", { class: "facts" }),
+    h("p", { class: "soft" }),
+    h("div", { class: "tools" }),
+  ];
+  const [members, offsets] = [card("members"), card("offsets")];
+  const graph = new Graph("Lag since you opened this page", count, page.signal);
+  /** @param {Partial<typeof wanted>} change */
+  const want = (change) => {
+    Object.assign(wanted, { page: 0 }, change);
+    refresh();
+  };
+  /** @type {() => void} */
+  const refresh = page.watch(
+    SECONDS,
+    "group",
+    () => wanted,
+    (now) => {
+      show(summary, facts(now));
+      show(note, caveats(now));
+      warn(now.alarms);
+      const reset = button("Reset offsets", () => resetOffsets(page, name, now, refresh));
+      show(
+        tools,
+        page.mayChange && [reset, button("Delete group", () => deleteGroup(page, name, now), "danger")],
+      );
+      const order = { by: wanted.sort, choose: (/** @type {string} */ sort) => want({ sort }) };
+      const empty = "The group has no offsets.";
+      const rows = table("Offsets", OFFSETS, now.offsets.rows, {
+        key: (row) => `${row.topic} ${row.partition}`,
+        empty,
+        order,
+      });
+      show(
+        offsets,
+        rows,
+        pager(now.offsets, (number) => want({ page: number })),
+      );
+      const columns = memberColumns(now.protocol === "consumer");
+      show(
+        members,
+        table("Members", columns, now.members, { key: (row) => row.id, empty: "The group has no members." }),
+      );
+      const to = Date.now();
+      seen = [...seen.slice(1 - MAX_POINTS), [to, now.unknown > 0 ? null : now.lag]];
+      const lines = [{ label: "Lag", values: seen.map(([, lag]) => lag) }];
+      graph.draw({
+        times: seen.map(([millis]) => millis),
+        lines,
+        from: Math.min(seen[0][0], to - LEAST_MS),
+        to,
+      });
+    },
+  );
+  replace(
+    main,
+    h("p", { class: "path" }, h("a", { href: "#/groups" }, "Consumer groups")),
+    h("h1", null, name),
+    [summary, note, warnings, tools],
+    [h("h2", null, "Offsets"), offsets],
+    [h("h2", null, "Members"), members],
+    h("div", { class: "graphs alone" }, graph.element),
+  );
+}

@@ -1,0 +1,176 @@
+// One topic: its consumers, partitions and configuration.
+
+/** @import { Config, Groups, PartitionRow, Topic } from "./answers.js" */
+/** @import { Page } from "./page.js" */
+/** @import { Column } from "./tables.js" */
+
+import { alarms } from "./alarms.js";
+import { h, marked, replace, show } from "./dom.js";
+import { bytes, count, plural, sentence, time } from "./format.js";
+import { button, choices, field } from "./forms.js";
+import { groupList } from "./groups.js";
+import { messagesLink } from "./links.js";
+import { card, pager, table } from "./tables.js";
+import { addPartitions, changeSetting, deleteTopic } from "./topic_changes.js";
+import { atLeast, messageCount, state, traffic } from "./topics.js";
+
+const SECONDS = 5;
+/** @param {PartitionRow} row */
+const key = (row) => row.partition;
+
+/** @type {Column<PartitionRow>[]} */
+const PARTITIONS = [
+  { title: "Partition", kind: "head", cell: key },
+  { title: "Leader", cell: (row) => row.leader ?? marked("error", "none") },
+  { title: "Replicas", kind: "minor", cell: (row) => row.replicas.join(", ") },
+  {
+    title: "In sync",
+    cell: ({ in_sync: inSync, replicas, leader }) => {
+      if (leader === null) return marked("soft", "unknown");
+      return inSync.length < replicas.length
+        ? marked("warning", `only ${inSync.join(", ")}`)
+        : inSync.join(", ");
+    },
+  },
+  { title: "First offset", kind: "number minor", cell: (row) => count(row.oldest) },
+  { title: "Next offset", kind: "number", cell: (row) => count(row.newest) },
+  { title: "Size", kind: "number minor", cell: (row) => bytes(row.bytes) },
+];
+
+/**
+ * Each replica compacts on its own, so this is only what the node of the console does.
+ * @param {PartitionRow[]} all
+ */
+function compaction(all) {
+  const rows = all.flatMap(({ partition, compaction }) => (compaction ? [{ partition, ...compaction }] : []));
+  /** @type {Column<(typeof rows)[number]>[]} */
+  const columns = [
+    { title: "Partition", kind: "head", cell: (row) => row.partition },
+    { title: "Dirty", kind: "number", cell: (row) => `${count(100 * row.dirty_ratio)}%` },
+    {
+      title: "Last pass",
+      kind: "minor",
+      cell: (row) => (row.last_pass_ms === null ? "none" : time(row.last_pass_ms)),
+    },
+    { title: "Freed since start", kind: "number minor", cell: (row) => bytes(row.freed_bytes) },
+    { title: "State", cell: (row) => marked(row.state === "failed" ? "error" : "", row.reason) },
+  ];
+  const list = table("Compaction", columns, rows, { key: (row) => row.partition });
+  return rows.length > 0 && [h("h2", null, "Compaction on this node"), h("div", { class: "card" }, list)];
+}
+
+/**
+ * @param {Topic} topic
+ * @param {boolean} isAll
+ * @param {((config: Config) => void) | null} change
+ */
+function configuration(topic, isAll, change) {
+  /** @type {Column<Config>[]} */
+  const columns = [
+    { title: "Setting", kind: "head", cell: (row) => row.name },
+    { title: "Value", cell: (row) => h("span", { title: row.value }, row.with_unit ?? row.value) },
+    { title: "Source", kind: "minor", cell: (row) => (row.is_own ? "topic" : "default") },
+    { title: "Meaning", kind: "minor", cell: (row) => row.about.replaceAll("`", "") },
+  ];
+  if (change) {
+    const edit = (/** @type {Config} */ row) =>
+      h("button", { class: "plain", "aria-label": `Change ${row.name}`, click: () => change(row) }, "Change");
+    columns.push({ title: "", cell: edit });
+  }
+  const rows = topic.configs.filter((config) => isAll || config.is_own);
+  const empty = topic.configs_problem
+    ? sentence(topic.configs_problem)
+    : "The topic uses the cluster's defaults.";
+  return table("Configuration", columns, rows, { key: (row) => row.name, empty });
+}
+
+/** @param {Topic} topic */
+const facts = (topic) =>
+  Object.entries({
+    State: state(topic),
+    Partitions: count(topic.partitions),
+    Messages: messageCount(topic),
+    [`On disk (${plural(topic.replicas, "replica")})`]: atLeast(
+      topic.unknown_replicas,
+      topic.disk_bytes,
+      bytes,
+    ),
+    Written: traffic(topic.rates?.bytes_in),
+    Read: traffic(topic.rates?.bytes_out),
+  }).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)));
+
+/**
+ * @param {HTMLElement} main
+ * @param {Page} page
+ * @param {string} name
+ */
+export function topic(main, page, name) {
+  const numbers = { partitions: 0, consumers: 0 };
+  /** @type {Groups | null} */
+  let readers = null;
+  const [warnings, warn] = alarms();
+  const [summary, tools, compacted] = [
+    h("dl", { class: "facts" }),
+    h("div", { class: "tools" }),
+    h("div", { id: "compaction" }),
+  ];
+  const [consumers, partitions, configs] = [card("consumers"), card("partitions"), card("configuration")];
+  const only = choices({ change: () => refresh() }, [
+    ["own", "Settings of this topic"],
+    ["all", "All settings"],
+  ]);
+  /** @type {(list: keyof numbers, again: () => void) => (next: number) => void} */
+  const turn = (list, again) => (next) => {
+    numbers[list] = next;
+    again();
+  };
+  /** @type {() => void} */
+  const refresh = page.watch(
+    SECONDS,
+    "topic",
+    () => ({ topic: name, page: numbers.partitions }),
+    (now) => {
+      const mayChange = page.mayChange && !now.is_internal;
+      const change = (/** @type {Config} */ config) => changeSetting(page, now, config, refresh);
+      show(summary, facts(now));
+      warn(now.alarms);
+      show(
+        tools,
+        h("a", { class: "button", href: messagesLink(name) }, "Messages"),
+        mayChange && [
+          button("Add partitions", () => addPartitions(page, now, refresh)),
+          button("Change a setting", () => changeSetting(page, now, null, refresh)),
+          button("Delete topic", () => deleteTopic(page, now, readers), "danger"),
+        ],
+        page.mayChange && now.is_internal && marked("soft", "The console doesn't change internal topics."),
+      );
+      show(
+        partitions,
+        table("Partitions", PARTITIONS, now.list.rows, { key }),
+        pager(now.list, turn("partitions", refresh)),
+      );
+      show(compacted, compaction(now.list.rows));
+      show(configs, configuration(now, only.value === "all", mayChange ? change : null));
+    },
+  );
+  /** @type {() => void} */
+  const refreshConsumers = page.watch(
+    SECONDS,
+    "consumers",
+    () => ({ topic: name, page: numbers.consumers }),
+    (now) => {
+      readers = now;
+      const list = groupList(now, "No group that you can see reads this topic.");
+      show(consumers, list, pager(now, turn("consumers", refreshConsumers)));
+    },
+  );
+  replace(
+    main,
+    h("p", { class: "path" }, h("a", { href: "#/topics" }, "Topics")),
+    h("h1", null, name),
+    [summary, warnings, tools],
+    [h("h2", null, "Consumers"), consumers],
+    [h("h2", null, "Partitions"), partitions, compacted],
+    [h("div", { class: "heading" }, h("h2", null, "Configuration"), field("Show", only)), configs],
+  );
+}

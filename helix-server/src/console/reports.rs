@@ -1,0 +1,146 @@
+//! What nodes tell each other for the console. They ask in their own name, so each page checks the rights of
+//! its user before it shows any of this.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::GroupId;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::api::Services;
+use crate::broker::Broker;
+use crate::coordinator::node_call::NodeCall;
+use crate::ids::NodeId;
+use crate::ops::journal::{Excerpt, Rates, ReportCall};
+use crate::partition::reader::stored_bytes;
+use crate::partition::view::PartitionView;
+use crate::versioned;
+
+/// How long another node may take. The page shows the rest without it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What fills the disk of a node, and its traffic.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Usage {
+    /// `None` if the file system doesn't tell.
+    pub(super) disk: Option<DiskUse>,
+    pub(super) replicas: Vec<ReplicaUse>,
+    /// `None` until the node has run for an interval.
+    pub(super) topic_rates: Option<Vec<(String, Rates)>>,
+}
+
+/// The parts of a disk. They add up to the total.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct DiskUse {
+    total_bytes: u64,
+    topics_bytes: u64,
+    /// What else the log's files hold: deleted records, and a little for indexes and metadata.
+    deleted_bytes: u64,
+    /// Files that are prepared for new records.
+    spare_bytes: u64,
+    /// The rest of what the file system holds or reserves.
+    other_bytes: u64,
+    free_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct ReplicaUse {
+    pub(super) group: GroupId,
+    /// It leads or hears its leader. Otherwise its offsets may be old.
+    pub(super) is_current: bool,
+    pub(super) oldest: i64,
+    pub(super) newest: i64,
+    /// Some offsets have no record, because of compaction or transactions.
+    pub(super) has_gaps: bool,
+    pub(super) bytes: u64,
+}
+
+/// This node's encoded response; `None` if it is stopping.
+pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<u8>> {
+    let broker = &services.broker;
+    Some(match call {
+        ReportCall::History(since_ms) => {
+            let only = since_ms.map(|since_ms| (broker.node(), since_ms));
+            versioned::encode(&services.journal.lock().excerpt(only, broker.env().unix_ms()))
+        }
+        ReportCall::Stalls => versioned::encode(&services.journal.lock().stalls),
+        ReportCall::Usage => {
+            let (measured, topic_rates) = (Arc::clone(broker), services.journal.lock().topic_rates.clone());
+            let measure = move || {
+                let replicas = replicas(&measured);
+                versioned::encode(&Usage { disk: disk(&measured, &replicas), replicas, topic_rates })
+            };
+            broker.env().spawn_blocking(measure).await.ok()?
+        }
+    })
+}
+
+fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
+    let of = |view: Arc<PartitionView>| ReplicaUse {
+        group: view.group,
+        is_current: view.leadership().serving || view.is_following(),
+        oldest: view.log_start(),
+        newest: view.high_watermark(),
+        has_gaps: view.head().exists() || !view.transactions().producers().is_empty(),
+        bytes: stored_bytes(broker.wal(), &view).unwrap_or(0),
+    };
+    let image = broker.image();
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    partitions.filter_map(|partition| broker.partition(partition.group)).map(of).collect()
+}
+
+fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
+    let (space, log) = (broker.wal().disk_space().ok()?, broker.wal().stats());
+    let topics_bytes = replicas.iter().map(|replica| replica.bytes).sum();
+    Some(DiskUse {
+        total_bytes: space.total_bytes,
+        topics_bytes,
+        deleted_bytes: log.disk_bytes.saturating_sub(log.spare_bytes + topics_bytes),
+        spare_bytes: log.spare_bytes,
+        other_bytes: space.total_bytes.saturating_sub(space.free_bytes + log.disk_bytes),
+        free_bytes: space.free_bytes,
+    })
+}
+
+/// `None` if the node is down, slow, or has a release without such reports.
+pub(super) async fn ask<T: DeserializeOwned>(
+    services: &Services,
+    node: NodeId,
+    call: ReportCall,
+) -> Option<T> {
+    let broker = &services.broker;
+    if node == broker.node() {
+        return versioned::decode(&answer(services, call).await?).ok();
+    }
+    if !broker.is_running(node) {
+        return None;
+    }
+    tokio::time::timeout(RESPONSE_TIMEOUT, NodeCall::Report(call).send(broker, node)).await.ok()?
+}
+
+/// Asks all nodes that the cluster has now.
+pub(super) async fn ask_all<T: DeserializeOwned>(
+    services: &Services,
+    call: ReportCall,
+) -> BTreeMap<NodeId, Option<T>> {
+    let nodes: Vec<NodeId> = services.broker.image().brokers().map(|one| one.node).collect();
+    let asked = nodes.into_iter().map(|node| async move { (node, ask(services, node, call).await) });
+    join_all(asked).await.into_iter().collect()
+}
+
+/// Adds the news of the other nodes to this node's journal. Returns the nodes that sent none.
+pub(crate) async fn copy_history(services: &Services) -> Vec<NodeId> {
+    let broker = &services.broker;
+    let mut others: Vec<NodeId> = broker.image().brokers().map(|one| one.node).collect();
+    others.retain(|node| *node != broker.node());
+    let copied = others.into_iter().map(|node| async move {
+        let call = services.journal.lock().wanted_from(node);
+        let Some(excerpt) = ask::<Excerpt>(services, node, call).await else { return Some(node) };
+        services.journal.lock().copy(node, excerpt, broker.env().unix_ms());
+        None
+    });
+    join_all(copied).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,109 @@
+//! Writes messages: new ones, and copies of stored ones.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ProduceRequest, TopicName};
+use serde::{Deserialize, Serialize};
+
+use super::messages::{self, Readers};
+use super::refusal::Refusal;
+use super::viewer::Viewer;
+use crate::config::StoredCompression;
+use crate::controller::image::TopicImage;
+use crate::partition::batch::codec::{Record, Sequence, encode};
+use crate::partition::partitioner::partition_of;
+use crate::security::acl::Operation;
+
+const PRODUCE_VERSION: i16 = 9;
+const TIMEOUT_MS: i32 = 10_000;
+
+/// A message to write.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewMessage {
+    topic: String,
+    /// Chosen by the key if it is missing.
+    partition: Option<i32>,
+    key: Option<String>,
+    value: Option<String>,
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+}
+
+/// A stored message to write again.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Original {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    to_topic: String,
+}
+
+/// Where a message was written.
+#[derive(Debug, Serialize)]
+pub(super) struct Written {
+    partition: i32,
+    offset: i64,
+}
+
+pub(super) async fn produce(viewer: &Viewer, new: NewMessage) -> Result<Written, Refusal> {
+    viewer.check_changes()?;
+    let record = Record {
+        key: new.key.map(Bytes::from),
+        value: new.value.map(Bytes::from),
+        headers: new.headers.into_iter().map(|(name, value)| (name, Some(Bytes::from(value)))).collect(),
+        ..Record::default()
+    };
+    write(viewer, &new.topic, new.partition, record).await
+}
+
+/// Writes the same key, value and headers. In their own topic they stay in their partition.
+pub(super) async fn republish(
+    readers: &Readers,
+    viewer: &Viewer,
+    old: &Original,
+) -> Result<Written, Refusal> {
+    viewer.check_changes()?;
+    let record = messages::record_at(readers, viewer, (&old.topic, old.partition, old.offset)).await?;
+    write(viewer, &old.to_topic, (old.to_topic == old.topic).then_some(old.partition), record).await
+}
+
+async fn write(
+    viewer: &Viewer,
+    topic: &str,
+    partition: Option<i32>,
+    record: Record,
+) -> Result<Written, Refusal> {
+    let topic = viewer.topic(Operation::Write, topic)?;
+    let number = match (partition, &record.key) {
+        (Some(number), _) => usize::try_from(number).unwrap_or(usize::MAX),
+        (None, Some(key)) => partition_of(key, topic.partitions.len()),
+        (None, None) => any_partition(viewer, &topic),
+    };
+    let partition = topic.partitions.get(number);
+    let group = partition.ok_or_else(|| Refusal::unknown("the topic has no such partition"))?.group;
+    let leader = viewer.broker().live_leader(group).ok_or_else(Refusal::no_leader)?;
+    let record = Record { timestamp_ms: viewer.broker().env().unix_ms(), ..record };
+    let batch = encode(&[record], Sequence::NONE, StoredCompression::Uncompressed);
+    let data = PartitionProduceData::default().with_index(number as i32).with_records(Some(batch));
+    let name = TopicName(topic.name.clone().into());
+    let topic = TopicProduceData::default().with_name(name).with_partition_data(vec![data]);
+    let request =
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
+    let response = viewer.call_on(leader, PRODUCE_VERSION, &request).await?;
+    let written = response.responses.first().and_then(|topic| topic.partition_responses.first());
+    let written = written.ok_or_else(Refusal::no_response)?;
+    Refusal::check(written.error_code, written.error_message.as_deref())?;
+    Ok(Written { partition: written.index, offset: written.base_offset })
+}
+
+/// A partition that this node leads if possible: no other node is needed then.
+fn any_partition(viewer: &Viewer, topic: &TopicImage) -> usize {
+    let leader = |number: &usize| viewer.broker().live_leader(topic.partitions[*number].group);
+    let numbers = || 0..topic.partitions.len();
+    let own = numbers().find(|number| leader(number) == Some(viewer.node()));
+    own.or_else(|| numbers().find(|number| leader(number).is_some())).unwrap_or(0)
+}

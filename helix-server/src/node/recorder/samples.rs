@@ -1,0 +1,123 @@
+//! Takes a sample in each interval, and copies those of the other nodes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use tokio::time::{Instant, sleep};
+
+use super::stalls::Stalls;
+use crate::api::Services;
+use crate::broker::Broker;
+use crate::console::reports;
+use crate::controller::internal_topics::GROUPS_TOPIC;
+use crate::node::survey::Surveyor;
+use crate::ops::journal::{Rates, SAMPLE_INTERVAL_MS, Sample};
+use crate::ops::metrics::{ClusterSample, Traffic};
+
+/// The other nodes have taken their samples this long after this one.
+const COPY_DELAY: Duration = Duration::from_secs(2);
+
+/// The counters at one moment.
+struct Counters {
+    at: Instant,
+    topics: HashMap<Arc<str>, Traffic>,
+    /// Upper bounds in microseconds, each with the number of requests between it and the previous one.
+    produce_us: Vec<(u64, u64)>,
+}
+
+pub(super) async fn record(services: &Arc<Services>) {
+    let broker = &services.broker;
+    let (surveyor, mut stalls, mut before) = (Surveyor::new(), Stalls::default(), None);
+    let mut at_ms = broker.env().unix_ms();
+    while let Some(survey) = surveyor.survey(Arc::clone(services)).await {
+        let now = Counters::of(broker, &survey);
+        if let Some(before) = &before {
+            let topic_rates = now.rates_since(before);
+            let sample = Sample {
+                at_ms,
+                node: broker.node(),
+                cluster_size: broker.image().brokers().count(),
+                rates: topic_rates.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates)),
+                produce_p99_us: p99_us(&before.produce_us, &now.produce_us),
+                lag: lag(broker, &survey),
+                under_replicated: survey.under_replicated,
+                without_leader: survey.without_leader,
+                log_bytes: broker.wal().stats().disk_bytes,
+            };
+            let stalled = stalls.update(&survey.groups, at_ms);
+            let mut journal = services.journal.lock();
+            journal.add_samples([sample], at_ms);
+            (journal.topic_rates, journal.stalls) = (Some(topic_rates), stalled);
+        }
+        before = Some(now);
+        drop(survey);
+        sleep(COPY_DELAY).await;
+        reports::copy_history(services).await;
+        let now_ms = broker.env().unix_ms();
+        at_ms = (now_ms.div_euclid(SAMPLE_INTERVAL_MS) + 1) * SAMPLE_INTERVAL_MS;
+        sleep(Duration::from_millis(at_ms.abs_diff(now_ms))).await;
+    }
+}
+
+impl Counters {
+    fn of(broker: &Broker, survey: &ClusterSample) -> Self {
+        Self {
+            at: Instant::now(),
+            topics: survey.topics.iter().map(|topic| (Arc::clone(&topic.name), topic.traffic)).collect(),
+            produce_us: broker.metrics().request_latency_us(ApiKey::Produce),
+        }
+    }
+
+    fn rates_since(&self, before: &Self) -> Vec<(String, Rates)> {
+        let per_second = |count: u64| count as f64 / (self.at - before.at).as_secs_f64();
+        let rates = self.topics.iter().filter_map(|(name, traffic)| {
+            let more = traffic.since(before.topics.get(name).copied().unwrap_or_default());
+            let [records_in, bytes_in, bytes_out] =
+                [more.records_in, more.bytes_in, more.bytes_out].map(per_second);
+            (more != Traffic::default())
+                .then(|| (name.to_string(), Rates { records_in, bytes_in, bytes_out }))
+        });
+        rates.collect()
+    }
+}
+
+/// The bound below which 99 % of the new requests were; the largest finite one if they took even longer.
+fn p99_us(before: &[(u64, u64)], now: &[(u64, u64)]) -> Option<u64> {
+    let counts = || now.iter().zip(before).map(|((bound, now), (_, before))| (*bound, now - before));
+    let all: u64 = counts().map(|(_, count)| count).sum();
+    let (mut seen, mut found) = (0, None);
+    for (bound, count) in counts().filter(|(bound, _)| *bound != u64::MAX) {
+        if 100 * seen >= 99 * all {
+            break;
+        }
+        (seen, found) = (seen + count, Some(bound));
+    }
+    found
+}
+
+/// The lag of this node's groups. It is unknown while some groups have no coordinator: no node counts those.
+fn lag(broker: &Broker, survey: &ClusterSample) -> Option<u64> {
+    let image = broker.image();
+    let mut coordinated = image.topic_named(GROUPS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
+    if coordinated.any(|partition| broker.running_leader(partition.group).is_none()) {
+        return None;
+    }
+    survey.groups.iter().flat_map(|group| &group.offsets).map(|offset| offset.lag).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_requests_count_for_the_percentile() {
+        let counts = |counts: [u64; 3]| [100, 200, u64::MAX].into_iter().zip(counts).collect::<Vec<_>>();
+        let before = counts([5, 500, 0]);
+        assert_eq!(p99_us(&before, &before), None);
+        assert_eq!(p99_us(&before, &counts([104, 501, 0])), Some(100));
+        assert_eq!(p99_us(&before, &counts([103, 502, 0])), Some(200));
+        assert_eq!(p99_us(&before, &counts([5, 500, 9])), Some(200));
+    }
+}
