@@ -123,6 +123,8 @@ pub(crate) struct WalShared {
     /// Entries have been repaired since the last reclaim, so segments that were unreadable may be readable
     /// again.
     pub(crate) repaired: AtomicBool,
+    /// Deletions for which the disk had no space.
+    pub(crate) undeleted: Arc<Mutex<Vec<Record>>>,
     next_segment_id: AtomicU64,
     synced_lsn: AtomicU64,
     queue: Mutex<Queue>,
@@ -161,6 +163,7 @@ impl WalShared {
             stats: Stats::default(),
             names: SegmentNames::default(),
             repaired: AtomicBool::new(false),
+            undeleted: Arc::default(),
             next_segment_id: AtomicU64::new(foundation.next_segment.0),
             synced_lsn: AtomicU64::new(foundation.last_lsn.0),
             queue: Mutex::default(),

@@ -139,6 +139,20 @@ impl Wal {
         });
     }
 
+    /// Appends deletions of groups that nobody waits for. If the disk is full, each reclaim tries again.
+    pub fn delete_eventually(&self, mut deletions: Vec<Record>) {
+        deletions.retain(|deletion| self.bounds(deletion.group).is_some());
+        if deletions.is_empty() {
+            return;
+        }
+        let undeleted = Arc::clone(&self.shared().undeleted);
+        self.append(deletions.clone(), Durability::PageCache, move |result| {
+            if matches!(result, Err(AppendError::DiskFull)) {
+                undeleted.lock().extend(deletions);
+            }
+        });
+    }
+
     /// Whether the record is written in pieces if it is appended on its own. Records appended with it would
     /// wait for all of it.
     #[must_use]
@@ -308,6 +322,8 @@ impl Wal {
         committed: &dyn Fn(GroupId) -> LogIndex,
         limits: ReclaimLimits,
     ) -> Result<ReclaimReport, ReclaimError> {
+        let undeleted = std::mem::take(&mut *self.shared().undeleted.lock());
+        self.delete_eventually(undeleted);
         reclaim::reclaim(self.shared(), &self.handle.reclaimer, committed, &|| self.sync_now(), limits)
     }
 

@@ -44,15 +44,7 @@ pub(super) fn delete_record(group: helix_wal::GroupId) -> Record {
 
 /// Deletes pieces that no snapshot names, durable or not.
 pub(super) fn delete_pieces(wal: &Wal, pieces: impl IntoIterator<Item = PieceId>) {
-    let stored = pieces.into_iter().map(PieceId::group).filter(|group| wal.bounds(*group).is_some());
-    let records: Vec<Record> = stored.map(delete_record).collect();
-    if !records.is_empty() {
-        wal.append(records, helix_wal::Durability::PageCache, |result| {
-            if let Err(error) = result {
-                tracing::debug!(%error, "pieces of a head were not deleted; the next start deletes them");
-            }
-        });
-    }
+    wal.delete_eventually(pieces.into_iter().map(PieceId::group).map(delete_record).collect());
 }
 
 /// Why entries cannot be read from the WAL.
