@@ -2,7 +2,9 @@
 
 use thiserror::Error;
 
-use crate::types::{Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, ReplicaId, Term};
+use crate::types::{
+    Durability, Entry, GroupId, HardState, Incarnation, Index, Membership, Position, ReplicaId, Term,
+};
 
 /// The maximum number of `Append`s in flight to one follower of one group.
 pub const MAX_INFLIGHT_APPEND_ENTRIES: usize = 5;
@@ -26,6 +28,9 @@ pub struct MultiRaftConfig {
     pub max_append_bytes: usize,
     /// The maximum number of bytes of stored and committed entries in memory, over all groups.
     pub max_tail_bytes: usize,
+    /// Whether a learner gets the stored entries from before its arrival only through reads, also those that
+    /// are in memory. The driver can then pace them.
+    pub reads_for_learners: bool,
 }
 
 impl MultiRaftConfig {
@@ -40,6 +45,7 @@ impl MultiRaftConfig {
             max_inflight_bytes: 16 << 20,
             max_append_bytes: 4 << 20,
             max_tail_bytes: 64 << 20,
+            reads_for_learners: false,
         }
     }
 }
@@ -76,6 +82,8 @@ pub struct GroupOptions<P> {
     pub required: Durability,
     /// The log may lack acknowledged entries: the votes and acknowledgements of this replica do not count.
     pub recovering: bool,
+    /// See [`MultiRaft::set_floor`](crate::MultiRaft::set_floor).
+    pub floor: Position,
 }
 
 impl<P> GroupOptions<P> {
@@ -95,6 +103,7 @@ impl<P> GroupOptions<P> {
             stored: Durability::PageCache,
             required,
             recovering: false,
+            floor: Position::new(Index::ZERO, Term::ZERO),
         }
     }
 }

@@ -159,8 +159,7 @@ impl<P: Payload> RaftLog<P> {
 
     /// Whether a candidate's log that ends at `other` is at least as up-to-date as this one.
     pub(crate) fn candidate_is_up_to_date(&self, other: Position) -> bool {
-        let last = self.last();
-        (other.term, other.index) >= (last.term, last.index)
+        other.covers(self.last())
     }
 
     /// Adds an entry at the end.

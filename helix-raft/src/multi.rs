@@ -216,15 +216,36 @@ impl<P: Payload> MultiRaft<P> {
             .ok_or(ChangeError::UnknownGroup(id))?
     }
 
+    /// Appends the configuration in force again. Once that entry is committed, it can serve as a floor.
+    ///
+    /// # Errors
+    ///
+    /// If this replica does not lead the group, or the previous change is not complete.
+    pub fn restate_membership(&mut self, id: GroupId) -> Result<Index, ChangeError> {
+        self.with_group(id, |group, cx| group.restate_membership(cx)).ok_or(ChangeError::UnknownGroup(id))?
+    }
+
+    /// Tells a replica of a *floor*: a configuration, not a joint one, that was committed in its own term. A
+    /// replica whose log ends before it neither campaigns nor gets this one's vote. That lets replicas which
+    /// the floor excludes give up their logs and return later: without it, they would elect a replica that
+    /// has missed their removal.
+    pub fn set_floor(&mut self, id: GroupId, floor: Position) {
+        self.with_group(id, |group, cx| group.set_floor(cx, floor));
+    }
+
+    /// Whether this replica, which `floor` excludes, may give up its log now. It must keep its term and vote,
+    /// and be opened with this floor or a later one from then on.
+    pub fn may_release(&self, id: GroupId, floor: Position) -> bool {
+        self.slots.get(&id).is_some_and(|slot| slot.group.may_release(&self.cx, floor))
+    }
+
     /// The configuration of a group at `index`, if the log contains that index. A snapshot or checkpoint at
     /// `index` must include it.
     pub fn membership_at(&self, id: GroupId, index: Index) -> Option<Membership> {
         self.slots.get(&id)?.group.membership_at(index).cloned()
     }
 
-    /// Whether the configuration in force is committed and excludes this replica. If the replica is not to be
-    /// added again either, its log may be deleted, but only now: it could be added again at any later time.
-    /// Its term and vote must be kept as long as the group exists.
+    /// Whether the configuration in force is committed and excludes this replica.
     pub fn is_removed(&self, id: GroupId) -> bool {
         self.slots.get(&id).is_some_and(|slot| slot.group.is_removed(&self.cx))
     }

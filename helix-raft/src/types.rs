@@ -91,6 +91,11 @@ impl Position {
     pub const fn new(index: Index, term: Term) -> Position {
         Position { index, term }
     }
+
+    /// Whether a log that ends here is at least as up to date as one that ends at `other`.
+    pub fn covers(self, other: Position) -> bool {
+        (self.term, self.index) >= (other.term, other.index)
+    }
 }
 
 impl fmt::Display for Position {

@@ -5,7 +5,7 @@ use crate::group::state::Group;
 use crate::message::{Message, MessageBody};
 use crate::peers::Context;
 use crate::planted::planted;
-use crate::types::{HardState, Payload, Position, ReplicaId, Role, Term};
+use crate::types::{HardState, Index, Payload, Position, ReplicaId, Role, Term};
 use crate::votes::{Ballot, Election, ElectionOutcome, ForceRecoverError, RECOVERING_TIMEOUTS, tally};
 
 impl<P: Payload> Group<P> {
@@ -16,7 +16,16 @@ impl<P: Payload> Group<P> {
         let mut possible = self.memberships.since(self.log.committed());
         !self.following.diverged
             && !self.is_superseded()
+            && (self.log.last().covers(self.floor) || planted("founder-begins-empty"))
             && possible.any(|membership| membership.is_voter(cx.me()))
+    }
+
+    /// Whether a candidate's log is up to date enough for this replica's vote. The floor stands in for the
+    /// entries that this replica has given up when it left the group.
+    fn is_electable(&self, last: Position) -> bool {
+        let has_left = self.log.last().index == Index::ZERO && self.membership().voters.is_empty();
+        let is_complete = last.covers(self.floor) && (self.recovering || !has_left);
+        self.log.candidate_is_up_to_date(last) && (is_complete || planted("founder-begins-empty"))
     }
 
     /// Whether this replica may campaign without waiting for others to go first.
@@ -212,7 +221,7 @@ impl<P: Payload> Group<P> {
             }
             return;
         }
-        let covered = self.log.candidate_is_up_to_date(Position::new(last_index, last_term));
+        let covered = self.is_electable(Position::new(last_index, last_term));
         let first =
             unclean && self.has_precedence_over(cx, message.from, Position::new(last_index, last_term));
         let granted = covered && !first && (!recovering || unclean) && !self.following.diverged;
@@ -250,7 +259,7 @@ impl<P: Payload> Group<P> {
                 Some(vote) => vote == from,
                 None => self.leader.is_none() && self.role != Role::Leader,
             };
-        let covered = self.log.candidate_is_up_to_date(last);
+        let covered = self.is_electable(last);
         let recovering = self.recovering;
         let granted = free && covered && (!recovering || unclean) && !self.following.diverged;
         if granted {

@@ -5,7 +5,7 @@ use crate::membership_change::{self, ChangeError, Fitness, MAX_PROMOTION_LAG};
 use crate::peers::Context;
 use crate::progress::ProgressState;
 use crate::ready::CommittedMembership;
-use crate::types::{Body, Entry, Index, Membership, Payload, ReplicaId};
+use crate::types::{Body, Entry, Index, Membership, Payload, Position, ReplicaId, Role};
 
 impl<P: Payload> Group<P> {
     // -------------------------------------------------------------------------------------------------------
@@ -16,6 +16,17 @@ impl<P: Payload> Group<P> {
         cx: &Context,
         target: &Membership,
     ) -> Result<Index, ChangeError> {
+        self.check_changeable()?;
+        let next = membership_change::plan(self.membership(), target, |learner| self.fitness(cx, learner))?;
+        Ok(self.append_membership(cx, next))
+    }
+
+    pub(crate) fn restate_membership(&mut self, cx: &Context) -> Result<Index, ChangeError> {
+        self.check_changeable()?;
+        Ok(self.append_membership(cx, self.membership().clone()))
+    }
+
+    fn check_changeable(&self) -> Result<(), ChangeError> {
         let Some(leading) = &self.leading else {
             return Err(ChangeError::NotLeader { leader: self.leader });
         };
@@ -29,8 +40,7 @@ impl<P: Payload> Group<P> {
         if self.membership().is_joint() || index > self.log.committed() {
             return Err(ChangeError::UnderWay { index });
         }
-        let next = membership_change::plan(self.membership(), target, |learner| self.fitness(cx, learner))?;
-        Ok(self.append_membership(cx, next))
+        Ok(())
     }
 
     /// Whether the learner could vote without delaying the group.
@@ -42,7 +52,9 @@ impl<P: Payload> Group<P> {
         let behind = last.saturating_sub(progress.matched.get());
         let streaming = progress.state == ProgressState::Replicate && cx.hears(learner);
         // The learner knows that it is a member. A replica that does not know it may still delete its log.
-        let informed = progress.matched >= self.memberships.current_index();
+        // After a restart, the index of a configuration from a checkpoint is too low to show that.
+        let informed = progress.matched >= self.memberships.current_index()
+            && self.log.term_at(progress.matched) == Some(self.hard.term);
         if progress.recovering {
             Fitness::Recovering
         } else if streaming && informed && behind <= MAX_PROMOTION_LAG {
@@ -132,6 +144,23 @@ impl<P: Payload> Group<P> {
     /// Whether the configuration in force is committed and excludes this replica.
     pub(crate) fn is_removed(&self, cx: &Context) -> bool {
         !self.membership().contains(cx.me()) && self.memberships.current_index() <= self.log.committed()
+    }
+
+    pub(crate) fn set_floor(&mut self, cx: &Context, floor: Position) {
+        if floor.covers(self.floor) {
+            self.floor = floor;
+            if self.role == Role::Follower {
+                self.update_election_timer(cx);
+            }
+        }
+    }
+
+    /// Whether no configuration after `floor`, which excludes this replica, can count on its log.
+    pub(crate) fn may_release(&self, cx: &Context, floor: Position) -> bool {
+        let has_returned = self.memberships.since(floor.index).any(|later| later.contains(cx.me()));
+        // A longer log has the floor's entry, also if it has forgotten that this is committed.
+        let is_needless = floor.covers(self.log.last()) || !has_returned;
+        self.leading.is_none() && self.following.installing.is_none() && is_needless
     }
 
     pub(super) fn committed_membership(&self) -> CommittedMembership {

@@ -43,10 +43,21 @@ impl<P: Payload> Group<P> {
         self.leading.as_mut()?.progress.get_mut(&replica)
     }
 
+    /// The last entry that the driver has to read for a follower.
+    fn last_read_for(&self, cx: &Context, to: ReplicaId) -> Index {
+        let before_tail = self.log.tail_first().prev();
+        if cx.config.reads_for_learners && self.membership().learners.contains(&to) {
+            before_tail.max(self.memberships.current_index().prev().min(self.log.stored()))
+        } else {
+            before_tail
+        }
+    }
+
     /// Does one step for a follower; returns whether there may be more.
     fn replicate_once(&mut self, cx: &Context, to: ReplicaId) -> bool {
+        let through = self.last_read_for(cx, to);
         let step = match self.leading.as_ref().and_then(|leading| leading.progress.get(&to)) {
-            Some(progress) => next_step(&self.log, progress, cx.config.max_append_bytes),
+            Some(progress) => next_step(&self.log, progress, through, cx.config.max_append_bytes),
             None => return false,
         };
         match step {
@@ -59,7 +70,6 @@ impl<P: Payload> Group<P> {
                 false
             }
             Step::Read { from } => {
-                let through = self.log.tail_first().prev();
                 let mut max_bytes = cx.config.max_append_bytes;
                 if let Some(progress) = self.progress_mut(to) {
                     progress.reading = Some(from);
@@ -261,7 +271,12 @@ impl<P: Payload> Group<P> {
 }
 
 /// Decides on the next step for one follower.
-fn next_step<P: Payload>(log: &RaftLog<P>, progress: &Progress, max_append_bytes: usize) -> Step<P> {
+fn next_step<P: Payload>(
+    log: &RaftLog<P>,
+    progress: &Progress,
+    read_through: Index,
+    max_append_bytes: usize,
+) -> Step<P> {
     let prev_index = progress.next.prev();
     let last = log.last().index;
     let probing = progress.state == ProgressState::Probe;
@@ -282,7 +297,7 @@ fn next_step<P: Payload>(log: &RaftLog<P>, progress: &Progress, max_append_bytes
     else {
         return Step::Nothing;
     };
-    if progress.next < log.tail_first() {
+    if progress.next <= read_through {
         return Step::Read { from: progress.next };
     }
     let entries = log.slice(progress.next, last, max_append_bytes.min(available));

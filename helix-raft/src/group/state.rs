@@ -36,6 +36,8 @@ pub(crate) struct Group<P> {
     pub(super) id: GroupId,
     pub(super) required: Durability,
     pub(super) recovering: bool,
+    /// A committed entry. No replica with a log that ends before it may lead.
+    pub(super) floor: Position,
     pub(super) log: RaftLog<P>,
     pub(super) memberships: Memberships,
     /// Counts the changes of the configuration in force and of the removed replicas that still receive
@@ -142,6 +144,7 @@ impl<P: Payload> Group<P> {
             id,
             required: options.required,
             recovering: options.recovering,
+            floor: options.floor,
             following: FollowerState::new(log.committed()),
             pending_log_start: None,
             log,

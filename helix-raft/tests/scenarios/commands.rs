@@ -20,6 +20,8 @@
 //! confirm N                            asks N to confirm its leadership
 //! campaign N | transfer N M | wake N M | serve N | trim N | move-start N index | incarnation N M number
 //! change N voters=.. [learners=..]     asks N to change the members; `replace N old new` replaces one
+//! restate N | floor N index term       appends the members again; tells N of a floor
+//! release N index term                 N gives up its log if this floor allows it, and starts again
 //! status | log-of N | net | members N
 //!
 //! Messages from a leader or a candidate (an entry is its term, or `term=1,2`):
@@ -37,8 +39,8 @@
 //! A command after `!` prints nothing.
 
 use helix_raft::{
-    Append, Body, Durability, Entry, Incarnation, Index, Membership, Message, MessageBody, ReplicaId,
-    Snapshot, Takeover, Term,
+    Append, Body, Durability, Entry, Incarnation, Index, Membership, Message, MessageBody, Position,
+    ReplicaId, Snapshot, Takeover, Term,
 };
 
 use crate::show;
@@ -92,6 +94,7 @@ pub(crate) fn run(world: &mut World, line: &str) {
         || run_network(world, &arguments)
         || run_disk(world, &arguments)
         || run_raft(world, &arguments)
+        || run_move(world, &arguments)
         || run_forged(world, &arguments);
     assert!(handled, "unknown command {line:?}");
     world.settle();
@@ -316,6 +319,30 @@ fn run_raft(world: &mut World, arguments: &Arguments<'_>) -> bool {
             let removed = if world.raft(id).is_removed(GROUP) { " removed" } else { "" };
             world.say(&format!("{id} {}{removed}", show::membership(&status.membership)));
         }
+        _ => return false,
+    }
+    true
+}
+
+fn run_move(world: &mut World, arguments: &Arguments<'_>) -> bool {
+    let floor = || Position::new(Index(arguments.number(2)), Term(arguments.number(3)));
+    match arguments.word(0) {
+        "restate" => {
+            if let Err(error) = world.raft(arguments.replica(1)).restate_membership(GROUP) {
+                world.say(&format!("refused: {error}"));
+            }
+        }
+        "floor" => world.raft(arguments.replica(1)).set_floor(GROUP, floor()),
+        "release" if world.raft(arguments.replica(1)).may_release(GROUP, floor()) => {
+            let id = arguments.replica(1);
+            let hard = world.replica(id).hard;
+            world.join(id);
+            world.replica(id).hard = hard;
+            world.start(id, false, 0);
+            world.raft(id).set_floor(GROUP, floor());
+            world.say(&format!("{id} is empty"));
+        }
+        "release" => world.say("refused"),
         _ => return false,
     }
     true

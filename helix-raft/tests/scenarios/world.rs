@@ -23,7 +23,7 @@ pub(crate) struct Replica {
     id: ReplicaId,
     incarnation: u64,
     pub(crate) raft: Option<MultiRaft<String>>,
-    hard: HardState,
+    pub(crate) hard: HardState,
     start: Position,
     /// Configuration at the start of the log.
     base: Membership,

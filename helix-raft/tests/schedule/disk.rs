@@ -236,6 +236,7 @@ impl GroupDisk {
             stored: Durability::PageCache,
             required,
             recovering: self.recovering,
+            floor: Position::default(),
         }
     }
 }
