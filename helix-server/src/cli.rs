@@ -118,7 +118,13 @@ struct RunArgs {
     /// The address that the other nodes connect to [default: this node's address in --peers]
     #[arg(long, value_name = "HOST:PORT")]
     peer_listen: Option<String>,
-    /// The nodes that form the new cluster, this one included; the same list on every node
+    /// The address at which nodes reach this one if their --peers lacks it [default: that of --peer-listen]
+    #[arg(long, value_name = "HOST:PORT")]
+    peer_advertise: Option<String>,
+    /// Never found a cluster; only join that of --peers
+    #[arg(long)]
+    join: bool,
+    /// The nodes that found the cluster, with the same list on each. A node with a new id joins through them
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
     /// The address that serves metrics and health [default: 127.0.0.1:9644]
@@ -415,7 +421,9 @@ impl RunArgs {
             ("listen", self.listen),
             ("advertise", self.advertise),
             ("peer-listen", self.peer_listen),
+            ("peer-advertise", self.peer_advertise),
             ("peers", self.peers),
+            ("join", self.join.then(|| "true".to_owned())),
             ("http-listen", self.http_listen),
             ("rack", self.rack),
             ("write-durability", self.write_durability),

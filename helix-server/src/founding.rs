@@ -11,6 +11,9 @@
 //! node that has accepted a record never accepts another one. Once a node knows that all members have
 //! accepted the record, the cluster is founded. A crash at any point changes nothing, because nodes announce
 //! again what they have accepted.
+//!
+//! From level 9 on, a member of a cluster invites any blank node that may join. That one takes the record at
+//! once, whatever its `--peers` is.
 
 mod driver;
 #[cfg(test)]
@@ -18,7 +21,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-pub use driver::{FoundingEvent, answer, run};
+pub use driver::{FoundingEvent, answer, join, run};
+use helix_raft::planted;
 use thiserror::Error;
 
 use crate::durable::founded::{FoundedCluster, Founding, FoundingMember};
@@ -43,6 +47,15 @@ pub enum Obstacle {
         /// The `--peers` of this node.
         ours: Vec<NodeId>,
     },
+    /// Another node never founds a cluster.
+    #[error(
+        "node {node} was started with --join, so it founds no cluster: start a node of its cluster, or start it \
+         without --join to found a new one"
+    )]
+    OnlyJoins {
+        /// The other node.
+        node: NodeId,
+    },
     /// The disk of this node was replaced while the cluster was being founded, and it is unknown whether the
     /// cluster exists.
     #[error(
@@ -58,9 +71,8 @@ pub enum Obstacle {
     },
     /// The cluster was founded without this node.
     #[error(
-        "node {node} belongs to cluster {cluster}, which was founded without this node. \
-         Adding nodes is not supported yet. To create a cluster of all nodes in --peers, \
-         start each of them with an empty data directory"
+        "node {node} belongs to cluster {cluster}, which takes no new nodes now. That needs level 9 of \
+         helix.version and, if clients need a login or rights, helix.peer.security=tls on every node"
     )]
     NotAMember {
         /// The other node.
@@ -98,14 +110,8 @@ pub enum Obstacle {
 /// A conflict between the data directory and `--peers`.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PeersConflict {
-    /// The node founded a cluster alone, but was started with the list of several nodes.
-    #[error(
-        "this data directory belongs to cluster {cluster}, which was founded by node {member} alone, but \
-         --peers names nodes {}. Adding nodes is not supported yet, so this node stays a cluster of one and \
-         the others cannot join it. To keep it so, start it without --peers. To create a cluster of all \
-         nodes, start each with an empty data directory, then copy the topics from this one",
-        list(.listed)
-    )]
+    /// Never returned: the other nodes of `--peers` join a node that has founded its cluster alone.
+    #[error("cluster {cluster} was founded by node {member} alone, but --peers names nodes {}", list(.listed))]
     FoundedAlone {
         /// The cluster.
         cluster: ClusterId,
@@ -132,13 +138,10 @@ pub enum PeersConflict {
 pub fn check_peers(record: &FoundedCluster, listed: &[NodeId]) -> Result<(), PeersConflict> {
     let (cluster, members) = (record.cluster, record.members.iter().map(|member| member.node));
     let members: Vec<NodeId> = members.collect();
-    match (&members[..], listed) {
-        ([member], [_, _, ..]) => {
-            Err(PeersConflict::FoundedAlone { cluster, member: *member, listed: listed.to_vec() })
-        }
-        ([_, _, ..], []) => Err(PeersConflict::WithoutPeers { cluster, members }),
-        _ => Ok(()),
+    if members.len() > 1 && listed.is_empty() {
+        return Err(PeersConflict::WithoutPeers { cluster, members });
     }
+    Ok(())
 }
 
 fn list(nodes: &[NodeId]) -> String {
@@ -152,6 +155,8 @@ pub enum Progress {
     Founded(FoundedCluster),
     /// These nodes have not responded, or have not accepted the record yet.
     WaitingFor(Vec<NodeId>),
+    /// This node only joins, and no member of a cluster has invited it.
+    Uninvited,
     /// It needs an operator.
     Blocked(Vec<Obstacle>),
 }
@@ -170,6 +175,8 @@ pub struct FoundingMachine {
     /// The stored state.
     founding: Founding,
     reports: BTreeMap<NodeId, Report>,
+    only_joins: bool,
+    invitation: Option<FoundedCluster>,
 }
 
 impl FoundingMachine {
@@ -179,13 +186,26 @@ impl FoundingMachine {
         let mut peers: Vec<NodeId> = peers.into_iter().chain([me.node]).collect();
         peers.sort_unstable();
         peers.dedup();
-        Self { me, peers, founding: stored, reports: BTreeMap::new() }
+        Self { me, peers, founding: stored, reports: BTreeMap::new(), only_joins: false, invitation: None }
+    }
+
+    /// The same for a node that takes no part in founding a cluster.
+    #[must_use]
+    pub fn only_joining(self) -> Self {
+        Self { only_joins: !planted("joiner-founds"), ..self }
+    }
+
+    /// A member of this cluster lets this node join.
+    pub fn handle_invitation(&mut self, record: FoundedCluster) {
+        self.invitation = Some(record);
     }
 
     /// The status that this node announces.
     #[must_use]
     pub fn status(&self) -> FoundingStatus {
-        FoundingStatus { peers: self.peers.clone(), founding: self.founding.clone() }
+        let is_aside = self.only_joins && self.founding == Founding::Blank;
+        let peers = if is_aside { Vec::new() } else { self.peers.clone() };
+        FoundingStatus { peers, founding: self.founding.clone() }
     }
 
     /// Handles the status of another node. Returns whether it is new.
@@ -216,6 +236,12 @@ impl FoundingMachine {
     /// and asks again.
     #[must_use]
     pub fn next_step(&self, new_id: impl FnOnce() -> ClusterId) -> Option<Founding> {
+        let may_take = |record: &FoundedCluster| {
+            self.founding.founded().is_none() && self.founding.record().is_none_or(|own| own == record)
+        };
+        if let Some(record) = self.invitation.clone().filter(may_take) {
+            return Some(Founding::Founded(record));
+        }
         if !self.obstacles().is_empty() {
             return None;
         }
@@ -237,7 +263,7 @@ impl FoundingMachine {
                         Founding::Founded(record)
                     });
                 }
-                let lowest = self.peers.first() == Some(&self.me.node);
+                let lowest = self.peers.first() == Some(&self.me.node) && !self.only_joins;
                 (lowest && self.waiting_for().is_empty())
                     .then(|| Founding::Accepted(self.create_record(new_id())))
             }
@@ -256,10 +282,12 @@ impl FoundingMachine {
             return Progress::Founded(record.clone());
         }
         let obstacles = self.obstacles();
-        if obstacles.is_empty() {
-            Progress::WaitingFor(self.waiting_for())
-        } else {
+        if !obstacles.is_empty() {
             Progress::Blocked(obstacles)
+        } else if self.only_joins {
+            Progress::Uninvited
+        } else {
+            Progress::WaitingFor(self.waiting_for())
         }
     }
 
@@ -290,7 +318,9 @@ impl FoundingMachine {
         for (&node, report) in &self.reports {
             let theirs = report.status.founding.record();
             let obstacle = match (record, theirs) {
-                _ if report.status.peers != self.peers => {
+                (_, None) if self.only_joins => None,
+                _ if report.status.peers.is_empty() => Some(Obstacle::OnlyJoins { node }),
+                _ if report.status.peers != self.peers && !self.only_joins => {
                     let (theirs, ours) = (report.status.peers.clone(), self.peers.clone());
                     Some(Obstacle::DifferentPeers { node, theirs, ours })
                 }

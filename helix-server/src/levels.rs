@@ -33,8 +33,10 @@ impl Level {
     pub const SEVENTH: Self = Self(7);
     /// Adds groups of the consumer protocol, and configurations of groups.
     pub const EIGHTH: Self = Self(8);
+    /// Adds nodes that join and leave, and partitions that move.
+    pub const NINTH: Self = Self(9);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::EIGHTH;
+    pub const NEWEST: Self = Self::NINTH;
 }
 
 impl fmt::Display for Level {

@@ -6,19 +6,22 @@ use std::fmt::Display;
 use kafka_protocol::messages::alter_client_quotas_request::EntityData;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest,
     CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
     CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
     DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, UpdateFeaturesRequest, UpdateFeaturesResponse, WriteTxnMarkersRequest,
-    WriteTxnMarkersResponse,
+    OffsetDeleteResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
 use super::configs;
 use super::context::{Context, Services, Session};
 use crate::controller::image::ClusterImage;
+use crate::ids::NodeId;
 use crate::ops::journal::Happening;
+use crate::ops::move_report::DrainAction;
 use crate::secrets::is_secret;
 
 /// The longest client id, value or list that is logged, in characters. Clients may send thousands.
@@ -237,6 +240,41 @@ impl Administrative for UpdateFeaturesRequest {
         for update in &self.feature_updates {
             let (feature, level) = (shortened(&update.feature), update.max_version_level);
             log!(client, "feature level raised", feature = feature, level = level);
+        }
+    }
+}
+
+impl Administrative for AlterPartitionReassignmentsRequest {
+    type Response = AlterPartitionReassignmentsResponse;
+
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, _: &ClusterImage) {
+        for (topic, done) in self.topics.iter().zip(&response.responses) {
+            let changed =
+                topic.partitions.iter().zip(&done.partitions).filter(|(_, done)| done.error_code == 0);
+            let targets = listed(changed.map(|(one, _)| match &one.replicas {
+                Some(replicas) => {
+                    format!("{}:[{}]", one.partition_index, listed(replicas.iter().map(|id| id.0)))
+                }
+                None => format!("{}:cancelled", one.partition_index),
+            }));
+            if !targets.is_empty() {
+                log!(client, "partitions reassigned", topic = topic.name.as_str(), targets = targets);
+            }
+        }
+    }
+}
+
+impl Administrative for UnregisterBrokerRequest {
+    type Response = UnregisterBrokerResponse;
+
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, image: &ClusterImage) {
+        let node = self.broker_id.0;
+        match (response.error_code, super::unregister_broker::action(self)) {
+            (0, Ok(Some(DrainAction::Cancel))) => log!(client, "drain cancelled", node = node),
+            (0, Ok(None)) => log!(client, "node removed", node = node),
+            // A removal that takes too long goes on.
+            _ if image.is_draining(NodeId(node)) => log!(client, "drain begun", node = node),
+            _ => {}
         }
     }
 }

@@ -1,7 +1,56 @@
-//! ListPartitionReassignments (key 46): always empty, because partitions cannot be moved yet.
+//! ListPartitionReassignments (key 46, KIP-455): the partitions that are moving.
 
-use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
+use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) fn handle(_request: ListPartitionReassignmentsRequest) -> ListPartitionReassignmentsResponse {
-    ListPartitionReassignmentsResponse::default().with_error_message(None)
+use kafka_protocol::messages::list_partition_reassignments_response::{
+    OngoingPartitionReassignment, OngoingTopicReassignment,
+};
+use kafka_protocol::messages::{
+    BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use super::context::Context;
+use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
+use crate::controller::moves::Move;
+use crate::ops::move_report::MOVES_TAG;
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
+    let mut response = ListPartitionReassignmentsResponse::default().with_error_message(None);
+    if request.unknown_tagged_fields.contains_key(&MOVES_TAG) {
+        let report = serde_json::to_vec(&context.broker().move_report().await);
+        response.unknown_tagged_fields.extend(report.ok().map(|json| (MOVES_TAG, json.into())));
+    }
+    let image = context.broker().image();
+    let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten().filter(|topic| image.topic_named(&topic.name).is_some()) {
+        requested.entry(topic.name.as_str()).or_default().extend(&topic.partition_indexes);
+    }
+    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    for (_, one) in image.moves().iter() {
+        let Some((topic, partition)) = image.moving(one) else { continue };
+        let is_named =
+            requested.get(topic.name.as_str()).is_some_and(|all| all.contains(&one.partition.cast_signed()));
+        if is_named || request.topics.is_none() {
+            topics.entry(&topic.name).or_default().push(ongoing(&image, one, partition));
+        }
+    }
+    let topic = |(name, partitions): (&str, _)| {
+        let name = TopicName(StrBytes::from_string(name.to_owned()));
+        OngoingTopicReassignment::default().with_name(name).with_partitions(partitions)
+    };
+    response.with_topics(topics.into_iter().map(topic).collect())
+}
+
+fn ongoing(image: &ClusterImage, one: &Move, partition: &PartitionImage) -> OngoingPartitionReassignment {
+    let id = |place: ReplicaAssignment| BrokerId(place.node.get());
+    let adding = partition.replicas.iter().copied().filter(|place| one.adds(place.replica));
+    OngoingPartitionReassignment::default()
+        .with_partition_index(one.partition.cast_signed())
+        .with_replicas(image.holders(partition).map(id).collect())
+        .with_adding_replicas(adding.map(id).collect())
+        .with_removing_replicas(one.leaving(&partition.replicas).map(id).collect())
 }

@@ -37,7 +37,7 @@ pub(super) fn of(
         _ => leader.map(|n| BrokerId(n.0)).into_iter().collect(),
     };
     let has_listener = |node| broker.endpoint(image, node, listener).is_some();
-    let offline = partition.replicas.iter().filter(|r| !broker.is_running(r.node) || !has_listener(r.node));
+    let offline = image.holders(partition).filter(|r| !broker.is_running(r.node) || !has_listener(r.node));
     let (error_code, leader) = match leader {
         None => (ResponseError::LeaderNotAvailable.code(), -1),
         Some(node) if has_listener(node) => (errors::NONE, node.0),
@@ -47,7 +47,7 @@ pub(super) fn of(
         error_code,
         leader: BrokerId(leader),
         leader_epoch: known.map_or(-1, |info| image.epoch_numbering(partition.group).epoch_of(info.term)),
-        replicas: partition.replicas.iter().map(|r| BrokerId(r.node.0)).collect(),
+        replicas: image.holders(partition).map(|r| BrokerId(r.node.0)).collect(),
         in_sync,
         offline: offline.map(|r| BrokerId(r.node.0)).collect(),
     }

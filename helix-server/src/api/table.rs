@@ -246,12 +246,20 @@ pub static SERVED: &[ServedApi] = &[
         audited!(incremental_alter_configs),
     ),
     api(
+        ApiKey::AlterPartitionReassignments,
+        0,
+        1,
+        First(0),
+        &cluster::ALTER_PARTITION_REASSIGNMENTS,
+        audited!(alter_partition_reassignments),
+    ),
+    api(
         ApiKey::ListPartitionReassignments,
         0,
         0,
         First(0),
         &describe::LIST_PARTITION_REASSIGNMENTS,
-        pure!(list_partition_reassignments),
+        answer!(list_partition_reassignments),
     ),
     api(ApiKey::OffsetDelete, 0, 0, Later, &groups::OFFSET_DELETE, audited!(offset_delete)),
     api(
@@ -297,6 +305,7 @@ pub static SERVED: &[ServedApi] = &[
         &describe::DESCRIBE_PRODUCERS,
         answer!(describe_producers),
     ),
+    api(ApiKey::UnregisterBroker, 0, 0, First(0), &cluster::UNREGISTER_BROKER, audited!(unregister_broker)),
     api(
         ApiKey::DescribeTransactions,
         0,

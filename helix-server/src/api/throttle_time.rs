@@ -111,6 +111,8 @@ mod tests {
             DeleteGroups DeleteGroupsResponse,
             ElectLeaders ElectLeadersResponse,
             IncrementalAlterConfigs IncrementalAlterConfigsResponse,
+            AlterPartitionReassignments AlterPartitionReassignmentsResponse,
+            UnregisterBroker UnregisterBrokerResponse,
             ListPartitionReassignments ListPartitionReassignmentsResponse,
             OffsetDelete OffsetDeleteResponse,
             DescribeClientQuotas DescribeClientQuotasResponse,

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::Broker;
 use crate::controller::commands::NewTopic;
+use crate::controller::image::TopicImage;
+use crate::controller::internal_topics::is_internal;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, TRANSACTIONS_TOPIC_ID};
 
 /// The number of replicas, as in Kafka, if the cluster has enough nodes.
@@ -31,9 +33,19 @@ impl Broker {
         NewTopic { topic_id: TRANSACTIONS_TOPIC_ID, ..topic }
     }
 
+    /// The number of replicas that an internal topic should have at least; `None` for other topics.
+    pub(crate) fn internal_replicas(&self, topic: &TopicImage) -> Option<usize> {
+        let configured = match topic.name.as_str() {
+            _ if !is_internal(topic) => return None,
+            GROUPS_TOPIC => self.config().offsets_topic_replication_factor,
+            _ => self.config().transaction_state_log_replication_factor,
+        };
+        Some(configured.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(REPLICAS))
+    }
+
     fn internal_topic(&self, name: &str, partitions: i32, replicas: Option<i16>) -> NewTopic {
         let config = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        let usual_replicas = i16::try_from(self.parts.cluster_size.min(REPLICAS)).unwrap_or(1);
+        let usual_replicas = i16::try_from(self.cluster_size().min(REPLICAS)).unwrap_or(1);
         NewTopic {
             name: name.to_owned(),
             topic_id: self.env().random_uuid(),

@@ -10,6 +10,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::broker::load::{Detail, LoadGauge, NodeLoad};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
@@ -52,6 +53,8 @@ pub enum LeaderRequest {
     HighWatermarks(Vec<GroupId>),
     /// Report the logs of the node's replicas of these groups.
     Standings(Vec<GroupId>),
+    /// Report what the node holds and moves.
+    Load(Detail),
 }
 
 impl LeaderRequest {
@@ -62,6 +65,7 @@ impl LeaderRequest {
             Self::ChangingMembers { .. } | Self::Readiness => Protocol::TOLERANT,
             Self::HighWatermarks(_) => Protocol::QUERIES,
             Self::Standings(_) => Protocol::TAKEOVERS,
+            Self::Load(_) => Protocol::MOVES,
         }
     }
 }
@@ -89,6 +93,8 @@ pub enum LeaderResponse {
     HighWatermarks(Vec<(GroupId, i64)>),
     /// The standings of those replicas that are in service.
     Standings(Vec<(GroupId, Standing)>),
+    /// What the node holds and moves.
+    Load(NodeLoad),
 }
 
 /// Why leadership was not transferred.
@@ -118,6 +124,7 @@ struct RequestContext {
     image: Arc<ArcSwap<ClusterImage>>,
     partitions: Arc<PartitionTable>,
     ready: Arc<ReadyClock>,
+    gauge: LoadGauge,
     calls: Calls<LeaderResponse>,
 }
 
@@ -129,11 +136,11 @@ impl LeaderRequests {
         shards: Shards,
         cluster: ClusterLink,
         image: Arc<ArcSwap<ClusterImage>>,
-        partitions: Arc<PartitionTable>,
+        gauge: LoadGauge,
         ready: Arc<ReadyClock>,
     ) -> Self {
-        let calls = Calls::new(&env);
-        let context = RequestContext { env, node, shards, cluster, image, partitions, ready, calls };
+        let (calls, partitions) = (Calls::new(&env), Arc::clone(&gauge.partitions));
+        let context = RequestContext { env, node, shards, cluster, image, partitions, ready, gauge, calls };
         Self { shared: Arc::new(context) }
     }
 
@@ -193,12 +200,23 @@ impl LeaderRequests {
                 };
                 LeaderResponse::HighWatermarks(groups.into_iter().filter_map(high_watermark).collect())
             }
+            LeaderRequest::Load(detail) => {
+                LeaderResponse::Load(self.shared.gauge.measure(&self.shared.shards, detail).await)
+            }
             LeaderRequest::Standings(groups) => {
                 let statuses = self.shared.shards.standings(Some(&groups.into_iter().collect()), false).await;
                 let standings =
                     statuses.into_iter().filter_map(|status| Some((status.group, status.standing?)));
                 LeaderResponse::Standings(standings.collect())
             }
+        }
+    }
+
+    /// What a node holds and moves; `None` if it does not respond.
+    pub(crate) async fn load(&self, node: NodeId, detail: Detail, until: Instant) -> Option<NodeLoad> {
+        match self.call(node, LeaderRequest::Load(detail), until).await? {
+            LeaderResponse::Load(load) => Some(load),
+            _ => None,
         }
     }
 

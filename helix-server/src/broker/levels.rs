@@ -40,7 +40,8 @@ impl Broker {
             // The first level is in force without being stored.
             return Ok(());
         }
-        levels::check(&image, &cluster.all_nodes(), &levels, |node| cluster.supported_by(node))?;
+        let nodes = levels::nodes(&self.parts.founded, &image);
+        levels::check(&image, &nodes, &levels, |node| cluster.supported_by(node))?;
         let voters = levels::metadata_replicas(&self.parts.founded, &image);
         let command = MetadataCommand::SetLevels(LevelChange { levels, voters });
         if only_check {

@@ -8,7 +8,9 @@ pub mod fetch_sessions;
 mod internal_topics;
 pub mod leader_request;
 mod levels;
+pub mod load;
 pub mod lookup;
+pub(crate) mod moves;
 mod node_calls;
 pub(crate) mod placing;
 pub mod producer_ids;
@@ -117,8 +119,6 @@ pub(crate) struct BrokerParts {
     pub(crate) producer_ids: ProducerIds,
     /// The index up to which the image includes the metadata.
     pub(crate) metadata_applied: watch::Receiver<Index>,
-    /// The configured number of nodes in the cluster.
-    pub(crate) cluster_size: usize,
     pub(crate) wal: Wal,
     pub(crate) repairs: Repairs,
     pub(crate) leader_requests: LeaderRequests,
@@ -195,7 +195,7 @@ impl Broker {
     }
 
     /// The id of this node.
-    pub(crate) fn node(&self) -> NodeId {
+    pub fn node(&self) -> NodeId {
         self.parts.node
     }
 
@@ -249,7 +249,7 @@ impl Broker {
 
     /// Whether this node reaches no majority of the cluster.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.parts.liveness.is_cut_off(self.image().brokers().map(|broker| broker.replica))
+        self.parts.liveness.is_cut_off(self.image().voting_disks())
     }
 
     /// The liveness of the other nodes.
@@ -356,7 +356,7 @@ impl Broker {
     }
 
     /// Watches the index up to which the image includes the metadata.
-    pub(crate) fn metadata_applied(&self) -> watch::Receiver<Index> {
+    pub fn metadata_applied(&self) -> watch::Receiver<Index> {
         self.parts.metadata_applied.clone()
     }
 

@@ -78,7 +78,8 @@ impl Broker {
             is_alive: self.is_alive(broker.node),
             load: [image.load_of(broker.node), self.parts.chosen.load_of(broker.node)].into_iter().sum(),
         };
-        Placer::new(image.brokers().map(candidate).collect(), self.env().random_u64())
+        let staying = image.brokers().filter(|broker| !image.is_draining(broker.node));
+        Placer::new(staying.map(candidate).collect(), self.env().random_u64())
     }
 
     /// Counts the replicas of these partitions until the command that names them is applied.

@@ -83,14 +83,25 @@ impl Broker {
                 outcomes.extend(part.iter().map(|_| Err(SubmitError::Timeout)));
                 continue;
             }
+            let unplaced: Vec<_> =
+                part.iter().map(|it| it.assignments.is_none().then(|| it.clone())).collect();
             for topic in part.iter_mut().filter(|topic| topic.assignments.is_none()) {
                 topic.assignments = placer.place(topic.partitions, topic.replication_factor, &[]);
             }
             let choice =
                 self.count_chosen(part.iter().filter_map(|topic| topic.assignments.as_ref()).flatten());
             let commands = part.into_iter().map(MetadataCommand::CreateTopic);
-            outcomes.extend(self.controller().submit_all(commands, deadline).await);
+            let submitted = self.controller().submit_all(commands, deadline).await;
             drop(choice);
+            for (unplaced, outcome) in unplaced.into_iter().zip(submitted) {
+                outcomes.push(match (unplaced, outcome) {
+                    // A chosen node has begun to leave in the meantime.
+                    (Some(topic), Err(SubmitError::Refused(CommandError::InvalidAssignment { .. }))) => {
+                        self.controller().submit_until(MetadataCommand::CreateTopic(topic), deadline).await
+                    }
+                    (_, outcome) => outcome,
+                });
+            }
         }
         let created = outcomes.iter().filter_map(|outcome| match outcome {
             Ok(CommandOutcome::TopicCreated { topic_id, .. }) => Some(*topic_id),
@@ -111,7 +122,7 @@ impl Broker {
     async fn wait_for_founders(&self, needed: usize, deadline: Instant) {
         let mut applied = self.parts.metadata_applied.clone();
         let deadline = deadline.min(Instant::now() + FOUNDERS_TIMEOUT);
-        while (self.image().brokers().count() + 1..=self.parts.cluster_size).contains(&needed) {
+        while (self.image().staying_nodes().count() + 1..=self.cluster_size()).contains(&needed) {
             if !matches!(tokio::time::timeout_at(deadline, applied.changed()).await, Ok(Ok(()))) {
                 return;
             }

@@ -11,6 +11,7 @@ pub(crate) mod error;
 mod last_record;
 mod login;
 pub(crate) mod membership;
+mod moves;
 pub(crate) mod nodes;
 pub(crate) mod offsets;
 pub(crate) mod open_transactions;

@@ -4,6 +4,7 @@ pub(crate) mod call;
 pub(crate) mod leaders;
 mod liveness;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::UserCallMessage;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
-use crate::peers::{NotSent, PeersHandle};
+use crate::peers::{NotSent, PeersHandle, RegisteredNode};
 
 /// Sends to the other nodes. In a cluster of one node it does nothing.
 #[derive(Clone)]
@@ -158,11 +159,21 @@ impl ClusterLink {
         leader.into_iter().chain(self.nodes().into_iter().filter(|node| Some(*node) != leader)).collect()
     }
 
-    /// All nodes of the cluster, this one included.
-    pub(crate) fn all_nodes(&self) -> Vec<NodeId> {
-        let mut nodes = self.nodes();
-        nodes.push(self.me.node);
-        nodes
+    /// Links to the nodes of the metadata, and refuses the disks of those that have left.
+    pub(crate) fn follow(&self, nodes: &[RegisteredNode], removed: &BTreeMap<ReplicaId, NodeId>) {
+        if let Some(peers) = &self.peers {
+            peers.follow(nodes, removed);
+        }
+    }
+
+    /// Whether this node was started without `--peers`.
+    pub(crate) const fn is_single(&self) -> bool {
+        self.peers.is_none()
+    }
+
+    /// The bytes of entries that wait to be sent to the node with this disk.
+    pub(crate) fn queued_bytes(&self, replica: ReplicaId) -> usize {
+        self.peers.as_ref().map_or(0, |peers| peers.queued_bytes(replica))
     }
 
     /// Sends a control message to all other nodes.

@@ -14,6 +14,8 @@ pub mod failure;
 #[doc(hidden)]
 pub mod fuzzed;
 mod groups;
+mod moving;
+mod node;
 mod output;
 pub mod password;
 mod position;
@@ -50,6 +52,8 @@ pub enum ClusterCommand {
     Configs(configs::ConfigsArgs),
     /// Show nodes, features, and partitions that lack replicas; check health, elect leaders, raise the level
     Cluster(cluster::ClusterArgs),
+    /// Show nodes and moving partitions; drain a node, and remove it
+    Node(node::NodeArgs),
     /// List, set and delete users who log in with SCRAM
     Users(users::UsersArgs),
     /// List, set and unset quotas of users, clients and addresses
@@ -94,6 +98,7 @@ impl ClusterCommand {
             Self::Transactions(args) => args.run().await,
             Self::Configs(args) => args.run().await,
             Self::Cluster(args) => args.run().await,
+            Self::Node(args) => args.run().await,
             Self::Users(args) => args.run().await,
             Self::Quotas(args) => args.run().await,
         }

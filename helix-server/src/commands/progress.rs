@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::output::masked;
+
 const INTERVAL: Duration = Duration::from_millis(500);
+const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Counts records. Shows the count on standard error while that is a terminal.
 pub(super) struct Progress {
@@ -43,6 +46,39 @@ impl Drop for Progress {
     /// Removes the line, so that what follows begins at the left.
     fn drop(&mut self) {
         if self.is_shown {
+            let _ = write!(std::io::stderr(), "\r\x1b[K");
+        }
+    }
+}
+
+/// A line on standard error that a terminal shows in place. A file gets it at intervals, if it has changed.
+pub(super) struct StatusLine {
+    is_terminal: bool,
+    shown: String,
+    next: Instant,
+}
+
+impl StatusLine {
+    pub(super) fn new() -> Self {
+        Self { is_terminal: std::io::stderr().is_terminal(), shown: String::new(), next: Instant::now() }
+    }
+
+    pub(super) fn show(&mut self, text: &str) {
+        if text == self.shown || (!self.is_terminal && Instant::now() < self.next) {
+            return;
+        }
+        (self.shown, self.next) = (text.to_owned(), Instant::now() + FILE_INTERVAL);
+        // The command goes on without its terminal. A line that wraps could not be replaced.
+        let _ = match self.is_terminal {
+            true => write!(std::io::stderr(), "\r\x1b[K\x1b[?7l{}\x1b[?7h", masked(text)),
+            false => writeln!(std::io::stderr(), "{}", masked(text)),
+        };
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        if self.is_terminal && !self.shown.is_empty() {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
         }
     }

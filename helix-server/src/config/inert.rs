@@ -123,12 +123,10 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "replication is never throttled",
+        why: "only moves between nodes are throttled, by helix.move.bytes.per.second",
         properties: &[
             fixed("alter.log.dirs.replication.quota.window.num", Int),
             fixed("alter.log.dirs.replication.quota.window.size.seconds", Int),
-            alterable("follower.replication.throttled.rate", Long),
-            alterable("leader.replication.throttled.rate", Long),
             alterable("replica.alter.log.dirs.io.max.bytes.per.second", Long),
             fixed("replication.quota.window.num", Int),
             fixed("replication.quota.window.size.seconds", Int),

@@ -39,7 +39,7 @@ pub struct Altered<'a> {
 pub struct LiveConfig {
     started: Arc<ServerConfig>,
     in_force: ArcSwap<BrokerConfig>,
-    /// The default of `default.replication.factor`, which depends on how the cluster was founded.
+    /// The default of `default.replication.factor`, which depends on the cluster.
     default_replicas: AtomicI16,
 }
 
@@ -244,18 +244,24 @@ impl LiveConfig {
         Self { started, in_force, default_replicas }
     }
 
-    /// Sets the defaults that depend on the cluster. Call it before the first [`Self::alter`].
-    pub(crate) fn join(&self, founders: usize, has_newer_defaults: bool) {
-        let is_large = founders >= CLUSTER_REPLICAS as usize;
-        if is_large && has_newer_defaults {
-            self.default_replicas.store(CLUSTER_REPLICAS, Ordering::Relaxed);
-            self.in_force.store(Arc::new(self.unaltered()));
-        } else if is_large && !self.started.provenance.places.contains_key(DEFAULT_REPLICAS) {
+    /// Sets the defaults that depend on the size of the cluster.
+    pub(crate) fn join(&self, nodes: usize, has_newer_defaults: bool) {
+        self.resize(nodes, has_newer_defaults);
+        self.in_force.store(Arc::new(self.unaltered()));
+        let is_given = self.started.provenance.places.contains_key(DEFAULT_REPLICAS);
+        if nodes >= CLUSTER_REPLICAS as usize && !has_newer_defaults && !is_given {
             tracing::warn!(
                 "new topics get one replica by default, because an earlier release founded this cluster: set \
                  {DEFAULT_REPLICAS}=3, so that they survive the loss of a node"
             );
         }
+    }
+
+    /// The cluster has this many nodes now. The next [`Self::alter`] applies that.
+    pub(crate) fn resize(&self, nodes: usize, has_newer_defaults: bool) {
+        let is_large = nodes >= CLUSTER_REPLICAS as usize && has_newer_defaults;
+        let usual = if is_large { CLUSTER_REPLICAS } else { 1 };
+        self.default_replicas.store(usual, Ordering::Relaxed);
     }
 
     fn unaltered(&self) -> BrokerConfig {

@@ -27,6 +27,7 @@ pub mod listeners;
 pub mod live;
 pub(crate) mod log_filter;
 pub mod memory;
+pub mod moves;
 mod note;
 mod properties;
 mod properties_file;

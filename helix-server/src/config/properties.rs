@@ -10,6 +10,7 @@ use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUser
 use super::compaction::ByteRate;
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
+use super::moves::{self, Balance};
 use super::registry_url::RegistryUrl;
 use super::topic;
 use super::topic_defaults::TopicDefaults;
@@ -205,7 +206,7 @@ properties! {
     "log.cleaner.dedupe.buffer.size" => cleaner_key_bytes: Option<i64> = None, "bytes", Some(-1..=i64::MAX), dynamic;
     /// Maximum rate at which compaction reads and writes records, unless the disk is nearly full. The default is no
     /// limit, and so is any value below 1.
-    "log.cleaner.io.max.bytes.per.second" => cleaner_rate: ByteRate = ByteRate::UNLIMITED, "bytes per second", None, dynamic;
+    "log.cleaner.io.max.bytes.per.second" => cleaner_rate: ByteRate = ByteRate::UNLIMITED, "bytes per second", Some(-1..=i64::MAX), dynamic;
     /// So many of the newest bytes of a partition are not compacted, because followers catch up from them. If its
     /// compacted records are fewer, their size applies. `segment.ms` and `max.compaction.lag.ms` take precedence.
     "helix.compaction.least.bytes" => compaction_least_bytes: u64 = 64 << 20, "bytes", Some(0..=1024 * GIB), dynamic;
@@ -336,6 +337,18 @@ properties! {
     /// A leader is replaced if the others don't hear from it for this long. At least three heartbeat
     /// intervals.
     "helix.election.timeout.ms" => election_timeout_ms: u64 = 1000, "ms", Some(15..=600_000);
+    /// When replicas and leaders move by themselves: after a node has joined, whenever the nodes are uneven,
+    /// or only away from a node that is drained.
+    "helix.balance" => balance: Balance = Balance::Joined, "", None, dynamic;
+    /// Maximum rate at which this node copies records of moving partitions. A value below 1 sets no limit.
+    /// Replicas that make up for a lost disk or a restart are never throttled.
+    "helix.move.bytes.per.second" => move_rate: i64 = 100 << 20, "bytes per second", Some(-1..=i64::MAX), dynamic;
+    /// Takes the place of `helix.move.bytes.per.second` for what this node sends.
+    /// `kafka-reassign-partitions --throttle` sets it.
+    "leader.replication.throttled.rate" => leader_throttled_rate: Option<i64> = None, "bytes per second", Some(-1..=i64::MAX), dynamic;
+    /// Maximum rate at which this node receives records of moving partitions. Other nodes know it only if it
+    /// is set while the cluster runs, as `kafka-reassign-partitions --throttle` does.
+    "follower.replication.throttled.rate" => follower_throttled_rate: Option<i64> = None, "bytes per second", Some(-1..=i64::MAX), dynamic;
     /// Leadership returns to a partition's preferred leader once that replica has been in sync, and its node
     /// ready, for this long without a break. A replica that loses the leadership again has to wait longer
     /// each time.
@@ -452,6 +465,16 @@ impl BrokerConfig {
     /// `helix.election.timeout.ms`.
     pub fn election_timeout(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms)
+    }
+
+    /// The most bytes per second that this node sends for moves; `None` for no limit.
+    pub(crate) fn move_send_rate(&self) -> Option<u64> {
+        moves::limit(self.leader_throttled_rate.unwrap_or(self.move_rate))
+    }
+
+    /// The same for what it fetches.
+    pub(crate) fn move_fetch_rate(&self) -> Option<u64> {
+        moves::limit(self.follower_throttled_rate.unwrap_or(self.move_rate))
     }
 
     /// `helix.leader.return.delay.ms`.

@@ -32,8 +32,13 @@ pub struct ServerConfig {
     pub listeners: Vec<ListenerConfig>,
     /// `--peer-listen`, or else this node's address in `--peers`, if there are peers.
     pub peer_listen: Option<HostPort>,
-    /// `--peers` in ascending order of ids, this node included; empty for a single node.
+    /// `--peer-advertise`, or else this node's address in `--peers`, or else `--peer-listen`. `None` without
+    /// peers.
+    pub peer_advertise: Option<HostPort>,
+    /// `--peers` in ascending order of ids; empty for a single node.
     pub peers: Vec<Peer>,
+    /// Whether this node never founds a cluster: it has `--join`, or `--peers` lacks it.
+    pub only_joins: bool,
     /// `--http-listen`.
     pub http_listen: HostPort,
     /// `--rack`.
@@ -62,6 +67,12 @@ impl ServerConfig {
     pub fn is_secured(&self) -> bool {
         let is_open = |listener: &ListenerConfig| listener.protocol == SecurityProtocol::Plaintext;
         self.broker.authorizer.is_on() || !self.listeners.iter().all(is_open)
+    }
+
+    /// Whether new nodes are refused: they would get all credentials, and nothing proves who they are.
+    pub(crate) fn refuses_new_nodes(&self) -> bool {
+        let has_login = self.listeners.iter().any(|one| one.protocol.has_login() || !one.is_open());
+        (has_login || self.broker.authorizer.is_on()) && self.broker.peer_security != PeerSecurity::Tls
     }
 
     /// Whether metrics and console need a login on every address. Otherwise metrics need none, and the console
@@ -137,6 +148,8 @@ pub(super) struct RawSettings {
     listen: Option<HostPort>,
     advertise: Option<HostPort>,
     peer_listen: Option<HostPort>,
+    peer_advertise: Option<HostPort>,
+    join: bool,
     pub(super) peers: Option<Vec<Peer>>,
     http_listen: Option<HostPort>,
     rack: Option<String>,
@@ -212,10 +225,22 @@ pub static SETTINGS: &[Setting] = &[
         show: |config| config.peer_listen.as_ref().map(ToString::to_string),
     },
     Setting {
+        name: "peer-advertise",
+        value_name: "HOST:PORT",
+        default: "this node's address in `--peers`, or else that of `--peer-listen`",
+        doc: "Address at which nodes reach this one if their `--peers` lacks it.",
+        set: |raw, text| {
+            raw.peer_advertise = read_address(text)?;
+            Ok(())
+        },
+        show: |config| config.peer_advertise.as_ref().map(ToString::to_string),
+    },
+    Setting {
         name: "peers",
         value_name: "ID@HOST:PORT,...",
         default: "none: a single node",
-        doc: "All nodes of the cluster, including this one. The list must be the same on every node.",
+        doc: "The nodes that found the cluster; they need the same list. A node with a new id joins through any \
+              node of the list.",
         set: |raw, text| {
             raw.peers = Some(parse_peers(text).map_err(|error| error.to_string())?);
             Ok(())
@@ -224,6 +249,18 @@ pub static SETTINGS: &[Setting] = &[
             (!config.peers.is_empty())
                 .then(|| config.peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
         },
+    },
+    Setting {
+        name: "join",
+        value_name: "true|false",
+        default: "false",
+        doc: "Never found a cluster, even with a blank data directory. Set it once the cluster has nodes that \
+              `--peers` lacks. The flag needs no value.",
+        set: |raw, text| {
+            raw.join = read_word(text, &[("true", true), ("false", false)])?;
+            Ok(())
+        },
+        show: |config| Some(config.only_joins.to_string()),
     },
     Setting {
         name: "http-listen",
@@ -312,10 +349,20 @@ impl RawSettings {
         let node_id = self.node_id.unwrap_or(NodeId(1));
         let listen = self.listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9092));
         let peers = self.peers.unwrap_or_default();
-        let own_peer = peers.iter().find(|peer| peer.node == node_id);
-        if own_peer.is_none() && !peers.is_empty() {
+        let own_peer = peers.iter().find(|peer| peer.node == node_id).map(|peer| peer.address.clone());
+        let only_joins = self.join || (own_peer.is_none() && !peers.is_empty());
+        let peer_listen =
+            self.peer_listen.or_else(|| own_peer.clone()).or_else(|| self.peer_advertise.clone());
+        let peer_advertise = self.peer_advertise.or_else(|| own_peer.clone()).or_else(|| peer_listen.clone());
+        if only_joins && peers.is_empty() {
+            return Err(ConfigError::Contradiction(
+                "--join needs the addresses of the cluster: name some of its nodes with --peers".to_owned(),
+            ));
+        }
+        if only_joins && own_peer.is_none() && peer_advertise.as_ref().is_none_or(HostPort::is_unspecified) {
             return Err(ConfigError::Contradiction(format!(
-                "--peers does not list this node: add {node_id}@HOST:PORT to it, or set --node-id to one of its ids"
+                "--peers does not list this node: add {node_id}@HOST:PORT to it, or set --node-id to one of its ids. \
+                 To join the cluster as a new node, set --peer-advertise HOST:PORT"
             )));
         }
         let listeners = match self.listeners {
@@ -330,7 +377,9 @@ impl RawSettings {
             listeners,
             data_dir: self.data_dir.unwrap_or_else(|| "./helix-data".into()),
             image_data_dir: self.image_data_dir,
-            peer_listen: self.peer_listen.or_else(|| own_peer.map(|peer| peer.address.clone())),
+            peer_listen,
+            peer_advertise: peer_advertise.filter(|_| !peers.is_empty()),
+            only_joins,
             peers,
             http_listen: self.http_listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9644)),
             rack: self.rack,

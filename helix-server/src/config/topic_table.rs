@@ -95,7 +95,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: Replicas,
         default: Literal { value: "", brokers: Nothing },
         doc: "Followers whose replication is throttled.",
-        effect: NoEffect("replication is never throttled"),
+        effect: NoEffect("the throttle applies to every partition that moves, and to no other"),
     },
     TopicProperty {
         name: "index.interval.bytes",
@@ -111,7 +111,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: Replicas,
         default: Literal { value: "", brokers: Nothing },
         doc: "Leaders whose replication is throttled.",
-        effect: NoEffect("replication is never throttled"),
+        effect: NoEffect("the throttle applies to every partition that moves, and to no other"),
     },
     TopicProperty {
         name: "local.retention.bytes",

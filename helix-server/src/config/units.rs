@@ -46,7 +46,8 @@ impl Quantity {
             "minutes" => Some(Self::Time(60_000)),
             "hours" => Some(Self::Time(3_600_000)),
             "bytes" => Some(Self::Bytes),
-            _ => None,
+            _ if name.ends_with(".replication.throttled.rate") => Some(Self::Bytes),
+            _ => (name == "helix.move.bytes.per.second").then_some(Self::Bytes),
         }
     }
 

@@ -46,6 +46,7 @@ pub(super) const ASSETS: &[Asset] = &[
     asset!(SCRIPT, "links.js"),
     asset!(SCRIPT, "message.js"),
     asset!(SCRIPT, "messages.js"),
+    asset!(SCRIPT, "moves.js"),
     asset!(SCRIPT, "overview.js"),
     asset!(SCRIPT, "page.js"),
     asset!(SCRIPT, "search.js"),

@@ -6,12 +6,13 @@ use helix_raft::ReplicaId;
 
 use super::viewer::Viewer;
 use crate::broker::Broker;
-use crate::controller::image::PartitionImage;
+use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::ids::NodeId;
 
 /// What is the same for all partitions, looked up once.
 pub(super) struct Nodes<'a> {
     broker: &'a Broker,
+    image: &'a ClusterImage,
     /// The nodes that this one hears, by disk.
     alive: HashMap<ReplicaId, NodeId>,
 }
@@ -37,7 +38,7 @@ impl<'a> Nodes<'a> {
     pub(super) fn of(viewer: &'a Viewer) -> Self {
         let broker: &Broker = viewer.broker();
         let alive = viewer.image.brokers().filter(|one| broker.is_alive(one.node));
-        Self { broker, alive: alive.map(|one| (one.replica, one.node)).collect() }
+        Self { broker, image: &viewer.image, alive: alive.map(|one| (one.replica, one.node)).collect() }
     }
 
     pub(super) fn health(&self, partition: &PartitionImage) -> Health {
@@ -51,6 +52,6 @@ impl<'a> Nodes<'a> {
         if in_sync.is_empty() {
             in_sync.extend(leader);
         }
-        Health { leader, in_sync, replicas: partition.replicas.len() }
+        Health { leader, in_sync, replicas: self.image.expected_in_sync(partition) }
     }
 }

@@ -15,9 +15,12 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use super::{Console, stuck, transactions};
 use crate::controller::commands::METADATA_GROUP;
+use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
+use crate::ops::move_report::MoveReport;
 
 const LOG_DIRS_VERSION: i16 = 4;
+const MAX_MOVES: usize = 20;
 /// How long other nodes may take to respond. The page shows the rest without them.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -32,6 +35,8 @@ pub(super) struct Overview {
     alarms: Vec<Alarm>,
     /// Whether the user may see the state of the nodes: their disks, graphs and events.
     sees_cluster: bool,
+    /// Only while nodes join or leave, or partitions move.
+    moves: Option<MoveReport>,
 }
 
 #[derive(Debug, Serialize)]
@@ -69,10 +74,11 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     // Counting ten thousand partitions takes milliseconds.
     let mut survey = viewer.blocking(move || survey(&surveyed)).await?;
     let sees_cluster = viewer.sees_cluster();
-    let (nodes, blocking, stalls) = tokio::join!(
+    let (nodes, blocking, stalls, moves) = tokio::join!(
         nodes(viewer, &survey.places, sees_cluster),
         transactions::alarms(viewer, |_| true),
         stuck::stalls(viewer),
+        moves(viewer),
     );
     survey.findings.consumers = [stuck::alarms(&stalls), blocking].concat();
     let down = nodes.iter().filter(|row| !row.is_alive);
@@ -92,7 +98,19 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
         partitions: survey.partitions,
         alarms: survey.findings.alarms(),
         sees_cluster,
+        moves,
     })
+}
+
+async fn moves(viewer: &Viewer) -> Option<MoveReport> {
+    let image = &viewer.image;
+    let is_changing = image.brokers().any(|broker| image.node_state(broker.node) != NodeState::Active);
+    if !viewer.sees_cluster() || (image.moves().is_empty() && !is_changing) {
+        return None;
+    }
+    let mut report = viewer.broker().move_report().await;
+    report.moves.truncate(MAX_MOVES);
+    Some(report)
 }
 
 impl Console {

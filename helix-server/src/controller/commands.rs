@@ -14,6 +14,8 @@ use uuid::Uuid;
 
 use super::access::{AclChange, UserChange};
 use super::group_configs::GroupConfigChange;
+use super::moves::{Arrival, Reason, Reassignment};
+use super::node_states::NodeState;
 use super::takeovers::ProposedTakeover;
 use crate::config::kind::list;
 use crate::ids::NodeId;
@@ -68,6 +70,24 @@ pub enum MetadataCommand {
     TakeOver(Vec<ProposedTakeover>),
     /// Changes the configurations of a group.
     AlterGroupConfigs(GroupConfigChange),
+    /// Give partitions other replicas.
+    Move {
+        /// Who asks for it.
+        reason: Reason,
+        /// The new targets.
+        partitions: Vec<Reassignment>,
+    },
+    /// End moves. A leader also submits it without any, to learn whether its image is current.
+    Moved(Vec<Arrival>),
+    /// Change the state of a node.
+    SetNode {
+        /// The node.
+        node: NodeId,
+        /// Its next state.
+        state: NodeState,
+    },
+    /// Choose the voters of group 0. All other nodes are its learners.
+    SetVoters(Vec<NodeId>),
 }
 
 /// The version byte of commands that name their level.
@@ -89,6 +109,7 @@ impl MetadataCommand {
             Self::AlterQuotas(_) => Level::FOURTH,
             Self::TakeOver(_) => Level::FIFTH,
             Self::AlterGroupConfigs(_) => Level::EIGHTH,
+            Self::Move { .. } | Self::Moved(_) | Self::SetNode { .. } | Self::SetVoters(_) => Level::NINTH,
         }
     }
 
@@ -311,6 +332,11 @@ pub enum CommandOutcome {
         /// Number of ids in the block.
         count: u32,
     },
+    /// The partitions have their new targets, except these.
+    Reassigned {
+        /// Their places in the command, with the reasons.
+        refused: Vec<(u32, CommandError)>,
+    },
 }
 
 /// Why a committed command was refused. All nodes get the same error.
@@ -443,6 +469,31 @@ pub enum CommandError {
         /// The message.
         text: String,
     },
+    /// There is no move to cancel.
+    #[error("the partition is not moving")]
+    NotMoving,
+    /// No node has this id.
+    #[error("the cluster has no node {node}")]
+    UnknownNode {
+        /// The id.
+        node: NodeId,
+    },
+    /// The cluster can't do without a node.
+    #[error("node {node} can't leave: {reason}")]
+    NodeNeeded {
+        /// The node.
+        node: NodeId,
+        /// Why, and what to do.
+        reason: String,
+    },
+    /// A new node does not fit the cluster.
+    #[error("node {node} can't join: {reason}")]
+    JoinRefused {
+        /// The node.
+        node: NodeId,
+        /// Why, and what to do.
+        reason: String,
+    },
 }
 
 impl CommandError {
@@ -461,6 +512,9 @@ impl CommandError {
                 ResponseError::StaleBrokerEpoch
             }
             Self::AboveLevel { .. } => ResponseError::UnsupportedVersion,
+            Self::NotMoving => ResponseError::NoReassignmentInProgress,
+            Self::UnknownNode { .. } => ResponseError::BrokerIdNotRegistered,
+            Self::NodeNeeded { .. } | Self::JoinRefused { .. } => ResponseError::InvalidRequest,
             Self::LevelNotSupported { .. } | Self::LevelLowered { .. } => ResponseError::InvalidUpdateVersion,
             Self::OfLaterRelease { code, .. } => {
                 ResponseError::try_from_code(*code).unwrap_or(ResponseError::UnknownServerError)

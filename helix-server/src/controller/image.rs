@@ -16,6 +16,9 @@ use super::commands::{
     MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
 };
 use super::group_configs::GroupConfigs;
+pub use super::moves::ReplicaAssignment;
+use super::moves::{Move, Moves};
+use super::node_states::{NodeState, NodeStates};
 use super::placement;
 use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
@@ -27,15 +30,6 @@ use crate::security::quota::QuotaTable;
 
 /// Longest topic name, as in Kafka, where the name of a partition's directory has to be a valid file name.
 pub(crate) const MAX_TOPIC_NAME_BYTES: usize = 249;
-
-/// One replica of a partition: its broker and disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaAssignment {
-    /// Kafka broker id.
-    pub node: NodeId,
-    /// Identity of the disk at the time of the assignment.
-    pub replica: ReplicaId,
-}
 
 /// One partition: its Raft group and the desired replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +52,11 @@ impl PartitionImage {
     /// The disks that should hold replicas, that of the preferred leader first.
     pub fn target_replicas(&self) -> Vec<ReplicaId> {
         self.replicas.iter().map(|place| place.replica).collect()
+    }
+
+    /// The nodes of these disks.
+    pub fn target_nodes(&self) -> Vec<NodeId> {
+        self.replicas.iter().map(|place| place.node).collect()
     }
 }
 
@@ -103,6 +102,9 @@ pub struct ClusterImage {
     /// None below level 5.
     pub(super) takeovers: Takeovers,
     pub(super) group_configs: GroupConfigs,
+    /// None below level 9.
+    pub(super) moves: Moves,
+    pub(super) nodes: NodeStates,
 }
 
 impl ClusterImage {
@@ -202,6 +204,70 @@ impl ClusterImage {
         &self.group_configs
     }
 
+    /// The partitions that are moving.
+    pub fn moves(&self) -> &Moves {
+        &self.moves
+    }
+
+    /// The topic and the partition of a move.
+    pub fn moving(&self, one: &Move) -> Option<(&Arc<TopicImage>, &PartitionImage)> {
+        let topic = self.topic(one.topic_id)?;
+        Some((topic, topic.partitions.get(one.partition as usize)?))
+    }
+
+    /// The replicas of a partition's target, and then those that it is leaving.
+    pub fn holders<'a>(&'a self, partition: &'a PartitionImage) -> impl Iterator<Item = ReplicaAssignment> {
+        let leaving = self.moves.of(partition.group).map(|one| one.leaving(&partition.replicas));
+        partition.replicas.iter().copied().chain(leaving.into_iter().flatten())
+    }
+
+    /// The number of replicas that should be in sync. Those that a move adds are not missing.
+    pub fn expected_in_sync(&self, partition: &PartitionImage) -> usize {
+        let before = self.moves.of(partition.group).map_or(usize::MAX, |one| one.before.len());
+        partition.replicas.len().min(before)
+    }
+
+    /// The number of partitions that have a replica on a node, or are to get one.
+    pub fn held_by(&self, node: NodeId) -> usize {
+        let leaves = |(_, one): &(GroupId, &Move)| {
+            let target = self.moving(one).map_or(&[][..], |(_, partition)| &partition.replicas);
+            one.leaving(target).any(|place| place.node == node)
+        };
+        self.load_of(node).replicas + self.moves.iter().filter(leaves).count()
+    }
+
+    /// The state of a node. One that has never registered counts as gone.
+    pub fn node_state(&self, node: NodeId) -> NodeState {
+        let usual = if self.brokers.contains_key(&node) { NodeState::Active } else { NodeState::Gone };
+        self.nodes.changing.get(&node).copied().unwrap_or(usual)
+    }
+
+    /// Whether a node's replicas are to move away.
+    pub fn is_draining(&self, node: NodeId) -> bool {
+        self.node_state(node) == NodeState::Draining
+    }
+
+    /// The registered nodes that are not draining.
+    pub fn staying_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.brokers.keys().copied().filter(|node| !self.is_draining(*node))
+    }
+
+    /// Whether a node should vote in the metadata group.
+    pub fn is_voter(&self, node: NodeId) -> bool {
+        self.broker(node)
+            .is_some_and(|broker| self.voters.is_empty() || self.voters.contains(&broker.replica))
+    }
+
+    /// The disks of those nodes.
+    pub fn voting_disks(&self) -> impl Iterator<Item = ReplicaId> {
+        self.brokers().filter(|broker| self.is_voter(broker.node)).map(|broker| broker.replica)
+    }
+
+    /// The disks of the nodes that have left, with those nodes.
+    pub fn removed_disks(&self) -> &BTreeMap<ReplicaId, NodeId> {
+        &self.nodes.removed
+    }
+
     /// How the leader epochs of a partition are numbered.
     pub fn epoch_numbering(&self, group: GroupId) -> EpochNumbering {
         match self.epochs_from_zero {
@@ -292,6 +358,13 @@ impl ClusterImage {
                 self.group_configs.alter(change);
                 Ok(CommandOutcome::Done)
             }
+            MetadataCommand::Move { reason, partitions } => Ok(self.reassign(reason, &partitions)),
+            MetadataCommand::Moved(arrivals) => {
+                arrivals.into_iter().for_each(|arrival| self.arrive(arrival));
+                Ok(CommandOutcome::Done)
+            }
+            MetadataCommand::SetNode { node, state } => self.set_node(node, state),
+            MetadataCommand::SetVoters(nodes) => Ok(self.set_voters(&nodes)),
             MetadataCommand::TakeOver(proposed) => {
                 proposed.iter().for_each(|one| self.take_over(one));
                 Ok(CommandOutcome::Done)
@@ -327,7 +400,10 @@ impl ClusterImage {
 
     fn delete_topic(&mut self, topic_id: Uuid) -> CommandResult {
         let topic = self.topics.remove(topic_id).ok_or(CommandError::UnknownTopic)?;
-        topic.partitions.iter().for_each(|partition| self.takeovers.forget(partition.group));
+        for partition in &topic.partitions {
+            self.takeovers.forget(partition.group);
+            self.moves.forget(partition.group);
+        }
         Ok(CommandOutcome::Done)
     }
 
@@ -393,7 +469,7 @@ impl ClusterImage {
     }
 
     fn place(&self, partitions: i32, replication_factor: i16) -> Result<Vec<Vec<NodeId>>, CommandError> {
-        let brokers: Vec<NodeId> = self.brokers.keys().copied().collect();
+        let brokers: Vec<NodeId> = self.staying_nodes().collect();
         if partitions < 1 {
             return Err(CommandError::InvalidPartitions { requested: partitions });
         }
@@ -421,6 +497,9 @@ impl ClusterImage {
                 }
                 if !self.brokers.contains_key(node) {
                     return invalid(format!("broker {node} is not registered"));
+                }
+                if self.is_draining(*node) {
+                    return invalid(format!("broker {node} is being drained, and gets no new replicas"));
                 }
             }
         }

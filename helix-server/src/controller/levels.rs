@@ -1,5 +1,7 @@
 //! Decides which feature levels the cluster can use. Pure.
 
+use std::collections::BTreeSet;
+
 use helix_raft::{Incarnation, ReplicaId};
 
 use super::commands::{BrokerRegistration, CommandError};
@@ -93,8 +95,20 @@ pub(crate) fn is_new_cluster(image: &ClusterImage, founded: &FoundedCluster) -> 
         || founded.members.iter().all(is_first_run)
 }
 
-/// The disks that should hold the metadata: those of the founding nodes. From level 2 on the image lists
-/// them, and the founding record is no longer used.
+/// The nodes of the cluster: those that have registered, and founders that have yet to.
+pub(crate) fn nodes(founded: &FoundedCluster, image: &ClusterImage) -> Vec<NodeId> {
+    let has_left = |node: &NodeId| image.removed_disks().values().any(|removed| removed == node);
+    let founders = founded.members.iter().map(|member| member.node).filter(|node| !has_left(node));
+    BTreeSet::from_iter(founders.chain(image.brokers().map(|broker| broker.node))).into_iter().collect()
+}
+
+/// The number of those that stay.
+pub(crate) fn cluster_size(founded: &FoundedCluster, image: &ClusterImage) -> usize {
+    nodes(founded, image).into_iter().filter(|node| !image.is_draining(*node)).count()
+}
+
+/// The disks that should vote in the metadata group: those of the founding nodes. From level 2 on the image
+/// lists them, and the founding record is no longer used.
 pub(crate) fn metadata_replicas(founded: &FoundedCluster, image: &ClusterImage) -> Vec<ReplicaId> {
     if !image.voters().is_empty() {
         return image.voters().to_vec();

@@ -10,6 +10,7 @@ use super::commands::{
     NodeRegistration,
 };
 use super::image::{ClusterImage, TopicImage};
+use super::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::levels::{HELIX_VERSION, Level, SupportedLevels};
 
@@ -51,6 +52,10 @@ impl ClusterImage {
         if known.is_some_and(|known| known.process != 0 && known.process != process) {
             return Err(CommandError::RestoredCopy { node, incarnation });
         }
+        if let Some(name) = self.missing_listener(node, &listeners) {
+            let reason = format!("all other nodes have a listener {name}: give it the same listeners");
+            return Err(CommandError::JoinRefused { node, reason });
+        }
         self.register(BrokerRegistration { node, replica: disk, incarnation, host, port, rack })?;
         if let Some(known) = self.disks.get_mut(&disk) {
             known.process = process;
@@ -59,12 +64,32 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
+    /// A listener that all nodes have, and a new one lacks. Its clients could not reach the partitions there.
+    fn missing_listener(&self, node: NodeId, own: &[ClientListener]) -> Option<&str> {
+        if self.levels.helix() < Level::NINTH || self.brokers.contains_key(&node) {
+            return None;
+        }
+        // Single open listeners need not have the same name.
+        let is_plain = |all: &[ClientListener]| matches!(all, [only] if only.protocol == "PLAINTEXT");
+        let has =
+            |all: &[ClientListener], name: &str| all.iter().any(|one| one.name.eq_ignore_ascii_case(name));
+        let first =
+            self.details.values().next().filter(|first| !is_plain(&first.listeners) || !is_plain(own))?;
+        let mut names = first.listeners.iter().map(|listener| listener.name.as_str());
+        names.find(|name| !has(own, name) && self.details.values().all(|other| has(&other.listeners, name)))
+    }
+
     /// Registers a node. If it has another disk than before, that one takes the place of the old one.
     pub(super) fn register(&mut self, registration: BrokerRegistration) -> CommandResult {
         let (node, replica, incarnation) =
             (registration.node, registration.replica, registration.incarnation);
         if self.retired.contains(&replica) {
             return Err(CommandError::DiskRetired { node, replica });
+        }
+        if self.nodes.removed.contains_key(&replica) {
+            let reason =
+                "it has left the cluster with this data directory: start it with an empty one".to_owned();
+            return Err(CommandError::JoinRefused { node, reason });
         }
         let current = self.brokers.get(&node);
         let known = match self.disks.get(&replica) {
@@ -81,7 +106,9 @@ impl ClusterImage {
             self.disks.insert(replica, Disk { node, incarnation, process: 0 });
         }
         self.details.remove(&node);
-        self.brokers.insert(node, registration);
+        if self.brokers.insert(node, registration).is_none() && self.levels.helix() >= Level::NINTH {
+            self.nodes.changing.insert(node, NodeState::Joining);
+        }
         Ok(CommandOutcome::Done)
     }
 
@@ -95,6 +122,9 @@ impl ClusterImage {
         }
         for voter in self.voters.iter_mut().filter(|voter| **voter == old) {
             *voter = new;
+        }
+        if !self.moves.is_empty() {
+            self.moves.replace_disk(old, new);
         }
         let places = |topic: &TopicImage| topic.partitions.iter().any(|one| one.has_replica(old));
         let moved: Vec<_> = self.topics.iter().filter(|topic| places(topic)).cloned().collect();

@@ -12,6 +12,8 @@ use uuid::Uuid;
 use super::access::Access;
 use super::commands::{BrokerRegistration, ConfigSubject};
 use super::image::{ClusterImage, TopicImage};
+use super::moves::Moves;
+use super::node_states::{NodeState, NodeStates};
 use super::registration::{Disk, NodeDetails};
 use super::takeovers::Takeovers;
 use super::topics::Topics;
@@ -48,10 +50,12 @@ enum Part {
     Takeovers = 10,
     /// From level 8 on.
     GroupConfigs = 11,
+    /// Moves and the states of nodes, from level 9 on.
+    Moves = 12,
 }
 
 impl Part {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -63,6 +67,7 @@ impl Part {
         Self::Quotas,
         Self::Takeovers,
         Self::GroupConfigs,
+        Self::Moves,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -74,6 +79,7 @@ impl Part {
             Level::THIRD => &Self::ALL[..8],
             Level::FOURTH => &Self::ALL[..9],
             Level::FIFTH | Level::SIXTH | Level::SEVENTH => &Self::ALL[..10],
+            Level::EIGHTH => &Self::ALL[..11],
             _ => &Self::ALL,
         }
     }
@@ -198,6 +204,7 @@ impl ClusterImage {
             Part::Quotas => bytes(&self.quotas),
             Part::Takeovers => bytes(&self.takeovers),
             Part::GroupConfigs => bytes(&self.group_configs),
+            Part::Moves => bytes(&(&self.moves, &self.nodes)),
         }
     }
 
@@ -249,7 +256,13 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let quotas: QuotaTable = decode_later(parts, Part::Quotas)?;
     let takeovers: Takeovers = decode_later(parts, Part::Takeovers)?;
     let group_configs = decode_later(parts, Part::GroupConfigs)?;
+    let (moves, nodes): (Moves, NodeStates) = decode_later(parts, Part::Moves)?;
+    let is_changing = |(node, state): (&NodeId, &NodeState)| {
+        stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
+    };
     let is_valid = levels.helix() > Level::FIRST
+        && moves.is_valid()
+        && nodes.changing.iter().all(is_changing)
         && are(Part::at(levels.helix()))
         && access.users.values().all(|credentials| !credentials.is_empty())
         && quotas.is_valid()
@@ -267,6 +280,8 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         quotas: quotas.into(),
         takeovers,
         group_configs,
+        moves,
+        nodes,
         ..image
     }))
 }
@@ -289,6 +304,7 @@ mod tests {
         ConfigChange, ConfigOperation, LevelChange, MetadataCommand, NewTopic,
     };
     use crate::controller::group_configs::GroupConfigChange;
+    use crate::controller::moves::Reason;
     use crate::ids::Incarnation;
     use crate::levels::HELIX_VERSION;
     use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
@@ -378,6 +394,16 @@ mod tests {
         image
     }
 
+    fn with_moves() -> ClusterImage {
+        let mut image = raised(Level::NINTH);
+        let topic = Arc::clone(image.topic_named("a").unwrap());
+        let partition = &topic.partitions[0];
+        image.moves.begin(partition.group, (topic.topic_id, 0), &partition.replicas, Reason::Operator);
+        image.nodes.changing.insert(partition.replicas[0].node, NodeState::Draining);
+        image.nodes.removed.insert(ReplicaId(77), NodeId(77));
+        image
+    }
+
     #[test]
     fn a_checkpoint_restores_the_same_image() {
         for (image, version) in [
@@ -387,6 +413,7 @@ mod tests {
             (with_quotas(), IN_PARTS),
             (with_takeover(), IN_PARTS),
             (with_group_configs(), IN_PARTS),
+            (with_moves(), IN_PARTS),
         ] {
             let bytes = image.encode();
             assert_eq!(bytes[0], version);

@@ -43,9 +43,13 @@ impl Standing {
     /// Whether `me` has lost the other one of two voters, and certainly has every committed entry.
     pub(crate) fn survives(&self, me: ReplicaId, assigned: &[ReplicaId], last: Option<Takeover>) -> bool {
         let has_been_away = last.is_some_and(|last| self.last.0 < last.term);
-        let is_one_of_two = self.membership.voters.len() == 2 && self.membership.voters.contains(&me);
+        let Membership { voters, outgoing, .. } = &self.membership;
+        // While one of two voters is exchanged, nothing is committed without the other.
+        let is_needed = |half: &[ReplicaId]| half.len() <= 2 && half.contains(&me);
+        let is_one_of_two =
+            is_needed(voters) && if outgoing.is_empty() { voters.len() == 2 } else { is_needed(outgoing) };
         is_one_of_two
-            && !self.membership.is_joint()
+            && self.may_campaign
             && (!self.recovering || planted("recovering-takes-over"))
             && !has_been_away
             && !quorum::has_majority(&self.membership, |voter| assigned.contains(&voter))
@@ -142,6 +146,9 @@ mod tests {
         let sound = voter(3, 9);
         let with = |membership| Standing { membership, ..voter(3, 9) };
         assert!(sound.survives(ME, ASSIGNED, None) && sound.survives(ME, ASSIGNED, by(LOST, 3)));
+        let exchange =
+            Membership { outgoing: vec![ME, ReplicaId(4)], ..Membership::of_voters(vec![ME, LOST]) };
+        assert!(with(exchange).survives(ME, &[ME, BLANK, ReplicaId(4)], None), "it is in both halves");
         assert!(!sound.survives(ME, &[ME, LOST], None), "the other disk is only down");
         assert!(!sound.survives(ME, ASSIGNED, by(LOST, 100_003)), "it has been away");
         for (uncertain, why) in [

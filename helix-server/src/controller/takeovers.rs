@@ -10,6 +10,9 @@ use helix_raft::{GroupId, ReplicaId, Takeover, Term};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// No disk has this identity.
+const NOBODY: ReplicaId = ReplicaId(0);
+
 /// The last takeover of each partition that has had one. Copies share them until one changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -51,6 +54,14 @@ impl Takeovers {
         }
     }
 
+    /// A move has ended after the takeover. Its replica may be released and come back empty, and must not take
+    /// over again then.
+    pub(super) fn complete(&mut self, group: GroupId) {
+        if let Some(last) = self.of(group).filter(|last| last.replica != NOBODY) {
+            Arc::make_mut(&mut self.0).insert(group, Takeover { replica: NOBODY, ..last });
+        }
+    }
+
     pub(super) fn forget(&mut self, group: GroupId) {
         if self.0.contains_key(&group) {
             Arc::make_mut(&mut self.0).remove(&group);
@@ -60,10 +71,13 @@ impl Takeovers {
 
 #[cfg(test)]
 mod tests {
+    use helix_raft::{Index, Position};
+
     use super::*;
     use crate::controller::commands::MetadataCommand;
     use crate::controller::image::ClusterImage;
     use crate::controller::image::tests::topic;
+    use crate::controller::moves::{Arrival, Reason};
     use crate::controller::registration::tests::node;
     use crate::levels::Level;
 
@@ -107,5 +121,19 @@ mod tests {
         image.apply(node(2, 201, 1, Level::FIFTH)).unwrap();
         image.apply(MetadataCommand::TakeOver(vec![late])).unwrap();
         assert_eq!(image.takeovers().of(group), None);
+    }
+
+    #[test]
+    fn a_takeover_is_over_once_a_later_leader_has_ended_a_move() {
+        let (mut image, group, first) = proposed();
+        let replicas = image.topic_named("a").unwrap().partitions[0].replicas.clone();
+        image.apply(MetadataCommand::TakeOver(vec![first.clone()])).unwrap();
+        image.moves.begin(group, (first.topic_id, 0), &replicas, Reason::Operator);
+        let number = image.moves().of(group).unwrap().number;
+        for (term, replica) in [(Term(1), first.takeover.replica), (first.takeover.term, NOBODY)] {
+            image.arrive(Arrival { group, number, floor: Position::new(Index(9), term) });
+            assert_eq!(image.takeovers().of(group), Some(Takeover { replica, ..first.takeover }));
+            assert_eq!(image.moves().is_empty(), replica == NOBODY);
+        }
     }
 }

@@ -105,6 +105,8 @@ pub enum Event<'a> {
     /// The log was discarded durably, but not term and vote: an unclean recovery has lost committed entries
     /// of it, or it is damaged beyond use. `Opened` follows, with an empty log that is recovering.
     LogDiscarded,
+    /// The partition has moved away, and the log is being deleted, but not term and vote.
+    Released,
     /// The replica is out of service until the node restarts.
     Failed(&'a str),
     /// The data of the replica is deleted, because its topic was.

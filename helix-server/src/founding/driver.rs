@@ -26,6 +26,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub enum FoundingEvent {
     /// A node has announced its status.
     Status(Identity, FoundingStatus),
+    /// A member of this cluster lets this node join.
+    Invitation(FoundedCluster),
     /// A connection came up or went down.
     Peer(NodeId, PeerState),
 }
@@ -44,9 +46,35 @@ pub async fn run(
     state: &mut StateFile,
     events: &mut Receiver<FoundingEvent>,
 ) -> Result<FoundedCluster, WriteStateError> {
+    drive(env, peers, machine(listed, state), state, events).await
+}
+
+/// Like [`run`], but never founds a cluster.
+///
+/// # Errors
+/// Like [`run`].
+pub async fn join(
+    env: &Env,
+    peers: &PeersHandle,
+    listed: &[NodeId],
+    state: &mut StateFile,
+    events: &mut Receiver<FoundingEvent>,
+) -> Result<FoundedCluster, WriteStateError> {
+    drive(env, peers, machine(listed, state).only_joining(), state, events).await
+}
+
+fn machine(listed: &[NodeId], state: &StateFile) -> FoundingMachine {
     let me = FoundingMember { node: state.state().node, replica: state.state().replica };
-    let mut machine = FoundingMachine::new(me, listed.iter().copied(), state.state().founding.clone());
-    let others: Vec<NodeId> = machine.status().peers.into_iter().filter(|node| *node != me.node).collect();
+    FoundingMachine::new(me, listed.iter().copied(), state.state().founding.clone())
+}
+
+async fn drive(
+    env: &Env,
+    peers: &PeersHandle,
+    mut machine: FoundingMachine,
+    state: &mut StateFile,
+    events: &mut Receiver<FoundingEvent>,
+) -> Result<FoundedCluster, WriteStateError> {
     let mut clock = tokio::time::interval(ANNOUNCE_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut log = Log::default();
@@ -58,7 +86,7 @@ pub async fn run(
             changed = true;
         }
         if changed {
-            announce(peers, &others, &machine);
+            announce(peers, &peers.nodes(), &machine);
         }
         let progress = machine.progress();
         if let Progress::Founded(record) = progress {
@@ -67,13 +95,14 @@ pub async fn run(
         log.report(progress);
         tokio::select! {
             biased;
-            _ = clock.tick() => announce(peers, &others, &machine),
+            _ = clock.tick() => announce(peers, &peers.nodes(), &machine),
             event = events.recv() => match event {
                 Some(FoundingEvent::Status(from, status)) => {
                     if machine.handle_status(&from, status) {
                         announce(peers, &[from.node], &machine);
                     }
                 }
+                Some(FoundingEvent::Invitation(record)) => machine.handle_invitation(record),
                 Some(FoundingEvent::Peer(node, PeerState::Connected(_))) => {
                     announce(peers, &[node], &machine);
                 }
@@ -96,6 +125,8 @@ fn store(state: &mut StateFile, step: &Founding) -> Result<(), WriteStateError> 
             state.complete_founding(record)?;
             if record.has_replica(state.state().replica) {
                 tracing::info!(cluster = %record.cluster, "cluster {} is founded", record.cluster);
+            } else if record.replica_of(state.state().node).is_none() {
+                tracing::info!(cluster = %record.cluster, "joining cluster {}", record.cluster);
             } else {
                 tracing::warn!(
                     cluster = %record.cluster, replica = %state.state().replica,
@@ -157,6 +188,7 @@ impl Log {
             Progress::WaitingFor(nodes) => {
                 tracing::info!("waiting for {} of --peers to found a cluster with", super::list(nodes));
             }
+            Progress::Uninvited => tracing::info!("waiting for a node of the cluster to let this one join"),
             Progress::Blocked(obstacles) => {
                 for obstacle in obstacles {
                     tracing::error!("cannot join or found a cluster: {obstacle}");

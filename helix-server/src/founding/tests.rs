@@ -308,7 +308,26 @@ fn a_node_that_is_not_a_member_is_blocked() {
         FoundingStatus { peers: [1, 2, 3].map(NodeId).to_vec(), founding: Founding::Founded(record.clone()) };
     late.handle_status(&from, status);
     let Progress::Blocked(obstacles) = late.progress() else { panic!("not blocked") };
-    assert!(obstacles[0].to_string().contains("founded without this node"), "{}", obstacles[0]);
+    assert!(obstacles[0].to_string().contains("takes no new nodes now"), "{}", obstacles[0]);
+}
+
+#[test]
+fn blank_nodes_that_only_join_found_no_second_cluster() {
+    let mut cluster = Cluster::new(3);
+    cluster.settle();
+    let record = cluster.nodes[0].stored.founded().unwrap().clone();
+    for number in 0..3 {
+        cluster.replace_disk(number);
+        cluster.start(number);
+        cluster.nodes[number].machine =
+            cluster.nodes[number].machine.take().map(FoundingMachine::only_joining);
+    }
+    cluster.settle();
+    assert!(cluster.nodes.iter().all(|node| node.stored == Founding::Blank));
+    let first = cluster.nodes[0].machine.as_mut().unwrap();
+    assert_eq!(first.progress(), Progress::Uninvited);
+    first.handle_invitation(record.clone());
+    assert_eq!(first.next_step(|| unreachable!()), Some(Founding::Founded(record)));
 }
 
 #[test]
@@ -337,9 +356,8 @@ fn a_conflict_between_data_directory_and_peers_is_explained() {
     let listed: Vec<NodeId> = (0..3).map(node).collect();
     let conflict =
         |members, listed| check_peers(&record(members), listed).expect_err("a conflict").to_string();
-    assert!(conflict(1, &listed).contains("--peers names nodes 1, 2, 3"));
     assert!(conflict(3, &[]).contains("start it with the same --peers"));
-    for (members, listed) in [(1, &listed[..0]), (1, &listed[..1]), (3, &listed[..])] {
+    for (members, listed) in [(1, &listed[..0]), (1, &listed[..1]), (1, &listed[..]), (3, &listed[..])] {
         assert_eq!(check_peers(&record(members), listed), Ok(()));
     }
 }

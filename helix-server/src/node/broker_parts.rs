@@ -90,7 +90,6 @@ pub(super) fn gather(
         controller: engine.controller.clone(),
         producer_ids,
         metadata_applied: engine.metadata_applied.clone(),
-        cluster_size: parts.config.peers.len().max(1),
         wal: wal.clone(),
         repairs: engine.repairs.clone(),
         leader_requests: engine.leader_requests.clone(),

@@ -61,7 +61,9 @@ impl CatchingUp {
             _ => without_leader,
         };
         let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        Some(partitions.filter(|p| p.has_replica(self.me) && lags(p.group)).count())
+        // A move may take hours, and no majority counts on its learner.
+        let is_added = |group| image.moves().of(group).is_some_and(|one| one.adds(self.me));
+        Some(partitions.filter(|p| p.has_replica(self.me) && !is_added(p.group) && lags(p.group)).count())
     }
 }
 

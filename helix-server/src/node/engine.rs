@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use helix_raft::{Durability, GroupId, Index, MultiRaft, MultiRaftConfig};
 use helix_wal::RecoveredGroup;
+use tokio::sync::Notify;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -13,14 +14,16 @@ use super::{NodeError, joining, reclaim, suspect_log_keeper};
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
+use crate::broker::load::LoadGauge;
 use crate::cluster::{ClusterLink, Member};
 use crate::config::{ReplicaSelector, ServerConfig, WriteDurability};
 use crate::controller::commands::METADATA_GROUP;
+use crate::controller::image::ClusterImage;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::state_file::StateFile;
+use crate::durable::suspect::SuspectLogUpdate;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
-use crate::ids::NodeId;
 use crate::node::parts::Parts;
 use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
@@ -31,6 +34,7 @@ use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::worker::Worker;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
 use crate::shard::repair::{RepairParts, Repairs};
+use crate::shard::throttle::Throttle;
 use crate::shard::{Shard, ShardContext, Shards, TICK};
 use crate::watch;
 
@@ -40,6 +44,11 @@ pub(super) struct Engine {
     pub(super) cluster: ClusterLink,
     pub(super) controller: Controller,
     pub(super) metadata_applied: watch::Receiver<Index>,
+    /// The last image that the shards have been sent, and an index that it includes.
+    pub(super) followed: watch::Receiver<(Index, Arc<ClusterImage>)>,
+    pub(super) throttle: Arc<Throttle>,
+    /// Notified while a shard needs the mover.
+    pub(super) moves_due: Arc<Notify>,
     /// Whether the shards have been sent metadata that is newer than this process.
     pub(super) is_current: watch::Receiver<bool>,
     pub(super) shards: Vec<JoinHandle<()>>,
@@ -101,7 +110,10 @@ pub(super) fn start(
         cluster.clone(),
         metadata_applied.clone(),
     );
-    let (repairs, fills, repairer) = repair_and_compaction(parts, wal, &cluster, &disk.damaged);
+    let throttle =
+        Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
+    let (repairs, fills, repairer) = repair_and_compaction(parts, wal, &cluster, &throttle, &disk.damaged);
+    let moves_due: Arc<Notify> = Arc::default();
     let unusable = Arc::new(disk.unusable);
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
     let context = |number| ShardContext {
@@ -126,25 +138,18 @@ pub(super) fn start(
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
         fills: fills.clone(),
+        founded: Arc::clone(founded),
+        throttle: Arc::clone(&throttle),
+        moves_due: Arc::clone(&moves_due),
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
-    let stored: Vec<GroupId> = disk.recovered.keys().copied().collect();
+    let stored = disk.recovered.iter().map(|(group, found)| (*group, found.bounds.last_index.0 > 0));
+    let stored: Vec<(GroupId, bool)> = stored.collect();
     let recovered = split_by_shard(disk.recovered, &parts.shards);
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
-    let reconciler = Reconciler {
-        me: me.replica,
-        incarnation: me.incarnation,
-        suspect_log_updates,
-        founded: Arc::clone(founded),
-        image: Arc::clone(&parts.image),
-        shards: parts.shards.clone(),
-        cluster: cluster.clone(),
-        config: Arc::clone(&parts.live),
-        node: me.node,
-        is_current: watch::Sender::new(false),
-    };
-    let is_current = reconciler.is_current.subscribe();
+    let reconciler = reconciler(parts, &me, founded, &cluster, suspect_log_updates);
+    let (is_current, followed) = (reconciler.is_current.subscribe(), reconciler.followed.subscribe());
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
     let marker = suspect_log_keeper::Marker { wal: wal.clone(), cluster: cluster.clone() };
     let (env, fatal) = (parts.env.clone(), parts.fatal.clone());
@@ -152,7 +157,7 @@ pub(super) fn start(
         parts.env.spawn(suspect_log_keeper::run(disk.state, received_updates, marker, env, fatal));
     Ok(Engine {
         me,
-        leader_requests: leader_requests(parts, me.node, &cluster),
+        leader_requests: leader_requests(parts, &cluster, wal, &throttle),
         cluster,
         controller,
         shards,
@@ -163,13 +168,45 @@ pub(super) fn start(
         repairs,
         metadata_applied,
         is_current,
+        followed,
+        throttle,
+        moves_due,
     })
 }
 
-fn leader_requests(parts: &Parts, node: NodeId, cluster: &ClusterLink) -> LeaderRequests {
-    let (env, shards) = (parts.env.clone(), parts.shards.clone());
+fn reconciler(
+    parts: &Parts,
+    me: &Identity,
+    founded: &Arc<FoundedCluster>,
+    cluster: &ClusterLink,
+    suspect_log_updates: mpsc::UnboundedSender<SuspectLogUpdate>,
+) -> Reconciler {
+    Reconciler {
+        me: me.replica,
+        incarnation: me.incarnation,
+        suspect_log_updates,
+        founded: Arc::clone(founded),
+        image: Arc::clone(&parts.image),
+        shards: parts.shards.clone(),
+        cluster: cluster.clone(),
+        config: Arc::clone(&parts.live),
+        node: me.node,
+        is_current: watch::Sender::new(false),
+        followed: watch::Sender::new((Index::ZERO, Arc::default())),
+        has_left: parts.has_left.clone(),
+    }
+}
+
+fn leader_requests(
+    parts: &Parts,
+    cluster: &ClusterLink,
+    wal: &helix_wal::Wal,
+    throttle: &Arc<Throttle>,
+) -> LeaderRequests {
+    let (env, node, shards) = (parts.env.clone(), parts.config.node_id, parts.shards.clone());
     let (image, partitions) = (Arc::clone(&parts.image), Arc::clone(&parts.partitions));
-    LeaderRequests::new(env, node, shards, cluster.clone(), image, partitions, Arc::clone(&parts.ready))
+    let gauge = LoadGauge { wal: wal.clone(), partitions, throttle: Arc::clone(throttle) };
+    LeaderRequests::new(env, node, shards, cluster.clone(), image, gauge, Arc::clone(&parts.ready))
 }
 
 fn start_shards(
@@ -218,6 +255,7 @@ fn repair_and_compaction(
     parts: &Parts,
     wal: &helix_wal::Wal,
     cluster: &ClusterLink,
+    throttle: &Arc<Throttle>,
     damaged: &[(GroupId, Index)],
 ) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
     let compaction = CompactionParts {
@@ -228,7 +266,8 @@ fn repair_and_compaction(
         config: Arc::clone(&parts.live),
         sizes: parts.config.head_sizes,
     };
-    let fills = Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders));
+    let fills =
+        Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders), Arc::clone(throttle));
     let repairs = Repairs::new(RepairParts {
         env: parts.env.clone(),
         wal: wal.clone(),
@@ -271,6 +310,7 @@ fn raft_config(parts: &Parts, me: &Identity) -> MultiRaftConfig {
         election_timeout_ticks: (ticks as u32).max(2),
         max_tail_bytes: broker.memory().kept_tail_bytes / parts.shards.count(),
         max_append_bytes: broker.batch_max_bytes,
+        reads_for_learners: true,
         ..MultiRaftConfig::new(me.replica, me.incarnation, parts.env.random_u64())
     }
 }

@@ -12,16 +12,19 @@ use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
 use crate::cluster::leaders::{self, LeaderInfo, LeaderTable};
 use crate::cluster::{ClusterLink, NodeLiveness};
+use crate::durable::founded::FoundedCluster;
 use crate::founding::{self, FoundingEvent};
 use crate::ids::NodeId;
+use crate::levels::Level;
 use crate::net::{node_request, user_request};
 use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::{UserCallMessage, UserCallPart};
-use crate::peers::control::ControlMessage;
-use crate::peers::hello::Identity;
+use crate::peers::control::{ControlMessage, FoundingStatus};
+use crate::peers::hello::{Identity, Refusal};
 use crate::peers::{Inbound, PeerEvents, PeerState, ReceivePermit};
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
+use crate::watch;
 
 /// Distributes events. `running` is set later, because its parts start after the connections.
 pub(super) struct NodeEvents {
@@ -30,13 +33,15 @@ pub(super) struct NodeEvents {
     pub(super) liveness: Arc<NodeLiveness>,
     pub(super) founding: mpsc::Sender<FoundingEvent>,
     pub(super) configured_nodes: Vec<NodeId>,
+    pub(super) refuses_new_nodes: bool,
+    pub(super) has_left: watch::Sender<bool>,
     pub(super) running: ArcSwapOption<Running>,
 }
 
 /// The parts that exist once the cluster is founded.
 pub(super) struct Running {
     pub(super) me: Identity,
-    pub(super) founded: Arc<crate::durable::founded::FoundedCluster>,
+    pub(super) founded: Arc<FoundedCluster>,
     pub(super) cluster: ClusterLink,
     pub(super) controller: Controller,
     pub(super) repairs: Repairs,
@@ -71,11 +76,12 @@ impl PeerEvents for NodeEvents {
     fn control(&self, from: Identity, message: ControlMessage) {
         match (message, self.running.load().as_deref()) {
             (ControlMessage::Founding(status), Some(running)) => {
-                if let Some(answer) =
-                    founding::answer(&running.founded, &self.configured_nodes, &from, &status)
-                {
+                if let Some(answer) = self.answer(running, &from, &status) {
                     running.cluster.send_control(from.node, &answer);
                 }
+            }
+            (ControlMessage::Invitation(record), None) => {
+                self.notify_founding(FoundingEvent::Invitation(record));
             }
             (ControlMessage::Founding(status), None) => {
                 self.notify_founding(FoundingEvent::Status(from, status));
@@ -118,7 +124,9 @@ impl PeerEvents for NodeEvents {
             | (
                 ControlMessage::Heartbeat(_)
                 | ControlMessage::HeartbeatResponse(_)
-                | ControlMessage::Marked { .. },
+                | ControlMessage::Marked { .. }
+                | ControlMessage::Invitation(_)
+                | ControlMessage::Nodes(_),
                 _,
             ) => {}
         }
@@ -151,6 +159,9 @@ impl PeerEvents for NodeEvents {
     }
 
     fn peer_state(&self, node: NodeId, state: PeerState) {
+        if matches!(state, PeerState::Rejected(Refusal::Removed { .. })) {
+            self.has_left.send_replace(true);
+        }
         if let Some(running) = self.running.load().as_deref() {
             match &state {
                 PeerState::Connected(identity) => self.liveness.set_connected(identity.replica, true),
@@ -191,6 +202,19 @@ impl PeerEvents for NodeEvents {
 }
 
 impl NodeEvents {
+    /// The response to a node that is looking for its cluster.
+    fn answer(&self, running: &Running, from: &Identity, status: &FoundingStatus) -> Option<ControlMessage> {
+        let answer = founding::answer(&running.founded, &self.configured_nodes, from, status)?;
+        let image = running.services.upgrade().map(|services| services.broker.image()).unwrap_or_default();
+        let may_join = image.broker(from.node).is_some() || !self.refuses_new_nodes;
+        if may_join && image.levels().helix() >= Level::NINTH {
+            return Some(ControlMessage::Invitation(FoundedCluster::clone(&running.founded)));
+        }
+        // A node without metadata can't tell whether the cluster takes new ones.
+        let is_founder = running.founded.replica_of(from.node).is_some();
+        (is_founder || image.broker(running.me.node).is_some()).then_some(answer)
+    }
+
     fn notify_founding(&self, event: FoundingEvent) {
         // Losing an event is harmless: statuses are repeated, and the receiver is gone once the cluster is
         // founded.

@@ -6,12 +6,13 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use helix_raft::{GroupId, ReplicaId};
 
+use super::takeover::given_up;
 use super::takeover::{Hosted, forced};
 use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
+use crate::controller::levels;
 use crate::controller::takeover_rules::Standing;
-use crate::durable::founded::FoundingMember;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
 use crate::shard::mailbox::ReplicaStatus;
 
@@ -42,7 +43,7 @@ impl Recovery {
                 Some(_) => unknown,
                 None => format!("this node has not registered yet, so for it {unknown}: see /health/ready"),
             })?;
-        let hosted = Hosted::all(&image, me);
+        let hosted = Hosted::all(&broker, &image, me);
         let running = running_disks(&broker, &image);
         let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
         for status in broker.parts.shards.standings(selected.as_ref(), request.force).await {
@@ -98,12 +99,14 @@ async fn take_over(
 /// The disk with which each node runs, or has registered last. Without a leader of the metadata, a blank disk
 /// can't register.
 fn running_disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaAssignment> {
-    let disk = |&FoundingMember { node, replica }: &FoundingMember| {
+    let (founded, given_up) = (&broker.parts.founded, given_up(broker, image));
+    let disk = |node| {
         let connected = broker.parts.cluster.supported_by(node).map(|(disk, _)| disk);
         let registered = image.broker(node).map(|registered| registered.replica);
-        ReplicaAssignment { node, replica: connected.or(registered).unwrap_or(replica) }
+        Some(ReplicaAssignment { node, replica: connected.or(registered).or(founded.replica_of(node))? })
     };
-    broker.parts.founded.members.iter().map(disk).collect()
+    let disks = levels::nodes(founded, image).into_iter().filter_map(disk);
+    disks.filter(|place| !given_up.contains(&place.replica)).collect()
 }
 
 /// Names the first selected partitions that have no leader, and no open replica on this node.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::mpsc;
-use tracing::{error, info};
+use tracing::info;
 
 use super::NodeError;
 use super::events::NodeEvents;
@@ -14,7 +14,7 @@ use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::durable::state::NodeState;
 use crate::durable::state_file::{StateFile, WriteStateError};
 use crate::env::{Env, PeerListener};
-use crate::founding::{self, PeersConflict};
+use crate::founding;
 use crate::ids::{ClusterId, NodeId};
 use crate::node::parts::Parts;
 use crate::peers::hello::{Abilities, Identity, Introduction};
@@ -42,12 +42,7 @@ pub(super) async fn join(
     let (founding, mut founding_events) = mpsc::channel(FOUNDING_QUEUE);
     let configured_nodes: Vec<NodeId> = parts.config.peers.iter().map(|peer| peer.node).collect();
     if let Some(record) = storage.state.state().founding.founded() {
-        match founding::check_peers(record, &configured_nodes) {
-            Err(conflict @ PeersConflict::WithoutPeers { .. }) => return Err(conflict.into()),
-            // The node can still serve the data that it has.
-            Err(conflict @ PeersConflict::FoundedAlone { .. }) => error!("{conflict}"),
-            Ok(()) => {}
-        }
+        founding::check_peers(record, &configured_nodes)?;
     }
     let events = Arc::new(NodeEvents {
         shards: parts.shards.clone(),
@@ -55,6 +50,8 @@ pub(super) async fn join(
         liveness: Arc::clone(&parts.liveness),
         founding,
         configured_nodes: configured_nodes.clone(),
+        refuses_new_nodes: parts.config.refuses_new_nodes(),
+        has_left: parts.has_left.clone(),
         running: ArcSwapOption::empty(),
     });
     let Some(listener) = listener else {
@@ -62,9 +59,11 @@ pub(super) async fn join(
         return Ok(Joined { storage, events, peers: None, founded });
     };
     let peers = Arc::new(Peers::start(peer_options(parts, &storage, listener, tls), events.clone())?);
-    let founded =
-        founding::run(&parts.env, &peers, &configured_nodes, &mut storage.state, &mut founding_events)
-            .await?;
+    let (env, state, statuses) = (&parts.env, &mut storage.state, &mut founding_events);
+    let founded = match parts.config.only_joins {
+        true => founding::join(env, &peers, &configured_nodes, state, statuses).await?,
+        false => founding::run(env, &peers, &configured_nodes, state, statuses).await?,
+    };
     peers.join(&founded);
     Ok(Joined { storage, events, peers: Some(peers), founded: Arc::new(founded) })
 }
@@ -88,6 +87,13 @@ fn peer_options(
         listener,
         tls,
         peers: parts.config.peers.iter().map(|peer| (peer.node, peer.address.to_string())).collect(),
+        address: parts
+            .config
+            .peer_advertise
+            .as_ref()
+            .filter(|own| !own.is_unspecified())
+            .map(ToString::to_string),
+        refuses_new_nodes: parts.config.refuses_new_nodes(),
         limits: PeerLimits {
             bulk_bytes: broker.peer_bulk_bytes,
             receive_budget_bytes: broker.memory().peer_bytes,

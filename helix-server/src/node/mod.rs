@@ -12,6 +12,7 @@ pub mod force_election;
 mod joining;
 mod leader_return;
 pub mod listeners;
+mod mover;
 mod own_directory;
 mod parts;
 mod raise_levels;
@@ -20,6 +21,7 @@ pub mod reconcile;
 mod recorder;
 mod registration;
 mod replacing_disk;
+mod steward;
 mod storage;
 pub mod survey;
 mod suspect_log_keeper;
@@ -104,6 +106,7 @@ pub async fn run_with(
         process: env.random_u64().max(1),
         live: Arc::new(LiveConfig::new(Arc::clone(&config))),
         fatal: Fatal::new(),
+        has_left: watch::Sender::new(false),
         metrics: Arc::new(Metrics::new(SERVED.iter().map(|api| api.key))),
         leaders: Arc::default(),
         partitions: Arc::default(),
@@ -246,9 +249,15 @@ fn serve_health(
     let (liveness, image) = (Arc::clone(&parts.liveness), Arc::clone(&parts.image));
     let (disk, disk_space) = (disk.reports(), disk.reports());
     parts.metrics.watch_disk(move || disk_space().space);
+    let only_joins = parts.config.only_joins;
     let readiness: Arc<ReadinessCheck> = Arc::new(move || {
         let mut reasons = Vec::new();
         match phase.get() {
+            Phase::Joining if only_joins => {
+                reasons.push(
+                    "waiting for a member of the cluster to invite it: this node founds none".to_owned(),
+                );
+            }
             Phase::Joining => reasons.push("waiting for the other nodes of --peers".to_owned()),
             Phase::Registering => {
                 reasons.push(obstacle.get().unwrap_or_else(|| "registering with the cluster".to_owned()));
@@ -259,7 +268,7 @@ fn serve_health(
         if leaders.get(METADATA_GROUP).is_none_or(|info| info.leader.is_none()) {
             reasons.push("no leader of the cluster's metadata is known".to_owned());
         }
-        if liveness.is_cut_off(image.load().brokers().map(|broker| broker.replica)) {
+        if liveness.is_cut_off(image.load().voting_disks()) {
             reasons
                 .push("this node reaches no majority of the nodes: check them, and the network".to_owned());
         }
@@ -283,6 +292,21 @@ fn serve_health(
     };
     let serving = parts.env.spawn(listeners.serve_http(state, console.security(), stopped));
     (serving, stop)
+}
+
+/// Waits for a reason to stop serving.
+async fn until_the_end(parts: &Parts, stop: &mut watch::Receiver<bool>) -> Result<(), NodeError> {
+    let mut has_left = parts.has_left.subscribe();
+    tokio::select! {
+        biased;
+        reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),
+        _ = has_left.wait_for(|has_left| *has_left) => {
+            // Its metadata would grow old, and with it the rights of clients.
+            info!("this node has left the cluster, and stops; its data directory is no longer needed");
+            Ok(())
+        }
+        _ = stop.wait_for(|stop| *stop) => Ok(()),
+    }
 }
 
 /// Starts the shards, serves clients until the node stops, and shuts everything down.
@@ -320,10 +344,12 @@ async fn serve(
     joined_cluster(parts, &console, &engine, &services);
     let (stop_coordinators, coordinators_stop) = watch::channel(false);
     let coordinators = parts.env.spawn(broker_parts::coordinate(&services, coordinators_stop));
-    let registration = Registration::new(parts, &engine);
+    let registration = Registration::new(parts, &engine, &founded);
+    let mut has_left = parts.has_left.subscribe();
     let outcome = async {
         tokio::select! {
             biased;
+            _ = has_left.wait_for(|has_left| *has_left) => return Err(NodeError::Removed(engine.me.node)),
             registered = async {
                 replacing_disk::wait(parts, &engine, &services.broker, &obstacle).await;
                 registration.register(parts, &engine).await
@@ -340,11 +366,7 @@ async fn serve(
         let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services.broker, registration, lagging));
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
-        let outcome = tokio::select! {
-            biased;
-            reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),
-            _ = stop.wait_for(|stop| *stop) => Ok(()),
-        };
+        let outcome = until_the_end(parts, stop).await;
         phase.send_replace(Phase::Stopping);
         upkeep.abort();
         if outcome.is_ok() {

@@ -16,13 +16,16 @@ use crate::config::live::LiveConfig;
 use crate::controller::image::ClusterImage;
 use crate::durable::state_file::WriteStateError;
 use crate::env::Env;
+use crate::ids::NodeId;
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
 use crate::ops::readiness::ReadyClock;
 use crate::partition::table::PartitionTable;
 use crate::peers::board::DigestBoard;
+use crate::peers::hello::Refusal;
 use crate::security::authorizer::DenialLog;
 use crate::shard::Shards;
+use crate::watch;
 
 /// Why a node does not start, or stopped by itself.
 #[derive(Debug, Error)]
@@ -51,6 +54,9 @@ pub enum NodeError {
     /// The cluster refused this node.
     #[error("the cluster refused this node: {0}")]
     Refused(crate::controller::commands::CommandError),
+    /// The node has left its cluster.
+    #[error("{}", Refusal::Removed { node: *.0 })]
+    Removed(NodeId),
     /// Something failed while running.
     #[error("stopped: {0}")]
     Fatal(String),
@@ -64,6 +70,8 @@ pub(super) struct Parts {
     pub(super) config: Arc<ServerConfig>,
     pub(super) live: Arc<LiveConfig>,
     pub(super) fatal: Fatal,
+    /// Becomes true when this node learns that it has left the cluster.
+    pub(super) has_left: watch::Sender<bool>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) partitions: Arc<PartitionTable>,

@@ -62,7 +62,7 @@ impl LevelRaiser {
     pub(super) async fn run(self) {
         let mut possible: Option<(Levels, Instant)> = None;
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
-        let (nodes, mut applied) = (self.cluster.all_nodes(), self.applied.clone());
+        let mut applied = self.applied.clone();
         loop {
             // A new cluster raises its level as soon as its last node registers.
             let is_first = self.image.load().levels().helix() == Level::FIRST;
@@ -72,6 +72,7 @@ impl LevelRaiser {
                 Ok(()) = applied.changed(), if is_first => {}
             }
             let image = self.image.load_full();
+            let nodes = levels::nodes(&self.founded, &image);
             let supported_by = |node| self.cluster.supported_by(node);
             let Some(highest) = levels::highest(&image, &nodes, &self.config.levels, supported_by) else {
                 possible = None;

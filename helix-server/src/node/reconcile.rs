@@ -1,5 +1,5 @@
-//! Makes the replicas of this node match the image: creates missing ones, and deletes those of deleted
-//! topics.
+//! Makes the replicas of this node match the image: creates missing ones, releases those that have moved
+//! away, and deletes those of deleted topics.
 //!
 //! Each image is compared with the one before it, so the cost of a change doesn't depend on the number of
 //! topics.
@@ -9,30 +9,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use helix_raft::{GroupId, Incarnation, Index, ReplicaId};
+use helix_raft::{GroupId, Incarnation, Index, Position, ReplicaId, planted};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tracing::{debug, info};
+use tracing::{debug, error, info};
 use uuid::Uuid;
 
 use crate::cluster::ClusterLink;
-use crate::config::BrokerConfig;
 use crate::config::live::{Altered, LiveConfig};
 use crate::config::topic::TopicConfig;
-use crate::controller::commands::METADATA_GROUP;
+use crate::config::{BrokerConfig, HostPort};
+use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
-use crate::controller::levels::metadata_replicas;
+use crate::controller::levels::{cluster_size, metadata_replicas};
 use crate::controller::topics::TopicChange;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::ids::NodeId;
+use crate::peers::RegisteredNode;
 use crate::shard::Shards;
 use crate::shard::mailbox::WantedPartition;
 use crate::watch;
 
-/// Pause between two rounds of deletions. Each round writes a checkpoint of all metadata, so topics that are
-/// deleted one by one share it.
+/// Pause between two rounds of deletions and releases. Each round writes a checkpoint of all metadata, so
+/// topics that are deleted one by one share it.
 const DELETION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Differences between the image and the replicas of this node.
@@ -59,6 +60,9 @@ pub(crate) struct Reconciler {
     pub(crate) node: NodeId,
     /// Becomes true once the shards have been sent an image with the registration of this process.
     pub(crate) is_current: watch::Sender<bool>,
+    /// The last image that the shards have been sent, and an index that it includes.
+    pub(crate) followed: watch::Sender<(Index, Arc<ClusterImage>)>,
+    pub(crate) has_left: watch::Sender<bool>,
 }
 
 /// The last request to the shard of a group.
@@ -66,6 +70,14 @@ struct Requested {
     replicas: Vec<ReplicaId>,
     /// `None` for the metadata.
     config: Option<Arc<TopicConfig>>,
+    moved: Moved,
+}
+
+/// The number of a group's move, and its floor.
+type Moved = (Option<u64>, Option<Position>);
+
+fn moved(image: &ClusterImage, group: GroupId) -> Moved {
+    (image.moves().of(group).map(|one| one.number), image.moves().floor(group))
 }
 
 /// The effective configuration of a topic, and what it was resolved from.
@@ -104,13 +116,26 @@ struct Present {
     /// Groups with data on this node that the last image doesn't have. They are deleted once an image shows
     /// that they have existed.
     unlisted: BTreeSet<GroupId>,
+    /// Stored groups whose logs had entries, and that have not been opened.
+    unopened: BTreeSet<GroupId>,
+    /// Created groups that have left this node, with their floors.
+    left: BTreeMap<GroupId, Position>,
     /// Groups to delete in the next round.
     to_delete: Vec<GroupId>,
-    /// All groups at the time when the cluster registered this process.
+    /// The groups of this node at the time when the cluster registered this process.
     at_registration: Option<BTreeSet<GroupId>>,
 }
 
 impl Present {
+    fn has_data(&self, group: GroupId) -> bool {
+        self.created.contains_key(&group) || self.unopened.contains(&group)
+    }
+
+    /// Metadata from disk may be long out of date, so nothing is released by it.
+    fn has_data_to_drop(&self) -> bool {
+        !self.to_delete.is_empty() || (!self.left.is_empty() && self.at_registration.is_some())
+    }
+
     /// The effective configuration of a topic.
     fn config_of(&mut self, topic: &Arc<TopicImage>) -> Arc<TopicConfig> {
         let broker = &self.broker;
@@ -137,32 +162,31 @@ impl Present {
     }
 }
 
-/// Follows the image until its publisher is gone.
+/// Follows the image until its publisher is gone. `stored` are the groups in the WAL, and whether each has
+/// entries.
 pub(crate) async fn run(
     reconciler: Reconciler,
     mut applied: watch::Receiver<Index>,
-    stored: impl IntoIterator<Item = GroupId>,
+    stored: Vec<(GroupId, bool)>,
 ) {
-    let mut present = reconciler.initial(stored);
+    let mut present = reconciler.initial(&stored);
     let mut next_deletion = Instant::now();
     loop {
-        applied.mark_unchanged();
+        let index = applied.get_and_update();
         let image = reconciler.image.load_full();
-        for (disk, incarnation) in image.disks() {
-            reconciler.cluster.note_incarnation(disk, incarnation);
-        }
-        reconciler.cluster.set_level(image.levels().helix());
+        reconciler.follow_nodes(&image, &present.compared);
         reconciler.note_registration(&image, &mut present);
         reconciler.apply_broker_configs(&image);
         let difference = reconciler.compare(&image, &mut present);
         reconciler.apply(difference, &mut present);
         reconciler.is_current.send_replace(present.at_registration.is_some());
-        if !present.to_delete.is_empty() && Instant::now() >= next_deletion {
+        reconciler.followed.send_replace((index, image));
+        if present.has_data_to_drop() && Instant::now() >= next_deletion {
             reconciler.delete(&mut present).await;
             next_deletion = Instant::now() + DELETION_PAUSE;
         }
         let deletion_due = async {
-            if present.to_delete.is_empty() {
+            if !present.has_data_to_drop() {
                 return std::future::pending().await;
             }
             tokio::time::sleep_until(next_deletion).await;
@@ -177,10 +201,13 @@ pub(crate) async fn run(
 
 impl Reconciler {
     /// The state before the first image.
-    fn initial(&self, stored: impl IntoIterator<Item = GroupId>) -> Present {
+    fn initial(&self, stored: &[(GroupId, bool)]) -> Present {
         let founders = self.founded.members.iter().map(|member| member.replica).collect();
-        let metadata = Requested { replicas: founders, config: None };
-        let stored: BTreeSet<GroupId> = stored.into_iter().filter(|group| *group != METADATA_GROUP).collect();
+        let metadata = Requested { replicas: founders, config: None, moved: Moved::default() };
+        let partitions = stored.iter().filter(|(group, _)| *group != METADATA_GROUP);
+        let unopened =
+            partitions.clone().filter(|(_, has_entries)| *has_entries).map(|(group, _)| *group).collect();
+        let stored: BTreeSet<GroupId> = partitions.map(|(group, _)| *group).collect();
         Present {
             compared: Arc::default(),
             broker: self.config.get(),
@@ -188,24 +215,51 @@ impl Reconciler {
             configs: HashMap::new(),
             unlisted: stored.clone(),
             stored,
+            unopened,
+            left: BTreeMap::new(),
             to_delete: Vec::new(),
             at_registration: None,
         }
     }
 
-    /// The first image with the registration of this process has every group that existed before. Later
-    /// groups can't have lost anything in an earlier crash.
+    /// Tells the connections, and the defaults that depend on the cluster's size, of its nodes.
+    fn follow_nodes(&self, image: &ClusterImage, before: &ClusterImage) {
+        for (disk, incarnation) in image.disks() {
+            self.cluster.note_incarnation(disk, incarnation);
+        }
+        self.cluster.set_level(image.levels().helix());
+        let registered = |broker: &BrokerRegistration| {
+            let peer = image.details(broker.node).and_then(|details| details.peer.as_ref());
+            let address = peer.map(|(host, port)| HostPort::new(host, *port).to_string());
+            RegisteredNode { node: broker.node, disk: broker.replica, address }
+        };
+        self.cluster.follow(&image.brokers().map(registered).collect::<Vec<_>>(), image.removed_disks());
+        self.config.resize(cluster_size(&self.founded, image), self.founded.cluster.has_newer_defaults());
+        if image.removed_disks().contains_key(&self.me) {
+            self.has_left.send_replace(true);
+        }
+        let others = |image: &ClusterImage| image.brokers().any(|broker| broker.node != self.node);
+        if self.cluster.is_single() && others(image) && !others(before) {
+            error!("the cluster has further nodes, which this one can't reach: start it with --peers");
+        }
+    }
+
+    /// The first image with the registration of this process has every replica that existed before. Later
+    /// ones can't have lost anything in an earlier crash.
     fn note_registration(&self, image: &ClusterImage, present: &mut Present) {
         let registered = image.broker_of_replica(self.me).map(|broker| broker.incarnation);
         if present.at_registration.is_some() || registered != Some(self.incarnation) {
             return;
         }
-        let groups = image.topics().flat_map(|topic| &topic.partitions).map(|partition| partition.group);
-        let at_registration: BTreeSet<GroupId> = groups.chain([METADATA_GROUP]).collect();
-        if self.suspect_log_updates.send(SuspectLogUpdate::Hosted(at_registration.clone())).is_err() {
+        let is_here = |partition: &&PartitionImage| {
+            present.has_data(partition.group) || image.holders(partition).any(|it| it.replica == self.me)
+        };
+        let partitions = image.topics().flat_map(|topic| &topic.partitions).filter(is_here);
+        let hosted: BTreeSet<GroupId> = partitions.map(|one| one.group).chain([METADATA_GROUP]).collect();
+        if self.suspect_log_updates.send(SuspectLogUpdate::Hosted(hosted.clone())).is_err() {
             debug!("the node is stopping: its next start will narrow down the suspect groups");
         }
-        present.at_registration = Some(at_registration);
+        present.at_registration = Some(hosted);
     }
 
     /// Applies changes of this broker's configuration.
@@ -224,14 +278,16 @@ impl Reconciler {
             debug!(create, reassign, configure, delete, "applying the metadata to the replicas");
         }
         for wanted in create {
-            let requested =
-                Requested { replicas: wanted.replicas.clone(), config: Some(Arc::clone(&wanted.config)) };
+            let (replicas, config) = (wanted.replicas.clone(), Some(Arc::clone(&wanted.config)));
+            let requested = Requested { replicas, config, moved: moved(&present.compared, wanted.group) };
+            present.unopened.remove(&wanted.group);
             present.created.insert(wanted.group, requested);
             self.shards.create_partition(wanted);
         }
         for (group, replicas) in reassign {
             if let Some(requested) = present.created.get_mut(&group) {
                 requested.replicas.clone_from(&replicas);
+                requested.moved = moved(&present.compared, group);
             }
             self.shards.desire(group, replicas);
         }
@@ -244,16 +300,40 @@ impl Reconciler {
         present.to_delete.extend(delete);
     }
 
-    /// Deletes the data of deleted topics. A checkpoint of the metadata must be in the WAL before that: an
-    /// older one would bring the groups back at the next start, without their logs and votes.
+    /// Deletes the data of deleted topics, and releases replicas. A checkpoint of the metadata must be in the
+    /// WAL before that: an older one would bring the groups back at the next start, without their logs.
     async fn delete(&self, present: &mut Present) {
         self.shards.checkpoint_metadata().await;
-        info!(count = present.to_delete.len(), "deleting the data of partitions whose topics were deleted");
+        if !present.to_delete.is_empty() {
+            info!(
+                count = present.to_delete.len(),
+                "deleting the data of partitions whose topics were deleted"
+            );
+        }
         for group in std::mem::take(&mut present.to_delete) {
             debug!(%group, "deleting the data of a partition");
             present.created.remove(&group);
             present.stored.remove(&group);
+            present.unopened.remove(&group);
+            present.left.remove(&group);
             self.shards.delete_group(group);
+        }
+        if present.has_data_to_drop() {
+            self.release(present).await;
+        }
+    }
+
+    async fn release(&self, present: &mut Present) {
+        let released =
+            self.shards.release(present.left.iter().map(|(group, at)| (*group, *at)).collect()).await;
+        if !released.is_empty() {
+            info!(count = released.len(), "deleting the data of partitions that have moved away");
+        }
+        for group in released {
+            present.left.remove(&group);
+            present.created.remove(&group);
+            // Its vote stays until the topic is deleted.
+            present.stored.insert(group);
         }
     }
 
@@ -261,7 +341,9 @@ impl Reconciler {
     fn compare(&self, image: &Arc<ClusterImage>, present: &mut Present) -> Difference {
         let mut difference = Difference::default();
         let target_replicas = metadata_replicas(&self.founded, image);
+        let disks = |image: &ClusterImage| image.brokers().map(|broker| broker.replica).collect::<Vec<_>>();
         if present.created.get(&METADATA_GROUP).is_some_and(|requested| requested.replicas != target_replicas)
+            || disks(image) != disks(&present.compared)
         {
             difference.reassign.push((METADATA_GROUP, target_replicas));
         }
@@ -271,11 +353,13 @@ impl Reconciler {
             let requested = present.created.get(&group);
             difference.reassign.extend(requested.map(|requested| (group, requested.replicas.clone())));
         }
+        let mut changed = image.moves().topics_changed_since(present.compared.moves());
+        changed.extend(changes.iter().filter_map(|change| Some(change.now.as_ref()?.topic_id)));
         present.compared = Arc::clone(image);
         changes.iter().for_each(|change| present.note_change(change));
         let broker = self.config.get();
         if Arc::ptr_eq(&broker, &present.broker) {
-            let changed = changes.iter().filter_map(|change| change.now.as_ref());
+            let changed = changed.into_iter().filter_map(|topic_id| image.topic(topic_id));
             changed.for_each(|topic| self.compare_topic(topic, present, &mut difference));
         } else {
             // The broker's configuration has the defaults of all topics.
@@ -291,10 +375,21 @@ impl Reconciler {
     }
 
     fn compare_topic(&self, topic: &Arc<TopicImage>, present: &mut Present, difference: &mut Difference) {
-        let mut here = topic.partitions.iter().filter(|one| one.has_replica(self.me)).peekable();
-        if here.peek().is_some() {
-            let config = present.config_of(topic);
-            here.for_each(|partition| self.compare_one(partition, &config, present, difference));
+        let (image, mut config) = (Arc::clone(&present.compared), None);
+        for partition in &topic.partitions {
+            let group = partition.group;
+            let is_named = match planted("leader-not-told") {
+                true => partition.has_replica(self.me),
+                false => image.holders(partition).any(|place| place.replica == self.me),
+            };
+            // Only an open replica knows whether it may be released.
+            match image.moves().floor(group).filter(|_| !is_named && present.has_data(group)) {
+                Some(floor) => _ = present.left.insert(group, floor),
+                None if is_named => _ = present.left.remove(&group),
+                None => continue,
+            }
+            let config = config.get_or_insert_with(|| present.config_of(topic));
+            self.compare_one(partition, config, present, difference);
         }
     }
 
@@ -317,7 +412,7 @@ impl Reconciler {
             });
         };
         let target_replicas = partition.target_replicas();
-        if requested.replicas != target_replicas {
+        if requested.replicas != target_replicas || requested.moved != moved(&present.compared, group) {
             difference.reassign.push((group, target_replicas));
         }
         if requested.config.as_ref() != Some(config) {

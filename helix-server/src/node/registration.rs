@@ -13,6 +13,7 @@ use crate::controller::commands::{
     BrokerRegistration, ClientListener, CommandOutcome, MetadataCommand, NodeRegistration,
 };
 use crate::controller::image::ClusterImage;
+use crate::durable::founded::FoundedCluster;
 use crate::ids::{Index, NodeId};
 use crate::levels::Level;
 use crate::peers::hello::Identity;
@@ -27,11 +28,18 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Registration {
     known: NodeRegistration,
     controller: Controller,
+    /// What the cluster certainly has, even before this node has metadata.
+    least_level: Level,
 }
 
 impl Registration {
-    pub(super) fn new(parts: &Parts, engine: &Engine) -> Self {
+    pub(super) fn new(parts: &Parts, engine: &Engine, founded: &FoundedCluster) -> Self {
         Self {
+            least_level: if founded.replica_of(engine.me.node).is_some() {
+                Level::FIRST
+            } else {
+                Level::NINTH
+            },
             known: describe(&parts.config, &engine.me, parts.process),
             controller: engine.controller.clone(),
         }
@@ -44,7 +52,7 @@ impl Registration {
     /// If the cluster refuses the node.
     pub(super) async fn register(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
         loop {
-            match self.submit(parts.image.load().levels().helix()).await {
+            match self.submit(parts.image.load().levels().helix().max(self.least_level)).await {
                 Ok(_) => break,
                 Err(SubmitError::Refused(refused)) => return Err(NodeError::Refused(refused)),
                 Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
@@ -92,7 +100,6 @@ impl Registration {
 }
 
 fn describe(config: &ServerConfig, me: &Identity, process: u64) -> NodeRegistration {
-    let peer = config.peers.iter().find(|peer| peer.node == config.node_id);
     let listeners = config.listeners.iter().map(|listener| ClientListener {
         name: listener.name.clone(),
         protocol: listener.protocol.name().to_owned(),
@@ -104,7 +111,7 @@ fn describe(config: &ServerConfig, me: &Identity, process: u64) -> NodeRegistrat
         disk: me.replica,
         incarnation: me.incarnation,
         process,
-        peer: peer.map(|peer| (peer.address.host.clone(), peer.address.port)),
+        peer: config.peer_advertise.as_ref().map(|own| (own.host.clone(), own.port)),
         listeners: listeners.collect(),
         rack: config.rack.clone(),
         release: env!("CARGO_PKG_VERSION").to_owned(),

@@ -38,9 +38,9 @@ pub(super) async fn wait(
     if is_known(me, broker) || parts.config.replace_disk == DiskReplacement::Now {
         return;
     }
-    info!("this node had another disk: asking the other nodes whether all partitions have their replicas");
+    info!("this disk is blank: asking the other nodes whether all partitions have their replicas");
     loop {
-        let Some(reason) = reported(parts, engine).await else { break };
+        let Some(reason) = reported(engine, broker).await else { break };
         if obstacle.get().as_ref() != Some(&reason) {
             warn!("{reason}");
             obstacle.send_replace(Some(reason));
@@ -58,9 +58,9 @@ fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
 }
 
 /// What the other nodes report, as a reason to wait.
-async fn reported(parts: &Parts, engine: &Engine) -> Option<String> {
-    let others = parts.config.peers.iter().map(|peer| peer.node).filter(|node| *node != engine.me.node);
-    let answers = join_all(others.map(|node| ask(engine, node))).await;
+async fn reported(engine: &Engine, broker: &Broker) -> Option<String> {
+    let others = engine.cluster.nodes().into_iter();
+    let answers = join_all(others.map(|node| ask(engine, broker, node))).await;
     let (node, (count, names)) = answers
         .into_iter()
         .flatten()
@@ -75,9 +75,13 @@ async fn reported(parts: &Parts, engine: &Engine) -> Option<String> {
     ))
 }
 
-async fn ask(engine: &Engine, node: NodeId) -> Option<(NodeId, (usize, Vec<String>))> {
-    let deadline = Instant::now() + ANSWER_TIMEOUT;
-    while Instant::now() < deadline {
+async fn ask(engine: &Engine, broker: &Broker, node: NodeId) -> Option<(NodeId, (usize, Vec<String>))> {
+    let begun = Instant::now();
+    let deadline = begun + ANSWER_TIMEOUT;
+    // `--peers` may name nodes that are yet to start for the first time.
+    let is_founder = broker.parts.founded.members.iter().any(|member| member.node == node);
+    let may_exist = || is_founder || broker.is_alive(node) || begun.elapsed() < 2 * ATTEMPT_TIMEOUT;
+    while Instant::now() < deadline && may_exist() {
         let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         if let Some(answer) = engine.leader_requests.changing_members(node, engine.me.replica, until).await {
             return Some((node, answer));

@@ -110,7 +110,10 @@ async fn record(
     updates: &mut mpsc::UnboundedReceiver<SuspectLogUpdate>,
     env: &Env,
 ) -> (StateFile, Result<(), WriteStateError>) {
-    let verified = batch.iter().filter(|update| matches!(update, SuspectLogUpdate::Verified(_))).count();
+    let was_suspect = |group: &_| state.state().recovering.contains(*group);
+    let verified =
+        batch.iter().filter(|it| matches!(it, SuspectLogUpdate::Verified(group) if was_suspect(group)));
+    let verified = verified.count();
     loop {
         let mut recorded = std::mem::take(batch);
         let result;

@@ -3,14 +3,16 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join3, join5};
+use futures_util::future::join5;
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
 use super::engine::Engine;
 use super::leader_return::LeaderReturn;
+use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
+use super::steward::Steward;
 use super::takeover;
 use crate::broker::Broker;
 use crate::node::parts::Parts;
@@ -18,7 +20,7 @@ use crate::watch;
 
 /// Publishes how many partitions are catching up, measures for how long the node has been ready, returns
 /// leaderships, completes the node's registration, raises feature levels, asks about nodes that are out of
-/// reach, and takes over partitions. Runs until it is dropped.
+/// reach, takes over partitions, and moves them. Runs until it is dropped.
 pub(super) fn run(
     parts: &Parts,
     engine: &Engine,
@@ -33,7 +35,10 @@ pub(super) fn run(
     let ready = Arc::clone(&parts.ready);
     let asking = cut_links::ask(Arc::clone(broker));
     let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
+    let moving = Mover::new(engine, Arc::clone(broker)).run();
+    let following_nodes = Steward::new(Arc::clone(broker)).run();
     async move {
-        join3(join5(catching_up, ready.run(), returning, registration, raising), asking, taking_over).await;
+        let own = join5(catching_up, ready.run(), returning, registration, raising);
+        join5(own, asking, taking_over, moving, following_nodes).await;
     }
 }

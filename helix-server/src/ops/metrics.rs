@@ -114,6 +114,10 @@ struct NodeMetrics {
     leaders: Gauge,
     leaderships_won: Counter,
     groups_changing: Gauge,
+    partitions_moving: Gauge,
+    move_bytes_left: Gauge,
+    move_seconds_left: Gauge<f64, std::sync::atomic::AtomicU64>,
+    move_sent_bytes: Counter,
     unclean_recoveries: Counter,
     begun_anew: Counter,
     damaged_places: Gauge,
@@ -381,6 +385,23 @@ impl Metrics {
         self.node.groups_changing.inc_by(now as i64 - before as i64);
     }
 
+    /// The moves that this node leads: their number, what it has yet to send, and its recent speed.
+    pub fn moves(&self, partitions: usize, bytes_left: u64, bytes_per_s: u64) {
+        self.node.partitions_moving.set(partitions as i64);
+        self.node.move_bytes_left.set(bytes_left.cast_signed());
+        let seconds = match (partitions, bytes_per_s) {
+            (0, _) => 0.0,
+            (_, 0) => f64::NAN,
+            _ => bytes_left as f64 / bytes_per_s as f64,
+        };
+        self.node.move_seconds_left.set(seconds);
+    }
+
+    /// Records were sent to the new replica of a moving partition.
+    pub fn move_sent(&self, bytes: usize) {
+        self.node.move_sent_bytes.inc_by(bytes as u64);
+    }
+
     /// A group continued although acknowledged records may be missing.
     pub fn unclean_recovery(&self) {
         self.node.unclean_recoveries.inc();
@@ -465,14 +486,26 @@ impl NodeMetrics {
         self.listener_connections.get_or_create(&ListenerLabels { listener: Arc::clone(listener) }).clone()
     }
 
+    fn register_moves(&self, registry: &mut Registry) {
+        let help = "Moving partitions that this node leads";
+        registry.register("partitions_moving", help, self.partitions_moving.clone());
+        let help = "Bytes that this node has yet to send for moves";
+        registry.register("move_bytes_left", help, self.move_bytes_left.clone());
+        let help = "Time that this takes at the recent speed; NaN while nothing is sent";
+        registry.register("move_seconds_left", help, self.move_seconds_left.clone());
+        let help = "Bytes that this node has sent for moves";
+        registry.register("move_sent_bytes", help, self.move_sent_bytes.clone());
+    }
+
     fn register(registry: &mut Registry) -> Self {
         let node = Self::default();
         registry.register("connections", "Open client connections", node.connections.clone());
         let by_listener = node.listener_connections.clone();
         registry.register("listener_connections", "Open client connections by listener", by_listener);
         registry.register("leaders", "Raft groups that this node leads", node.leaders.clone());
-        let help = "Raft groups led by this node that are still replacing a replica";
+        let help = "Raft groups led by this node that are still changing their replicas";
         registry.register("groups_changing", help, node.groups_changing.clone());
+        node.register_moves(registry);
         let help = "Damaged places of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
         let counters: [(&str, &str, &Counter); 17] = [

@@ -12,5 +12,6 @@ pub(crate) mod journal;
 pub mod logging;
 pub mod metrics;
 pub mod missing_acls;
+pub mod move_report;
 pub mod readiness;
 pub mod transaction_report;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use helix_raft::planted;
@@ -11,11 +12,14 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::control::{self, ControlMessage};
 use super::events::PeerEvents;
 use super::heartbeats::HeartbeatService;
-use super::hello::{Hello, Identity, Introduction, Known, Lane, Refusal, admit};
+use super::hello::{Hello, Identity, Introduction, Known, Lane, Refusal, admit, admit_stranger};
+use super::link::Link;
 use super::log_limits::PeerLogLimits;
-use super::options::PeerLimits;
+use super::options::{PeerLimits, RegisteredNode};
+use super::queue::Outgoing;
 use super::roster::Roster;
 use crate::durable::founded::FoundedCluster;
 use crate::env::Env;
@@ -23,6 +27,9 @@ use crate::ids::{NodeId, ReplicaId};
 use crate::levels::Level;
 use crate::security::peer_tls::PeerTls;
 use crate::watch;
+
+/// How long a link lasts whose node neither registers nor runs.
+const STRAY_AFTER: Duration = Duration::from_secs(60);
 
 /// A connection that another node has opened.
 struct Accepted {
@@ -56,6 +63,9 @@ pub(super) struct PeerContext {
     pub(super) log_limits: PeerLogLimits,
     /// How connections are encrypted, if they are.
     pub(super) tls: Option<Arc<PeerTls>>,
+    /// Where other nodes reach this one.
+    pub(super) address: Option<String>,
+    pub(super) refuses_new_nodes: bool,
     me: ArcSwap<Identity>,
     accepted: Mutex<BTreeMap<(NodeId, Lane), Accepted>>,
     accepted_count: AtomicU64,
@@ -67,7 +77,7 @@ impl PeerContext {
         env: Env,
         me: Identity,
         about: Introduction,
-        peers: &[(NodeId, String)],
+        roster: Roster,
         limits: PeerLimits,
         heartbeats: HeartbeatService,
         events: Arc<dyn PeerEvents>,
@@ -78,7 +88,7 @@ impl PeerContext {
             limits,
             events,
             heartbeats,
-            roster: Roster::new(me.node, peers, &limits),
+            roster,
             receive_budget: budget(),
             bulk_budget: budget(),
             stop: watch::Sender::new(false),
@@ -88,6 +98,8 @@ impl PeerContext {
             level: AtomicU16::new(Level::FIRST.0),
             log_limits: PeerLogLimits::default(),
             tls: None,
+            address: None,
+            refuses_new_nodes: false,
             me: ArcSwap::from_pointee(me),
             accepted: Mutex::default(),
             accepted_count: AtomicU64::new(0),
@@ -111,7 +123,7 @@ impl PeerContext {
         me.cluster = Some(founded.cluster);
         self.me.store(Arc::new(me));
         for member in founded.members.iter().filter(|member| member.replica != me.replica) {
-            self.learn_route(member.node, member.replica);
+            self.learn_route(member.node, member.replica, false);
         }
         if is_new {
             for accepted in self.accepted.lock().values() {
@@ -123,22 +135,87 @@ impl PeerContext {
         }
     }
 
-    fn learn_route(&self, node: NodeId, replica: ReplicaId) {
-        if self.roster.set_route(node, replica) {
+    fn learn_route(&self, node: NodeId, replica: ReplicaId, is_met: bool) {
+        if self.roster.link_to(node).is_some() {
+            self.roster.set_route(node, replica, is_met);
             self.heartbeats.add_peer(self.now_ms(), replica);
         }
     }
 
+    /// Links to the nodes of the metadata, and no longer to those that have left.
+    pub(super) fn follow(&self, nodes: &[RegisteredNode], removed: &BTreeMap<ReplicaId, NodeId>) {
+        for RegisteredNode { node, disk, address } in nodes.iter().filter(|one| one.node != self.me().node) {
+            address.iter().for_each(|address| self.roster.add(*node, address).confirm());
+            self.learn_route(*node, *disk, false);
+        }
+        self.roster.set_removed(removed);
+        for node in removed.values().filter(|node| nodes.iter().all(|one| one.node != **node)) {
+            // An unconfirmed link is to a blank disk that is about to take the id.
+            let has_old_disk = self.roster.replica_on(*node).is_some_and(|disk| removed.contains_key(&disk));
+            if self.roster.link_to(*node).is_some_and(|link| has_old_disk || link.unconfirmed_for().is_none())
+            {
+                self.unlink(*node);
+            }
+        }
+    }
+
+    fn unlink(&self, node: NodeId) {
+        self.roster.remove(node);
+        for accepted in self.accepted.lock().values().filter(|accepted| accepted.identity.node == node) {
+            accepted.cancel.send_replace(true);
+        }
+    }
+
+    /// Gives up a node that has never registered, and is gone.
+    pub(super) fn forget_if_stray(&self, link: &Link) {
+        let is_heard = self.accepted.lock().contains_key(&(link.node, Lane::Control));
+        if !is_heard && link.unconfirmed_for().is_some_and(|time| time > STRAY_AFTER) {
+            self.unlink(link.node);
+        }
+    }
+
+    /// Tells a node of the others. It may need them to get the metadata.
+    pub(super) fn introduce_others(&self, to: &Link) {
+        let others = self.roster.links().into_iter().filter(|link| link.unconfirmed_for().is_none());
+        let message = ControlMessage::Nodes(others.map(|link| (link.node, link.address())).collect());
+        if let Some(bytes) = control::encode(&message).ok().filter(|_| to.knows(message.since())) {
+            // The next connection repeats it.
+            let _ = to.push(Lane::Control, Outgoing::Frame { bytes, founding: false });
+        }
+    }
+
+    pub(super) fn meet(&self, nodes: &[(NodeId, String)]) {
+        for (node, address) in nodes {
+            if *node != self.me().node && !self.roster.has_left(*node) {
+                self.roster.add(*node, address);
+            }
+        }
+    }
+
     pub(super) fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
+        let (me, from) = (self.me(), &hello.from);
+        let welcome = match self.roster.link_to(from.node) {
+            _ if self.roster.is_removed(from.replica) && !planted("removed-node-returns") => {
+                Err(Refusal::Removed { node: from.node })
+            }
+            Some(_) => Ok(()),
+            None => {
+                admit_stranger(&me, hello, (self.level(), self.roster.is_alone(), self.refuses_new_nodes))
+            }
+        };
         let known = Known {
-            is_listed: self.roster.link_to(hello.from.node).is_some(),
-            incarnation: self.roster.incarnation_of(hello.from.replica),
-            other_disk_runs: self.other_disk_runs(&hello.from),
-            earlier: self.roster.last_run(hello.from.replica),
+            is_listed: !matches!(welcome, Err(Refusal::UnknownNode { .. })),
+            incarnation: self.roster.incarnation_of(from.replica),
+            other_disk_runs: self.other_disk_runs(from),
+            earlier: self.roster.last_run(from.replica),
             level: self.level(),
         };
-        admit(&self.me(), hello, &known)?;
-        self.observe(&hello.from, &hello.about)
+        admit(&me, hello, &known).and(welcome)?;
+        if let Some(address) = &hello.address {
+            self.roster.add(from.node, address);
+            self.roster.readdress(from.node, address);
+        }
+        self.observe(from, &hello.about)
     }
 
     /// Nodes that do not support this level of `helix.version` are refused from now on, and their connections
@@ -150,7 +227,7 @@ impl PeerContext {
         for accepted in self.accepted.lock().values().filter(|accepted| accepted.newest_level < level) {
             accepted.cancel.send_replace(true);
         }
-        for link in self.roster.links().filter(|link| !link.supports(level)) {
+        for link in self.roster.links().iter().filter(|link| !link.supports(level)) {
             link.renew();
         }
     }
@@ -179,10 +256,7 @@ impl PeerContext {
             }
         }
         if self.me().shares_cluster_with(identity) {
-            let known = self.roster.route_to(identity.replica).is_some_and(|link| link.node == identity.node);
-            if !known {
-                self.learn_route(identity.node, identity.replica);
-            }
+            self.learn_route(identity.node, identity.replica, true);
         }
         Ok(())
     }

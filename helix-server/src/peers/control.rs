@@ -7,14 +7,14 @@ use thiserror::Error;
 
 use super::frame::{self, FrameError, FrameKind};
 use super::hello::Protocol;
-use crate::durable::founded::Founding;
+use crate::durable::founded::{FoundedCluster, Founding};
 use crate::ids::{GroupId, NodeId, ReplicaId, Term};
 
 /// A message on the control lane.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ControlMessage {
-    /// The sender's state in founding a cluster. The only message that may pass between nodes that do not
-    /// share a cluster yet.
+    /// The sender's state in founding a cluster. Only this message and its response may pass between nodes
+    /// that do not share a cluster yet.
     Founding(FoundingStatus),
     /// Shows that the sender is alive, with digests of the groups that it leads.
     Heartbeat(Heartbeat),
@@ -59,6 +59,10 @@ pub enum ControlMessage {
     Missing(ReplicaId),
     /// The answer to [`Self::Missing`] of a node that does.
     Witnessed(Testimony),
+    /// The response to [`Self::Founding`] if the receiver may join the sender's cluster.
+    Invitation(FoundedCluster),
+    /// The other nodes of the cluster with their addresses, for a node that lacks current metadata.
+    Nodes(Vec<(NodeId, String)>),
 }
 
 /// What a node knows of one that the receiver doesn't reach.
@@ -92,6 +96,7 @@ impl ControlMessage {
         match self {
             Self::Marked { .. } => Protocol::TOLERANT,
             Self::Missing(_) | Self::Witnessed(_) => Protocol::WITNESSES,
+            Self::Invitation(_) | Self::Nodes(_) => Protocol::MOVES,
             _ => Protocol::FIRST,
         }
     }
@@ -99,7 +104,7 @@ impl ControlMessage {
     /// Whether this message may pass between nodes that do not share a cluster.
     #[must_use]
     pub const fn is_founding(&self) -> bool {
-        matches!(self, Self::Founding(_))
+        matches!(self, Self::Founding(_) | Self::Invitation(_))
     }
 }
 
@@ -131,7 +136,7 @@ pub fn decode(meta: &[u8]) -> Result<ControlMessage, UnknownControl> {
 /// What a node announces until it belongs to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundingStatus {
-    /// The nodes of its `--peers` and itself, sorted.
+    /// The nodes of its `--peers` and itself, sorted; none if it only joins.
     pub peers: Vec<NodeId>,
     /// Its state, which is durable before the node announces it.
     pub founding: Founding,

@@ -1,5 +1,6 @@
 //! Starts, uses and stops the connections.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,8 +17,10 @@ use super::events::PeerEvents;
 use super::frame::FrameError;
 use super::heartbeats::HeartbeatService;
 use super::hello::{Abilities, Identity, Lane, Protocol};
+use super::options::RegisteredNode;
 use super::options::{PeersOptions, StartPeersError};
 use super::queue::{NotSent, Outgoing, Part, payload_bytes};
+use super::roster::Roster;
 use super::status::PeerStatus;
 use super::{codec, inbound, link};
 use crate::durable::founded::FoundedCluster;
@@ -36,28 +39,32 @@ pub(super) fn start(
     options: PeersOptions,
     events: Arc<dyn PeerEvents>,
 ) -> Result<PeersHandle, StartPeersError> {
-    let PeersOptions { me, about, env, listener, tls, peers, limits, heartbeats, board, data_runtime } =
-        options;
-    let heartbeats = HeartbeatService::new(&me, heartbeats, board);
-    let mut context = PeerContext::new(env.clone(), me, about, &peers, limits, heartbeats, events);
-    context.tls = tls;
+    let PeersOptions { me, env, listener, limits, data_runtime, .. } = options;
+    let heartbeats = HeartbeatService::new(&me, options.heartbeats, options.board);
+    let (roster, mut links) = Roster::new(me.node, &options.peers, limits);
+    let mut context = PeerContext::new(env.clone(), me, options.about, roster, limits, heartbeats, events);
+    (context.tls, context.address) = (options.tls, options.address);
+    context.refuses_new_nodes = options.refuses_new_nodes;
     let context = Arc::new(context);
-    // All receivers are created here, so that a stop cannot precede the start of a task.
-    let stop = context.stop.subscribe();
-    for link in context.roster.links() {
-        for lane in [Lane::Data, Lane::Bulk] {
-            let (context, link) = (Arc::clone(&context), Arc::clone(link));
-            env.spawn_on(&data_runtime, link::run(context, link, lane, stop.clone()));
-        }
-    }
+    // All receivers come from this one, so that a stop cannot precede the start of a task.
+    let mut stop = context.stop.subscribe();
     let control = {
         let (context, env) = (Arc::clone(&context), env.clone());
         async move {
-            for link in context.roster.links() {
-                env.spawn(link::run(Arc::clone(&context), Arc::clone(link), Lane::Control, stop.clone()));
-            }
             env.spawn(HeartbeatService::run(Arc::clone(&context), stop.clone()));
-            env.spawn(inbound::accept(Arc::clone(&context), listener, data_runtime, stop));
+            env.spawn(inbound::accept(Arc::clone(&context), listener, data_runtime.clone(), stop.clone()));
+            loop {
+                let link = tokio::select! {
+                    biased;
+                    _ = stop.wait_for(|stop| *stop) => break,
+                    Some(link) = links.recv() => link,
+                };
+                let lane = |lane| link::run(Arc::clone(&context), Arc::clone(&link), lane, stop.clone());
+                env.spawn(lane(Lane::Control));
+                env.spawn_on(&data_runtime, lane(Lane::Data));
+                env.spawn_on(&data_runtime, lane(Lane::Bulk));
+            }
+            drop(stop);
             // Returns once all tasks have ended, because each holds a receiver.
             context.stop.closed().await;
         }
@@ -137,12 +144,21 @@ impl PeersHandle {
         self.context.join(founded);
     }
 
+    /// Links to the nodes of the metadata, and refuses the disks of those that have left.
+    pub(crate) fn follow(&self, nodes: &[RegisteredNode], removed: &BTreeMap<ReplicaId, NodeId>) {
+        self.context.follow(nodes, removed);
+    }
+
+    /// The bytes of entries that wait to be sent to the node with this disk.
+    pub(crate) fn queued_bytes(&self, replica: ReplicaId) -> usize {
+        let status = self.context.roster.route_to(replica).map(|link| link.status());
+        status.map_or(0, |status| status.data.queued_bytes.max(status.bulk.queued_bytes))
+    }
+
     /// The other nodes, sorted.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.context.roster.links().map(|link| link.node).collect();
-        nodes.sort_unstable();
-        nodes
+        self.context.roster.links().iter().map(|link| link.node).collect()
     }
 
     /// The disks of the other nodes, as of their last connections.
@@ -220,9 +236,7 @@ impl PeersHandle {
     /// The state of the connections to all other nodes, sorted by node.
     #[must_use]
     pub fn roster(&self) -> Vec<PeerStatus> {
-        let mut roster: Vec<PeerStatus> = self.context.roster.links().map(|link| link.status()).collect();
-        roster.sort_unstable_by_key(|status| status.node);
-        roster
+        self.context.roster.links().iter().map(|link| link.status()).collect()
     }
 
     /// Number of messages dropped because their receiver is unknown, or sender or receiver do not match the

@@ -1,10 +1,12 @@
 //! The handshake: who opens a connection, its lane, and whether the node accepts it. Pure.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use helix_raft::planted;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::frame::{self, FrameError, FrameKind};
+use crate::config::HostPort;
 use crate::ids::{ClusterId, Incarnation, NodeId, ReplicaId};
 use crate::levels::{Level, SupportedLevels};
 
@@ -26,8 +28,10 @@ impl Protocol {
     pub const WITNESSES: Self = Self(6);
     /// Adds the question about logs that precedes a forced takeover.
     pub const TAKEOVERS: Self = Self(7);
+    /// Adds invitations, the addresses of nodes, and the question about a node's load.
+    pub const MOVES: Self = Self(8);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::TAKEOVERS;
+    pub const NEWEST: Self = Self::MOVES;
 }
 
 /// The format of a hello and of its response.
@@ -176,6 +180,8 @@ pub struct Hello {
     pub to: NodeId,
     /// What the node that connects says of itself.
     pub about: Introduction,
+    /// Where it is reached, for nodes that don't know it yet. Earlier releases don't say.
+    pub address: Option<String>,
 }
 
 /// The response to a hello.
@@ -217,7 +223,10 @@ pub enum Refusal {
         there: NodeId,
     },
     /// The connecting node is not in the other one's `--peers`.
-    #[error("node {node} is not in the --peers of node {there}: the list must be the same on every node")]
+    #[error(
+        "node {node} is not in the --peers of node {there}: nodes that found a cluster need the same list, and a \
+         single node takes only new nodes that its list names"
+    )]
     UnknownNode {
         /// The connecting node.
         node: NodeId,
@@ -287,12 +296,32 @@ pub enum Refusal {
     /// A reason that only a newer release knows.
     #[error("for a reason that this release does not know: see the log of the other node")]
     Unknown,
+    /// The disk belongs to a node that has left the cluster.
+    #[error(
+        "node {node} has left the cluster: keep it stopped, or give it a blank --data-dir to let it join again"
+    )]
+    Removed {
+        /// The connecting node.
+        node: NodeId,
+    },
+    /// A new node would get all credentials, and nothing proves who it is.
+    #[error("clients need a login or rights, so new nodes need helix.peer.security=tls on every node")]
+    NeedsTls,
+    /// The cluster takes no new nodes yet.
+    #[error(
+        "new nodes need level 9 of helix.version, but the cluster uses level {level}: upgrade all its nodes, \
+         then wait for the level or raise it"
+    )]
+    TooEarly {
+        /// The level in force.
+        level: Level,
+    },
 }
 
 /// What a node knows about another one that connects.
 #[derive(Clone, Copy, Debug)]
 pub struct Known {
-    /// Whether it is in `--peers`.
+    /// Whether it is in `--peers` or in the cluster, or may join it.
     pub is_listed: bool,
     /// The newest incarnation of its disk.
     pub incarnation: Option<Incarnation>,
@@ -343,6 +372,29 @@ pub fn admit(me: &Identity, hello: &Hello, known: &Known) -> Result<(), Refusal>
     }
 }
 
+/// Decides whether to link to a node that this one does not know yet. `is_alone` if `--peers` and the cluster
+/// have no other node: after the loss of its disk, this one would found another cluster.
+///
+/// # Errors
+/// The reason for refusing the connection.
+pub(super) fn admit_stranger(
+    me: &Identity,
+    hello: &Hello,
+    (level, is_alone, needs_tls): (Level, bool, bool),
+) -> Result<(), Refusal> {
+    let from = &hello.from;
+    let is_blank = from.cluster.is_none();
+    if hello.address.is_none() || from.node == me.node || (is_blank && (is_alone || me.cluster.is_none())) {
+        Err(Refusal::UnknownNode { node: from.node, there: me.node })
+    } else if needs_tls && !planted("stranger-joins") {
+        Err(Refusal::NeedsTls)
+    } else if is_blank && level < Level::NINTH {
+        Err(Refusal::TooEarly { level })
+    } else {
+        Ok(())
+    }
+}
+
 /// A hello, or a response to one, that cannot be decoded.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum HelloError {
@@ -362,10 +414,10 @@ pub enum HelloError {
 /// # Errors
 /// Never in practice, because a hello is short.
 pub fn encode_hello(hello: &Hello, format: HelloFormat) -> Result<Bytes, FrameError> {
-    let Hello { lane, from, to, about } = hello;
+    let Hello { lane, from, to, about, address } = hello;
     let meta = match format {
         HelloFormat::First => encode(format, &(lane, from, to)),
-        HelloFormat::Extensible => encode(format, &(lane, from, to, about)),
+        HelloFormat::Extensible => encode(format, &(lane, from, to, about, address)),
     };
     frame::encode(FrameKind::Hello, &meta)
 }
@@ -399,6 +451,9 @@ impl Refusal {
             Self::BelowLevel { .. }
             | Self::NodeIsRunning { .. }
             | Self::RestoredCopy { .. }
+            | Self::Removed { .. }
+            | Self::NeedsTls
+            | Self::TooEarly { .. }
             | Self::Unknown => Self::OtherVersion,
             known => known,
         }
@@ -414,11 +469,14 @@ pub fn decode_hello(meta: &[u8]) -> Result<(Hello, HelloFormat), HelloError> {
     let hello = match format {
         HelloFormat::First => {
             let (lane, from, to) = whole(body)?;
-            Hello { lane, from, to, about: Introduction::of_first_release() }
+            Hello { lane, from, to, about: Introduction::of_first_release(), address: None }
         }
         HelloFormat::Extensible => {
-            let (lane, from, to, about) = beginning(body)?;
-            Hello { lane, from, to, about }
+            let ((lane, from, to, about), rest) =
+                postcard::take_from_bytes(body).map_err(|_| HelloError::Foreign)?;
+            let address = beginning::<Option<String>>(rest).ok().flatten();
+            let address = address.filter(|address| address.parse::<HostPort>().is_ok());
+            Hello { lane, from, to, about, address }
         }
     };
     Ok((hello, format))
@@ -504,6 +562,7 @@ mod tests {
             from: identity(2, cluster),
             to: NodeId(1),
             about: Introduction { abilities, process: 8, mark: 50 },
+            address: None,
         }
     }
 
@@ -517,6 +576,19 @@ mod tests {
 
     fn meta(frame: &[u8]) -> &[u8] {
         &frame[frame::FRAME_HEADER_BYTES..]
+    }
+
+    #[test]
+    fn strangers_join_only_where_that_is_safe() {
+        let (me, there) = (identity(1, Some(CLUSTER)), NodeId(1));
+        let new = Hello { address: Some("new:7000".to_owned()), ..hello(Lane::Control, None) };
+        let admit = |level, is_alone, needs_tls| admit_stranger(&me, &new, (level, is_alone, needs_tls));
+        assert_eq!(admit(Level::NINTH, false, false), Ok(()));
+        assert_eq!(admit(Level::NINTH, false, true), Err(Refusal::NeedsTls));
+        assert_eq!(admit(Level::NINTH, true, false), Err(Refusal::UnknownNode { node: NodeId(2), there }));
+        assert_eq!(admit(Level::SECOND, false, false), Err(Refusal::TooEarly { level: Level::SECOND }));
+        let frame = encode_hello(&new, HelloFormat::Extensible).unwrap();
+        assert_eq!(decode_hello(meta(&frame)), Ok((new, HelloFormat::Extensible)));
     }
 
     #[test]

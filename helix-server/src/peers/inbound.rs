@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use helix_raft::{GroupId, MessageBody};
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
@@ -246,13 +247,18 @@ async fn receive(
 ) {
     let (identity, lane) = (hello.from, hello.lane);
     let (id, mut cancelled) = context.register(&hello);
+    // Its node may have left since the hello.
+    let Some(link) = context.roster.link_to(identity.node) else {
+        return context.unregister(identity.node, lane, id);
+    };
     let buffer_bytes = if lane == Lane::Control { CONTROL_BUFFER_BYTES } else { DATA_BUFFER_BYTES };
     let limit = match lane {
         Lane::Control => context.limits.max_control_frame_bytes,
         Lane::Data | Lane::Bulk => context.limits.max_data_frame_bytes,
     };
     let reader = PeerFrameReader::new(stream, buffer_bytes, limit);
-    let mut connection = Connection { context: &context, identity, lane, reader, batch: Vec::new() };
+    let (reassembly, batch) = (&link.reassembly, Vec::new());
+    let mut connection = Connection { context: &context, reassembly, identity, lane, reader, batch };
     let ended = tokio::select! {
         biased;
         _ = stop.wait_for(|stop| *stop) => Ok(()),
@@ -260,7 +266,7 @@ async fn receive(
         ended = connection.run() => ended,
     };
     context.unregister(identity.node, lane, id);
-    if let Some(link) = context.roster.link_to(identity.node).filter(|_| lane != Lane::Control) {
+    if lane != Lane::Control {
         // The missing parts would have arrived on this connection.
         link.reassembly.lock().clear(identity.incarnation);
     }
@@ -276,6 +282,7 @@ async fn receive(
 
 struct Connection<'a> {
     context: &'a PeerContext,
+    reassembly: &'a Mutex<Reassembly>,
     identity: Identity,
     lane: Lane,
     reader: PeerFrameReader<PeerStream>,
@@ -467,9 +474,7 @@ impl Connection<'_> {
     }
 
     fn with_reassembly<T>(&self, action: impl FnOnce(&mut Reassembly) -> T) -> T {
-        let link =
-            self.context.roster.link_to(self.identity.node).expect("only nodes of --peers are admitted");
-        action(link.reassembly.lock().for_process(self.identity.incarnation))
+        action(self.reassembly.lock().for_process(self.identity.incarnation))
     }
 
     /// Accepts a message if its receiver is this process and its sender is the process at the other end.
@@ -497,6 +502,7 @@ impl Connection<'_> {
             ControlMessage::HeartbeatResponse(response) => {
                 self.context.heartbeats.on_response(self.context, &self.identity, &response);
             }
+            ControlMessage::Nodes(nodes) => self.context.meet(&nodes),
             ControlMessage::Marked { mark } => self.context.roster.note_mark(&self.identity, mark),
             message => self.context.events.control(self.identity, message),
         }

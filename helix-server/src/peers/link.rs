@@ -56,8 +56,12 @@ const OWN_CHUNK_BYTES: usize = 4 << 10;
 /// The connections to one node.
 pub(super) struct Link {
     pub(super) node: NodeId,
-    address: String,
+    address: Mutex<String>,
     look_up: LookUp,
+    /// Since when the link has existed, while neither `--peers` nor the metadata has its node.
+    unconfirmed_since: Mutex<Option<Instant>>,
+    /// `true` ends its tasks.
+    ended: watch::Sender<bool>,
     control: LaneLink,
     data: LaneLink,
     bulk: LaneLink,
@@ -127,7 +131,42 @@ impl Link {
         let [control, data, bulk] =
             [limits.control_queue_bytes, limits.data_queue_bytes, limits.data_queue_bytes].map(LaneLink::new);
         let (last_number, reassembly) = (Mutex::new(0), Mutex::new(Reassembly::new()));
-        Self { node, address, look_up: LookUp::default(), control, data, bulk, last_number, reassembly }
+        Self {
+            node,
+            address: Mutex::new(address),
+            look_up: LookUp::default(),
+            unconfirmed_since: Mutex::new(Some(Instant::now())),
+            ended: watch::Sender::new(false),
+            control,
+            data,
+            bulk,
+            last_number,
+            reassembly,
+        }
+    }
+
+    pub(super) fn address(&self) -> String {
+        self.address.lock().clone()
+    }
+
+    pub(super) fn readdress(&self, address: &str) {
+        if std::mem::replace(&mut *self.address.lock(), address.to_owned()) != address {
+            self.renew();
+        }
+    }
+
+    /// `--peers` or the metadata has its node.
+    pub(super) fn confirm(&self) {
+        *self.unconfirmed_since.lock() = None;
+    }
+
+    /// `None` once it is confirmed.
+    pub(super) fn unconfirmed_for(&self) -> Option<Duration> {
+        self.unconfirmed_since.lock().map(|since| since.elapsed())
+    }
+
+    pub(super) fn end(&self) {
+        self.ended.send_replace(true);
     }
 
     fn lane(&self, lane: Lane) -> &LaneLink {
@@ -191,7 +230,7 @@ impl Link {
     pub(super) fn status(&self) -> PeerStatus {
         PeerStatus {
             node: self.node,
-            address: self.address.clone(),
+            address: self.address(),
             control: self.control.status(),
             data: self.data.status(),
             bulk: self.bulk.status(),
@@ -251,7 +290,7 @@ impl FailureLog {
         let text = error.to_string();
         let is_recent = |(last, at): &(String, Instant)| *last == text && at.elapsed() < LOG_INTERVAL;
         if !self.last.as_ref().is_some_and(is_recent) {
-            let (node, address) = (link.node, &link.address);
+            let (node, address) = (link.node, link.address());
             match error {
                 ConnectError::Rejected(Refusal::NoCluster) => {
                     tracing::debug!(%node, address, ?lane, "{text}");
@@ -263,8 +302,17 @@ impl FailureLog {
     }
 }
 
-/// Keeps one lane to one node connected and sends queued messages, until the node stops.
-pub(super) async fn run(
+/// Keeps one lane to one node connected and sends queued messages, until this node stops or the link ends.
+pub(super) async fn run(context: Arc<PeerContext>, link: Arc<Link>, lane: Lane, stop: watch::Receiver<bool>) {
+    let mut ended = link.ended.subscribe();
+    tokio::select! {
+        biased;
+        _ = ended.wait_for(|ended| *ended) => {}
+        () = keep_connected(context, link, lane, stop) => {}
+    }
+}
+
+async fn keep_connected(
     context: Arc<PeerContext>,
     link: Arc<Link>,
     lane: Lane,
@@ -307,6 +355,9 @@ pub(super) async fn run(
                 lane_link.queue.open();
                 tracing::info!(node = %link.node, ?lane, incarnation = %identity.incarnation, "connected");
                 report_state(PeerState::Connected(identity));
+                if lane == Lane::Control {
+                    context.introduce_others(&link);
+                }
                 let ended = tokio::select! {
                     biased;
                     _ = stop.wait_for(|stop| *stop) => None,
@@ -329,6 +380,7 @@ pub(super) async fn run(
                     context.heartbeats.refused(&context, link.node);
                 }
                 failure_log.report(&link, lane, &error);
+                context.forget_if_stray(&link);
                 report_state(error.state());
                 backoff.failed(rng.random())
             }
@@ -371,7 +423,7 @@ async fn connect_as(
 /// Connects to the first of the node's addresses that answers.
 async fn dial(context: &PeerContext, link: &Link) -> Result<PeerStream, ConnectError> {
     let platform = context.env.platform();
-    let addresses = link.look_up.addresses(|| platform.resolve(&link.address)).await;
+    let addresses = link.look_up.addresses(|| platform.resolve(&link.address())).await;
     let mut failure = ConnectError::Name("it has no address".to_owned());
     for address in addresses.map_err(ConnectError::Name)? {
         failure = match timeout(CONNECT_TIMEOUT, platform.dial(&address)).await {
@@ -396,7 +448,7 @@ async fn encrypt(
     if tls.accepts_plain() && without_tls.swap(false, Ordering::Relaxed) {
         return Ok(stream);
     }
-    encryption::connect(tls, stream, &link.address, lane).await.map_err(|error| {
+    encryption::connect(tls, stream, &link.address(), lane).await.map_err(|error| {
         without_tls.store(true, Ordering::Relaxed);
         ConnectError::Encryption(error)
     })
@@ -411,7 +463,8 @@ async fn shake_hands(
 ) -> Result<(PeerStream, Connected), ConnectError> {
     let mut stream = encrypt(context, link, lane, stream).await?;
     let me = context.me();
-    let hello = Hello { lane, from: me, to: link.node, about: context.about.clone() };
+    let (about, address) = (context.about.clone(), context.address.clone());
+    let hello = Hello { lane, from: me, to: link.node, about, address };
     let hello = encode_hello(&hello, format).map_err(ReadFrameError::from)?;
     stream.write_all(&hello).await.map_err(ReadFrameError::from)?;
     stream.flush().await.map_err(ReadFrameError::from)?;

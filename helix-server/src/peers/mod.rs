@@ -40,6 +40,7 @@ use std::sync::Arc;
 
 pub use events::{Inbound, PeerEvents, PeerState, ReceivePermit};
 pub use handle::PeersHandle;
+pub(crate) use options::RegisteredNode;
 pub use options::{HeartbeatTiming, PeerLimits, PeersOptions, StartPeersError};
 pub use queue::NotSent;
 pub use status::{LaneStatus, PeerStatus};

@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::board::DigestBoard;
 use super::hello::{Identity, Introduction};
 use crate::env::{Env, PeerListener};
-use crate::ids::NodeId;
+use crate::ids::{NodeId, ReplicaId};
 use crate::security::peer_tls::PeerTls;
 
 /// Limits. The defaults suit a node with a few GiB of memory.
@@ -68,6 +68,10 @@ pub struct PeersOptions {
     pub tls: Option<Arc<PeerTls>>,
     /// The nodes of `--peers` with their addresses. This node may be among them.
     pub peers: Vec<(NodeId, String)>,
+    /// Where other nodes reach this one.
+    pub address: Option<String>,
+    /// Whether to refuse nodes that neither `peers` nor the cluster's metadata has.
+    pub refuses_new_nodes: bool,
     /// Limits.
     pub limits: PeerLimits,
     /// Heartbeats.
@@ -76,6 +80,14 @@ pub struct PeersOptions {
     pub board: Arc<DigestBoard>,
     /// The runtime that serves the data and bulk lanes.
     pub data_runtime: tokio::runtime::Handle,
+}
+
+/// A node as the cluster's metadata has it.
+#[derive(Clone, Debug)]
+pub(crate) struct RegisteredNode {
+    pub(crate) node: NodeId,
+    pub(crate) disk: ReplicaId,
+    pub(crate) address: Option<String>,
 }
 
 /// Why the connections to other nodes could not be started.

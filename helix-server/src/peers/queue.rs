@@ -64,8 +64,8 @@ pub enum NotSent {
     /// The queue is full.
     #[error("the send queue of the node is full")]
     QueueFull,
-    /// The node is not in `--peers`.
-    #[error("the node is not in --peers")]
+    /// The node is neither in `--peers` nor in the cluster.
+    #[error("the node is unknown")]
     UnknownNode,
     /// The message exceeds the limit for frames.
     #[error("the message exceeds the limit for frames")]

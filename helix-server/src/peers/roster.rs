@@ -1,11 +1,12 @@
 //! The other nodes of the cluster: the links to them, their disks, and the newest process seen on each disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use helix_raft::planted;
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
 use super::hello::{EarlierRun, Identity, Introduction, Refusal};
 use super::link::Link;
@@ -13,7 +14,16 @@ use super::options::PeerLimits;
 use crate::ids::{Incarnation, NodeId, ReplicaId};
 
 pub(super) struct Roster {
-    links: BTreeMap<NodeId, Arc<Link>>,
+    /// The other nodes of `--peers`. Their addresses win over those from elsewhere.
+    listed: BTreeMap<NodeId, String>,
+    limits: PeerLimits,
+    links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
+    /// Takes new links to their tasks. Locked while `links` changes.
+    added: Mutex<mpsc::UnboundedSender<Arc<Link>>>,
+    /// The disks of nodes that have left.
+    removed: Mutex<BTreeMap<ReplicaId, NodeId>>,
+    /// The nodes whose disks a connection has shown. Locked while `routes` changes.
+    met: Mutex<BTreeSet<NodeId>>,
     /// The link to the node that has each disk.
     routes: ArcSwap<BTreeMap<ReplicaId, Arc<Link>>>,
     /// The newest incarnation seen of each disk.
@@ -23,42 +33,111 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// `peers` are the nodes of `--peers` with their addresses; `me` may be among them.
-    pub(super) fn new(me: NodeId, peers: &[(NodeId, String)], limits: &PeerLimits) -> Self {
-        let others = peers.iter().filter(|(node, _)| *node != me);
-        let links =
-            others.map(|(node, address)| (*node, Arc::new(Link::new(*node, address.clone(), limits))));
-        Self {
-            links: links.collect(),
+    /// `peers` are the nodes of `--peers` with their addresses; `me` may be among them. Also returns where
+    /// each link arrives once.
+    pub(super) fn new(
+        me: NodeId,
+        peers: &[(NodeId, String)],
+        limits: PeerLimits,
+    ) -> (Self, mpsc::UnboundedReceiver<Arc<Link>>) {
+        let (added, links) = mpsc::unbounded_channel();
+        let roster = Self {
+            listed: peers.iter().filter(|(node, _)| *node != me).cloned().collect(),
+            limits,
+            links: ArcSwap::default(),
+            added: Mutex::new(added),
+            removed: Mutex::default(),
+            met: Mutex::default(),
             routes: ArcSwap::default(),
             incarnations: Mutex::default(),
             runs: Mutex::default(),
+        };
+        for (node, address) in &roster.listed {
+            roster.add(*node, address).confirm();
+        }
+        (roster, links)
+    }
+
+    /// Sorted by node.
+    pub(super) fn links(&self) -> Vec<Arc<Link>> {
+        self.links.load().values().cloned().collect()
+    }
+
+    pub(super) fn link_to(&self, node: NodeId) -> Option<Arc<Link>> {
+        self.links.load().get(&node).cloned()
+    }
+
+    /// The link to a node; a new one if there is none.
+    pub(super) fn add(&self, node: NodeId, address: &str) -> Arc<Link> {
+        let added = self.added.lock();
+        self.link_to(node).unwrap_or_else(|| {
+            let address = self.listed.get(&node).map_or(address, String::as_str);
+            let link = Arc::new(Link::new(node, address.to_owned(), &self.limits));
+            let mut links = BTreeMap::clone(&self.links.load());
+            links.insert(node, Arc::clone(&link));
+            self.links.store(Arc::new(links));
+            // The receiver is gone once the node stops.
+            let _sent = added.send(Arc::clone(&link));
+            link
+        })
+    }
+
+    /// A node says where it is now.
+    pub(super) fn readdress(&self, node: NodeId, address: &str) {
+        if let Some(link) = self.link_to(node).filter(|_| !self.listed.contains_key(&node)) {
+            link.readdress(address);
         }
     }
 
-    pub(super) fn links(&self) -> impl Iterator<Item = &Arc<Link>> {
-        self.links.values()
+    /// Ends the link to a node.
+    pub(super) fn remove(&self, node: NodeId) {
+        let (_changing, mut met) = (self.added.lock(), self.met.lock());
+        let mut links = BTreeMap::clone(&self.links.load());
+        links.remove(&node).inspect(|link| link.end());
+        self.links.store(Arc::new(links));
+        met.remove(&node);
+        self.change_route(node, None);
     }
 
-    pub(super) fn link_to(&self, node: NodeId) -> Option<&Arc<Link>> {
-        self.links.get(&node)
+    /// Whether neither `--peers` nor the cluster has another node.
+    pub(super) fn is_alone(&self) -> bool {
+        self.listed.is_empty() && self.links.load().is_empty()
+    }
+
+    pub(super) fn set_removed(&self, disks: &BTreeMap<ReplicaId, NodeId>) {
+        self.removed.lock().extend(disks);
+    }
+
+    pub(super) fn is_removed(&self, disk: ReplicaId) -> bool {
+        self.removed.lock().contains_key(&disk)
+    }
+
+    /// Whether a node of this id has left.
+    pub(super) fn has_left(&self, node: NodeId) -> bool {
+        self.removed.lock().values().any(|removed| *removed == node)
     }
 
     pub(super) fn route_to(&self, replica: ReplicaId) -> Option<Arc<Link>> {
         self.routes.load().get(&replica).cloned()
     }
 
-    /// Records that a node has this disk. Returns `false` if the node is not in `--peers`.
-    pub(super) fn set_route(&self, node: NodeId, replica: ReplicaId) -> bool {
-        let Some(link) = self.links.get(&node) else { return false };
-        self.routes.rcu(|routes| {
-            let mut routes = BTreeMap::clone(routes);
-            // A node has one disk, so this one replaces the disk known before.
-            routes.retain(|_, known| known.node != node);
-            routes.insert(replica, Arc::clone(link));
-            routes
-        });
-        true
+    /// Records that a node has this disk. Only a connection, which `is_met` stands for, overrides what one
+    /// has shown.
+    pub(super) fn set_route(&self, node: NodeId, replica: ReplicaId, is_met: bool) {
+        let mut met = self.met.lock();
+        met.extend(is_met.then_some(node));
+        let is_known = self.route_to(replica).is_some_and(|link| link.node == node);
+        if !is_known && (is_met || !met.contains(&node)) {
+            self.change_route(node, self.link_to(node).map(|link| (replica, link)));
+        }
+    }
+
+    /// A node has one disk, so this one replaces the disk known before.
+    fn change_route(&self, node: NodeId, route: Option<(ReplicaId, Arc<Link>)>) {
+        let mut routes = BTreeMap::clone(&self.routes.load());
+        routes.retain(|_, known| known.node != node);
+        routes.extend(route);
+        self.routes.store(Arc::new(routes));
     }
 
     /// The known disks of the other nodes, sorted.

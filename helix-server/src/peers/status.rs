@@ -25,7 +25,7 @@ pub struct LaneStatus {
 pub struct PeerStatus {
     /// The node.
     pub node: NodeId,
-    /// The address from `--peers`.
+    /// Its address.
     pub address: String,
     /// Heartbeats, votes, commands.
     pub control: LaneStatus,

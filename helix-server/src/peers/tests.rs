@@ -136,6 +136,8 @@ impl Net {
             listener: tcp_listener(listener).unwrap(),
             tls: None,
             peers: self.addresses.clone(),
+            address: None,
+            refuses_new_nodes: false,
             limits: self.limits,
             heartbeats: HeartbeatTiming {
                 interval: Duration::from_millis(20),
@@ -398,6 +400,19 @@ fn a_disk_restored_from_a_copy_is_refused() {
 }
 
 #[test]
+fn the_disk_of_a_node_that_has_left_is_refused() {
+    let mut net = Net::new();
+    let one = net.start(identity(1, 1));
+    one.handle.follow(&[], &[(replica(2), NodeId(2))].into());
+    let mut two = net.start(identity(2, 1));
+    let state =
+        two.wait_for_peer(|state| matches!(state, PeerState::Rejected(_) | PeerState::Connected { .. }));
+    assert_eq!(state, PeerState::Rejected(Refusal::Removed { node: NodeId(2) }));
+    net.stop(&one);
+    net.stop(&two);
+}
+
+#[test]
 fn blank_nodes_only_exchange_founding_messages() {
     let mut net = Net::new();
     let blank = |node| Identity { cluster: None, ..identity(node, 1) };
@@ -578,7 +593,7 @@ fn messages_of_a_later_release_are_ignored_and_counted() {
     let mut stream = std::net::TcpStream::connect(&net.addresses[0].1).unwrap();
     let abilities = Abilities::with_levels(SupportedLevels::default());
     let about = Introduction { abilities, process: 1, mark: 0 };
-    let hello = Hello { lane: Lane::Control, from: identity(2, 1), to: NodeId(1), about };
+    let hello = Hello { lane: Lane::Control, from: identity(2, 1), to: NodeId(1), about, address: None };
     stream.write_all(&hello::encode_hello(&hello, HelloFormat::Extensible).unwrap()).unwrap();
     let mut header = [0; frame::FRAME_HEADER_BYTES];
     stream.read_exact(&mut header).unwrap();

@@ -104,9 +104,9 @@ impl Security {
             }))
         });
         let listeners = listeners.collect::<Result<_, SecurityError>>()?;
-        let own = config.peers.iter().find(|peer| peer.node == config.node_id).map(|peer| &peer.address);
-        let host =
-            own.filter(|own| config.peers.len() > 1 && !own.is_unspecified()).map(|own| own.host.as_str());
+        let has_others = config.peers.iter().any(|peer| peer.node != config.node_id);
+        let own = config.peer_advertise.as_ref().filter(|own| has_others && !own.is_unspecified());
+        let host = own.map(|own| own.host.as_str());
         let peers = PeerTls::open_for(&config.broker, host, now_s);
         let peers = peers.map_err(|source| SecurityError::Tls { listener: PEERS.to_owned(), source })?;
         let http =

@@ -1,6 +1,7 @@
 //! The loop of a shard: it takes messages, turns gathered batches into entries, and carries out what the Raft
 //! core returns.
 
+use std::collections::BTreeMap;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use helix_raft::{
     StepOutcome, Term, planted,
 };
 use helix_wal::{Payload, RecoveredGroup, SpaceClass, Wal};
+use tokio::sync::Notify;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::error;
@@ -20,11 +22,13 @@ use tracing::error;
 use crate::cluster::ClusterLink;
 use crate::cluster::leaders::{LeaderInfo, LeaderTable};
 use crate::config::live::LiveConfig;
+use crate::controller::commands::{BrokerRegistration, NodeRegistration};
 use crate::controller::commands::{CommandError, MetadataCommand};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
+use crate::durable::founded::FoundedCluster;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
@@ -37,15 +41,18 @@ use crate::partition::append_request::{AppendError, AppendRequest};
 use crate::partition::batcher::Gather;
 use crate::partition::table::PartitionTable;
 use crate::peers::board::ShardDigests;
+use crate::peers::hello::Refusal;
 use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
 use crate::shard::compaction::fill::Fills;
 use crate::shard::early::EarlyMessages;
 use crate::shard::head::{NamedPieces, named_pieces};
+use crate::shard::mailbox::MoveMessage;
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
 use crate::shard::slots::{Slot, Slots};
+use crate::shard::throttle::Throttle;
 use crate::watch;
 
 /// The interval at which a shard advances the Raft timers and does maintenance.
@@ -83,18 +90,29 @@ pub(crate) struct ShardContext {
     pub(crate) unusable: Arc<BTreeSet<GroupId>>,
     pub(crate) repairs: Repairs,
     pub(crate) fills: Fills,
+    pub(crate) founded: Arc<FoundedCluster>,
+    pub(crate) throttle: Arc<Throttle>,
+    /// Wakes the node's mover.
+    pub(crate) moves_due: Arc<Notify>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) fatal: Fatal,
 }
 
 impl ShardContext {
     /// Checks a metadata command before it is appended: nodes must know it, and support the levels that it
-    /// raises.
+    /// raises. A new node must have proved who it is.
     fn admit(&self, metadata: &MetadataMachine, command: &[u8]) -> Result<EntryTag, CommandError> {
-        let command = metadata.admit(command)?;
+        let (command, image) = (metadata.admit(command)?, metadata.image());
         if let MetadataCommand::SetLevels(change) = &command {
             let supported_by = |node| self.cluster.supported_by(node);
-            levels::check(metadata.image(), &self.cluster.all_nodes(), &change.levels, supported_by)?;
+            levels::check(image, &levels::nodes(&self.founded, image), &change.levels, supported_by)?;
+        }
+        if let MetadataCommand::RegisterBroker(BrokerRegistration { node, .. })
+        | MetadataCommand::RegisterNode(NodeRegistration { node, .. }) = command
+            && self.config.started().refuses_new_nodes()
+            && !levels::nodes(&self.founded, image).contains(&node)
+        {
+            return Err(CommandError::JoinRefused { node, reason: Refusal::NeedsTls.to_string() });
         }
         Ok(match command.level() {
             Level::FIRST => EntryTag::Metadata,
@@ -134,6 +152,12 @@ pub(crate) struct Shard {
     pub(super) leader_updates: Vec<(GroupId, LeaderInfo)>,
     /// Groups whose members may differ from those that the metadata assigns.
     pub(super) reconfiguring: BTreeSet<GroupId>,
+    /// How many more bytes the disks of the other nodes take.
+    pub(super) room_bytes: BTreeMap<ReplicaId, u64>,
+    /// The learners of moves for which entries are being read, or wait for the throttle.
+    pub(super) throttled: BTreeSet<(GroupId, ReplicaId)>,
+    /// Term and vote of the replicas that this process has released.
+    pub(super) released: HashMap<GroupId, HardState>,
     /// The size of `reconfiguring` last reported to the metrics.
     pub(super) reconfiguring_reported: usize,
     /// Groups that this node has started to lead since it last published the in-sync replicas.
@@ -169,6 +193,9 @@ impl Shard {
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
             reconfiguring: BTreeSet::new(),
+            room_bytes: BTreeMap::new(),
+            throttled: BTreeSet::new(),
+            released: HashMap::new(),
             newly_led: BTreeSet::new(),
             reconfiguring_reported: 0,
             relaxation: Relaxation::default(),
@@ -245,6 +272,7 @@ impl Shard {
                 self.guarded(group, |shard| shard.raft.append_failed(group));
             }
             ShardMessage::EntriesRead { group, to, from, prev_term, entries } => {
+                self.throttled.remove(&(group, to));
                 self.guarded(group, |shard| shard.raft.entries_read(group, to, from, prev_term, entries));
             }
             ShardMessage::CommittedRead { group, generation, range, entries } => {
@@ -298,10 +326,21 @@ impl Shard {
             ShardMessage::ChangingMembers { joining, reply } => {
                 drop(reply.send(self.changing_members(joining)));
             }
+            ShardMessage::Move(message) => self.on_move_message(message),
             ShardMessage::Producers { group, reply } => drop(reply.send(self.producers(group))),
             ShardMessage::HandOver { done } => self.hand_over(done),
             // Unreachable: the loop handles it.
             ShardMessage::Stop { done } => self.stop(done),
+        }
+    }
+
+    fn on_move_message(&mut self, message: MoveMessage) {
+        match message {
+            // The caller may have given up.
+            MoveMessage::ListChanging(reply) => drop(reply.send(self.changing())),
+            MoveMessage::Release(floors, reply) => drop(reply.send(self.release(&floors))),
+            MoveMessage::ImageConfirmed(groups) => self.on_image_confirmed(&groups),
+            MoveMessage::Room(room_bytes) => self.room_bytes = room_bytes,
         }
     }
 

@@ -101,8 +101,10 @@ impl Shard {
         let is_installing = self.replicas.get(group).is_some_and(|it| it.starts_after > it.applied());
         let is_outdated = self.replicas.get(group).is_some_and(|it| message.term < it.hard_state.term);
         if !is_installing && !is_outdated {
-            let goal =
-                Goal { start: state.log_start, end: state.next_offset, epochs: Arc::new(state.epochs) };
+            let is_move =
+                self.context.image.load().moves().of(group).is_some_and(|it| it.adds(self.context.me));
+            let (start, end, epochs) = (state.log_start, state.next_offset, Arc::new(state.epochs));
+            let goal = Goal { start, end, epochs, is_move };
             self.context.fills.want(group, Need::Install(Box::new(message), goal));
         }
         None

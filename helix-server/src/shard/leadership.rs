@@ -47,13 +47,13 @@ impl Shard {
         let Some(status) = self.raft.status(group) else { return };
         let in_sync = self.in_sync(group, &status);
         self.newly_led.insert(group);
+        self.aim_anew(group);
         let Some(replica) = self.replicas.get_mut(group) else { return };
         if !replica.leads() {
             self.context.metrics.leadership_won();
         }
         replica.announced = Some(status.term);
         self.context.env.show(group, &Event::Serving { term: status.term });
-        self.reconfiguring.insert(group);
         if let Machine::Partition(partition) = &mut replica.machine {
             partition.view().set_quorum_contact(status.quorum_contact, in_sync.len() as u32);
             partition.start_serving(status.term);

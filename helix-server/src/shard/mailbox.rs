@@ -4,10 +4,12 @@
 //! Mailboxes do not limit the number of messages, because byte budgets bound what can accumulate in them:
 //! produce requests and peer messages hold permits until they have been processed.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use helix_raft::Position;
 use helix_raft::{
     Bucket, CommittedRange, Durability, Entry, GroupId, HardState, Incarnation, Index, Liveness, ReplicaId,
     Takeover, Term,
@@ -30,6 +32,7 @@ use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::view::PartitionView;
 use crate::peers::Inbound;
+use crate::shard::stage::Changing;
 
 /// Sends messages to all shards of this node.
 #[derive(Debug, Clone)]
@@ -130,6 +133,8 @@ pub(crate) enum ShardMessage {
     Quorum { group: GroupId, reply: oneshot::Sender<Option<QuorumStatus>> },
     /// List the groups that are changing their members, except those that only wait for this new disk.
     ChangingMembers { joining: ReplicaId, reply: oneshot::Sender<Vec<GroupId>> },
+    /// Concerns partitions that move.
+    Move(MoveMessage),
     /// List the producers that a partition remembers.
     Producers { group: GroupId, reply: oneshot::Sender<Option<Vec<ProducerBatch>>> },
     /// Transfer all leaderships to other nodes. `done` is signalled once this node leads nothing that another
@@ -137,6 +142,19 @@ pub(crate) enum ShardMessage {
     HandOver { done: oneshot::Sender<()> },
     /// Write checkpoints of all groups and stop. `done` is signalled once they are in the WAL.
     Stop { done: oneshot::Sender<()> },
+}
+
+/// What a shard is told about moves. It ignores the groups of other shards.
+#[derive(Debug)]
+pub(crate) enum MoveMessage {
+    /// List the groups that it leads and that are changing their members.
+    ListChanging(oneshot::Sender<Vec<Changing>>),
+    /// The node's image has been current at some moment of these terms.
+    ImageConfirmed(Arc<[(GroupId, Term)]>),
+    /// How many more bytes the disks of the other nodes take.
+    Room(BTreeMap<ReplicaId, u64>),
+    /// These partitions have left this node, each with its floor. The reply has those that are released.
+    Release(Arc<[(GroupId, Position)]>, oneshot::Sender<Vec<GroupId>>),
 }
 
 /// What a shard is told about the head of a group.
@@ -327,6 +345,20 @@ impl Shards {
     /// new disk.
     pub(crate) async fn changing_members(&self, joining: ReplicaId) -> Vec<GroupId> {
         self.ask_all(|reply| ShardMessage::ChangingMembers { joining, reply }).await
+    }
+
+    /// The groups that this node leads and that are changing their members.
+    pub(crate) async fn changing(&self) -> Vec<Changing> {
+        self.ask_all(|reply| ShardMessage::Move(MoveMessage::ListChanging(reply))).await
+    }
+
+    /// Releases the replicas of partitions that have left, where that is safe, and returns those.
+    pub(crate) async fn release(&self, floors: Arc<[(GroupId, Position)]>) -> Vec<GroupId> {
+        self.ask_all(|reply| ShardMessage::Move(MoveMessage::Release(Arc::clone(&floors), reply))).await
+    }
+
+    pub(crate) fn tell_all(&self, message: impl Fn() -> MoveMessage) {
+        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Move(message())));
     }
 
     /// Asks all shards for lists, and joins them.

@@ -107,6 +107,7 @@ impl Shard {
     pub(super) fn delete_group(&mut self, group: GroupId) {
         self.context.env.show(group, &Event::Deleted);
         self.remove_replica(group);
+        self.released.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
         // A crash must not bring the group back without its pieces.

@@ -1,111 +1,119 @@
-//! Changes the members of groups to those that the metadata assigns. Each group's leader compares its
-//! configuration with the metadata and changes it step by step: a new replica becomes a learner first, then a
-//! voter in the place of the one that it replaces.
-//!
-//! No state is kept about a change in progress: the current leader derives each step from the configuration
-//! in force.
+//! Changes the members of groups to those that the metadata assigns. Each group's leader derives the next step
+//! from the configuration in force, so a new leader continues where the last one has stopped.
 
-use helix_raft::{ChangeError, GroupId, Membership, ReplicaId, Status};
+use std::collections::BTreeMap;
+
+use helix_raft::{ChangeError, GroupId, Membership, Position, ReplicaId, Status, Term, planted};
 use helix_wal::SpaceClass;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
+use crate::controller::image::ClusterImage;
+use crate::ids::METADATA_GROUP;
+use crate::levels::Level;
+use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
+use crate::shard::member_steps::{Step, is_settled, next_step};
 use crate::shard::slots::Slot;
+use crate::shard::stage::{Changing, Stage};
 
 /// Ticks between two attempts to change the members of groups.
 pub(super) const RECONCILE_TICKS: u64 = 4;
-/// Groups of a shard that send their logs to new members at the same time. The limit leaves disk and network
-/// capacity for clients.
-const MAX_CATCHING_UP: usize = 8;
+/// A shard copies eight large partitions at a time, or a thousand small ones. That bounds the memory for
+/// entries on their way.
+const COPYING_BYTES: u64 = 32 << 20;
+const COUNTED_BYTES: (u64, u64) = (32 << 10, 4 << 20);
 /// An upper bound for the size of a membership entry.
-const ENTRY_BYTES: u64 = 4096;
+pub(super) const ENTRY_BYTES: u64 = 4096;
 
-/// The next step from a configuration to the assigned one.
-#[derive(Debug, PartialEq, Eq)]
-enum Step {
-    /// The configuration is as assigned.
-    Done,
-    /// The previous change is not complete.
-    InProgress,
-    /// Add new members as learners, which does not change any majority.
-    AddLearners(Membership),
-    /// Change one voter. The candidates are in order of preference; the first that the core accepts is taken.
-    ChangeVoters(Vec<Membership>),
+/// What the groups that are copying have taken.
+struct Capacity {
+    copying_bytes: u64,
+    /// What the other disks take besides.
+    room_bytes: BTreeMap<ReplicaId, u64>,
 }
 
-fn next_step(current: &Membership, desired: &[ReplicaId]) -> Step {
-    if current.is_joint() {
-        return Step::InProgress;
-    }
-    if current.learners.is_empty() && current.voters == desired {
-        return Step::Done;
-    }
-    let missing: Vec<ReplicaId> = desired.iter().copied().filter(|r| !current.voters.contains(r)).collect();
-    let mut with_learners = current.clone();
-    with_learners.learners.retain(|learner| desired.contains(learner));
-    let unknown = missing.iter().filter(|replica| !current.learners.contains(replica));
-    with_learners.learners.extend(unknown);
-    if with_learners != *current {
-        return Step::AddLearners(with_learners);
-    }
-    let surplus: Vec<ReplicaId> =
-        current.voters.iter().copied().filter(|voter| !desired.contains(voter)).collect();
-    if missing.is_empty() {
-        return Step::ChangeVoters(vec![Membership::of_voters(desired.to_vec())]);
-    }
-    // A new member takes the place of one that leaves, so the group keeps its size while a disk is replaced.
-    let change = |(place, &new): (usize, &ReplicaId)| match surplus.get(place) {
-        Some(&old) => current.replacing(old, new),
-        None => {
-            let mut grown = current.clone();
-            grown.learners.retain(|learner| *learner != new);
-            grown.voters.push(new);
-            grown
+impl Capacity {
+    fn take(&mut self, bytes: u64, learners: &[ReplicaId]) {
+        self.copying_bytes += bytes.clamp(COUNTED_BYTES.0, COUNTED_BYTES.1);
+        for learner in learners {
+            self.room_bytes.entry(*learner).and_modify(|room| *room = room.saturating_sub(bytes));
         }
-    };
-    Step::ChangeVoters(missing.iter().enumerate().map(change).collect())
+    }
 }
 
 impl Shard {
-    /// The metadata assigns these replicas to a group, or has recorded a takeover of it.
+    /// The metadata assigns these replicas to a group, or has news of its move or takeover.
     pub(super) fn set_target_replicas(&mut self, group: GroupId, replicas: Vec<ReplicaId>) {
         let Some(slot) = self.replicas.slot_mut(group) else { return };
         slot.set_target_replicas(replicas);
         if matches!(slot, Slot::Open(_)) {
-            self.reconfiguring.insert(group);
+            self.raft.set_floor(group, self.floor_of(group));
+            self.aim_anew(group);
             self.follow_takeover(group);
         }
     }
 
-    /// The groups whose members, as this replica knows them, are not those that the metadata assigns. Followers
-    /// answer too: a group that is about to lose its majority may have no leader.
+    pub(super) fn floor_of(&self, group: GroupId) -> Position {
+        self.context.image.load().moves().floor(group).unwrap_or_default()
+    }
+
+    /// The target or the leader is new. Only an entry from now on shows that this replica has led the group to
+    /// the target: it may have been deposed long ago.
+    pub(super) fn aim_anew(&mut self, group: GroupId) {
+        if let Some(replica) = self.replicas.get_mut(group) {
+            (replica.stage, replica.aimed_after) = (Stage::Queued, replica.track.last_index());
+            self.reconfiguring.insert(group);
+        }
+    }
+
+    /// The groups whose voters, as this replica knows them, have a disk that was replaced. Followers answer
+    /// too: a group that is about to lose its majority may have no leader.
     pub(super) fn changing_members(&self, joining: ReplicaId) -> Vec<GroupId> {
-        if self.context.image.load().broker_of_replica(self.context.me).is_none() {
-            // This disk is waiting itself.
+        let image = self.context.image.load();
+        let is_new_node =
+            self.context.cluster.node_of(joining).is_some_and(|node| image.broker(node).is_none());
+        if is_new_node || image.broker_of_replica(self.context.me).is_none() {
+            // No disk is given up, or this one is waiting itself.
             return Vec::new();
         }
-        let is_changing = |group: &GroupId, target: &[ReplicaId]| {
+        let is_changing = |group: GroupId, target: &[ReplicaId]| {
+            let Some(Status { membership, .. }) = self.raft.status(group) else { return false };
+            let has_lost_voter =
+                membership.all_voters().iter().any(|it| image.broker_of_replica(*it).is_none());
+            let has_usual_learners =
+                image.moves().of(group).is_some() || self.learners_of(group, &image).next().is_some();
             // With one or two replicas the change may wait for an operator. Another blank disk loses nothing then:
             // the last sound replica continues when its disk is back.
             target.len() > 2
-                && self
-                    .raft
-                    .status(*group)
-                    .is_some_and(|status| !is_settled(&status.membership, target, joining))
+                && (has_lost_voter || !has_usual_learners)
+                && !is_settled(&membership, target, joining)
         };
-        let replicas = self.replicas.iter();
-        replicas
-            .filter(|(group, it)| is_changing(group, &it.target_replicas))
-            .map(|(group, _)| group)
-            .collect()
+        let changing = self.replicas.iter().filter(|(group, it)| is_changing(*group, &it.target_replicas));
+        changing.map(|(group, _)| group).collect()
+    }
+
+    /// The nodes that don't vote follow the metadata as learners.
+    fn learners_of<'a>(
+        &self,
+        group: GroupId,
+        image: &'a ClusterImage,
+    ) -> impl Iterator<Item = ReplicaId> + use<'a> {
+        let learners =
+            image.brokers().filter(move |broker| group == METADATA_GROUP && !image.is_voter(broker.node));
+        learners.map(|broker| broker.replica)
     }
 
     /// Takes the next step in every group that this node leads and whose members differ from those assigned.
     pub(super) fn reconcile_members(&mut self) {
-        let mut catching_up = 0;
+        let mut capacity = Capacity { copying_bytes: 0, room_bytes: self.room_bytes.clone() };
+        for &group in &self.reconfiguring {
+            if let Some(Stage::Copying(learners)) = self.replicas.get(group).map(|replica| &replica.stage) {
+                capacity.take(self.bytes_of(group), learners);
+            }
+        }
         for group in self.reconfiguring.clone() {
             self.guarded(group, |shard| {
-                if !shard.reconcile_group(group, &mut catching_up) {
+                if !shard.reconcile_group(group, &mut capacity) {
                     shard.reconfiguring.remove(&group);
                 }
             });
@@ -115,149 +123,185 @@ impl Shard {
     }
 
     /// Returns whether the group needs another step.
-    fn reconcile_group(&mut self, group: GroupId, catching_up: &mut usize) -> bool {
+    fn reconcile_group(&mut self, group: GroupId, capacity: &mut Capacity) -> bool {
         if self.follow_takeover(group) {
             return true;
         }
+        let image = self.context.image.load_full();
         let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else {
             // The leader checks for itself.
             return false;
         };
         let Some(status) = self.raft.status(group) else { return false };
-        match next_step(&status.membership, &replica.target_replicas) {
-            Step::Done => return false,
-            Step::InProgress => {}
-            Step::AddLearners(target) => {
-                if *catching_up < MAX_CATCHING_UP {
-                    *catching_up += 1;
-                    self.change_members(group, &target);
+        let is_current = group == METADATA_GROUP && !image.voters().is_empty();
+        let voters = if is_current { image.voters().to_vec() } else { replica.target_replicas.clone() };
+        let target = Membership {
+            learners: self.learners_of(group, &image).collect(),
+            ..Membership::of_voters(voters)
+        };
+        let step = next_step(&status.membership, &target, |member| is_live(&status, member));
+        let is_moving = image.moves().of(group).is_some();
+        if step == Step::Done && !is_moving {
+            return false;
+        }
+        let stage = if self.knows_enough(group, status.term, &image) {
+            self.take_step(group, step, &status, is_moving, capacity)
+        } else {
+            Stage::Unconfirmed
+        };
+        if is_moving || stage == Stage::Unconfirmed {
+            self.context.moves_due.notify_one();
+        }
+        if let Some(replica) = self.replicas.get_mut(group) {
+            replica.stage = stage;
+        }
+        true
+    }
+
+    /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a move.
+    fn knows_enough(&self, group: GroupId, term: Term, image: &ClusterImage) -> bool {
+        let is_confirmed = self.replicas.get(group).is_some_and(|replica| replica.confirmed_in == term);
+        let has_moves = image.levels().helix() >= Level::NINTH;
+        group == METADATA_GROUP
+            || is_confirmed
+            || (!has_moves && self.has_current_metadata())
+            || planted("old-image-steers")
+    }
+
+    fn take_step(
+        &mut self,
+        group: GroupId,
+        step: Step,
+        status: &Status,
+        is_moving: bool,
+        capacity: &mut Capacity,
+    ) -> Stage {
+        match step {
+            Step::Done => self.arrive(group, status),
+            Step::InProgress => Stage::Switching,
+            Step::SetLearners(next) => {
+                let mut new = next.learners.clone();
+                new.retain(|learner| !status.membership.contains(*learner));
+                if !new.is_empty() && group != METADATA_GROUP {
+                    let bytes = self.bytes_of(group);
+                    let lacks_room =
+                        |disk: &&ReplicaId| capacity.room_bytes.get(disk).is_none_or(|room| *room <= bytes);
+                    if let Some(full) = new.iter().find(lacks_room).filter(|_| is_moving) {
+                        return Stage::NoRoom(*full);
+                    } else if capacity.copying_bytes >= COPYING_BYTES {
+                        return Stage::Queued;
+                    }
+                    capacity.take(bytes, &new);
+                }
+                self.change_members(group, &next);
+                Stage::Copying(new)
+            }
+            Step::ChangeVoters(candidates)
+                if candidates.iter().any(|next| self.change_members(group, next)) =>
+            {
+                Stage::Switching
+            }
+            Step::ChangeVoters(_) => {
+                let silent = status
+                    .progress
+                    .iter()
+                    .filter(|progress| !progress.heard)
+                    .map(|progress| progress.replica);
+                let (mut learners, silent) = (status.membership.learners.clone(), silent.collect::<Vec<_>>());
+                learners.retain(|learner| !silent.contains(learner));
+                let has_caught_up = |learner: &ReplicaId| {
+                    status.progress.iter().any(|it| it.replica == *learner && it.matched >= status.commit)
+                };
+                if learners.iter().all(has_caught_up) && !silent.is_empty() {
+                    Stage::Silent(silent)
+                } else {
+                    Stage::Copying(learners)
                 }
             }
-            Step::ChangeVoters(targets) => {
-                *catching_up += usize::from(is_catching_up(&status));
-                for target in targets {
-                    if self.change_members(group, &target) {
-                        break;
-                    }
-                }
+        }
+    }
+
+    /// The group has the members of its move. That counts once they are committed in an entry of this attempt.
+    fn arrive(&mut self, group: GroupId, status: &Status) -> Stage {
+        let committed = &status.committed_membership;
+        let is_recent = self.replicas.get(group).is_some_and(|replica| committed.index > replica.aimed_after);
+        if is_recent && committed.membership == status.membership {
+            return Stage::Arrived(Position::new(committed.index, status.term));
+        }
+        if self.has_space()
+            && let Err(refused) = self.raft.restate_membership(group)
+        {
+            debug!(%group, %refused, "cannot end a move now");
+        }
+        Stage::Switching
+    }
+
+    fn has_space(&self) -> bool {
+        self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
+    }
+
+    fn bytes_of(&self, group: GroupId) -> u64 {
+        let view = self.context.partitions.get(group);
+        view.and_then(|view| stored_bytes(&self.context.wal, &view)).unwrap_or(0)
+    }
+
+    fn change_members(&mut self, group: GroupId, target: &Membership) -> bool {
+        if !self.has_space() {
+            return false;
+        }
+        let (voters, learners) = (&target.voters, &target.learners);
+        match self.raft.change_membership(group, target) {
+            // A drain moves thousands, and logs their number.
+            Ok(index) if self.context.image.load().moves().of(group).is_some() => {
+                debug!(%group, %index, ?voters, ?learners, "changing the members of a group");
+            }
+            Ok(index) => {
+                tracing::info!(%group, %index, ?voters, ?learners, "changing the members of a group");
+            }
+            Err(refused @ ChangeError::Invalid(_)) => {
+                warn!(%group, %refused, ?target, "the metadata assigns members that the group cannot have");
+                return false;
+            }
+            Err(refused) => {
+                debug!(%group, %refused, "cannot change the members of a group now");
+                return false;
             }
         }
         true
     }
 
-    fn change_members(&mut self, group: GroupId, target: &Membership) -> bool {
-        if self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_err() {
-            return false;
-        }
-        match self.raft.change_membership(group, target) {
-            Ok(index) => {
-                let (voters, learners) = (&target.voters, &target.learners);
-                info!(%group, %index, ?voters, ?learners, "changing the members of a group");
-                true
-            }
-            Err(refused @ ChangeError::Invalid(_)) => {
-                warn!(%group, %refused, ?target, "the metadata assigns members that the group cannot have");
-                false
-            }
-            Err(refused) => {
-                debug!(%group, %refused, "cannot change the members of a group now");
-                false
+    /// The groups that this node leads and that are changing their members.
+    pub(super) fn changing(&self) -> Vec<Changing> {
+        let changing = |&group: &GroupId| {
+            let replica = self.replicas.get(group)?;
+            let (term, stage) = (replica.announced?, replica.stage.clone());
+            let status = self.raft.status(group)?;
+            let entries = status.last_index.0.saturating_sub(status.start_index.0).max(1);
+            let lacks = |disk: &ReplicaId| {
+                let progress = status.progress.iter().find(|progress| progress.replica == *disk);
+                let behind =
+                    status.last_index.0.saturating_sub(progress.map_or(0, |progress| progress.matched.0));
+                behind.min(entries) as f64 / entries as f64
+            };
+            let new = replica.target_replicas.iter().filter(|disk| !status.membership.is_voter(**disk));
+            let bytes_left = (new.map(lacks).sum::<f64>() * self.bytes_of(group) as f64) as u64;
+            Some(Changing { group, term, stage, bytes_left })
+        };
+        self.reconfiguring.iter().filter_map(changing).collect()
+    }
+
+    /// This node's image has been current at some moment of these terms.
+    pub(super) fn on_image_confirmed(&mut self, groups: &[(GroupId, Term)]) {
+        for (group, term) in groups {
+            if let Some(replica) = self.replicas.get_mut(*group) {
+                replica.confirmed_in = *term;
             }
         }
     }
 }
 
-/// Whether a group has the members that the metadata assigns, apart from a new disk that is only joining.
-fn is_settled(current: &Membership, target: &[ReplicaId], joining: ReplicaId) -> bool {
-    let sorted = |replicas: &[ReplicaId]| {
-        let mut replicas: Vec<_> = replicas.iter().copied().filter(|replica| *replica != joining).collect();
-        replicas.sort_unstable();
-        replicas
-    };
-    let only_joining = target.contains(&joining) && !current.voters.contains(&joining);
-    let learners = sorted(&current.learners);
-    !current.is_joint() && learners.is_empty() && (only_joining || sorted(&current.voters) == sorted(target))
-}
-
-/// Whether the leader is sending the log to a reachable learner.
-fn is_catching_up(status: &Status) -> bool {
-    let learners = &status.membership.learners;
-    status.progress.iter().any(|progress| progress.heard && learners.contains(&progress.replica))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ids(numbers: &[u64]) -> Vec<ReplicaId> {
-        numbers.iter().copied().map(ReplicaId).collect()
-    }
-
-    fn membership(voters: &[u64], learners: &[u64]) -> Membership {
-        Membership { learners: ids(learners), ..Membership::of_voters(ids(voters)) }
-    }
-
-    /// The sequence of configurations, if every change succeeds at once and the last candidate is always
-    /// taken.
-    fn path(mut current: Membership, desired: &[u64]) -> Vec<Membership> {
-        let mut seen = Vec::new();
-        loop {
-            assert!(seen.len() < 20, "the change does not end: {seen:?}");
-            match next_step(&current, &ids(desired)) {
-                Step::Done => return seen,
-                Step::InProgress => current = current.leave_joint(),
-                Step::AddLearners(target) => current = target,
-                Step::ChangeVoters(mut targets) => {
-                    let target = targets.pop().expect("there is always a candidate");
-                    current = Membership { outgoing: current.voters.clone(), ..target };
-                }
-            }
-            seen.push(current.clone());
-        }
-    }
-
-    #[test]
-    fn a_new_disk_takes_the_place_of_the_lost_one() {
-        let seen = path(membership(&[1, 2, 3], &[]), &[1, 4, 3]);
-        let joint = Membership { outgoing: ids(&[1, 2, 3]), ..membership(&[1, 4, 3], &[]) };
-        assert_eq!(seen, [membership(&[1, 2, 3], &[4]), joint, membership(&[1, 4, 3], &[])]);
-    }
-
-    #[test]
-    fn a_group_is_settled_when_it_has_its_members() {
-        let settled = |current, target: &[u64]| is_settled(&current, &ids(target), ReplicaId(9));
-        assert!(settled(membership(&[3, 1, 2], &[]), &[1, 2, 3]), "in any order");
-        assert!(!settled(membership(&[1, 2, 3], &[]), &[1, 2, 4]), "a disk was replaced");
-        assert!(!settled(membership(&[1, 2, 3], &[4]), &[1, 2, 4]));
-        assert!(!settled(membership(&[], &[]), &[1, 2, 3]), "this replica has just been created");
-        assert!(settled(membership(&[1, 2, 3], &[9]), &[1, 2, 9]), "it waits for the disk that asks");
-        let joint = Membership { outgoing: ids(&[1, 2, 3]), ..membership(&[1, 2, 4], &[]) };
-        assert!(!settled(joint, &[1, 2, 4]));
-    }
-
-    #[test]
-    fn two_lost_disks_are_replaced_one_after_the_other() {
-        let seen = path(membership(&[1, 2, 3], &[]), &[1, 4, 5]);
-        assert_eq!(seen.first(), Some(&membership(&[1, 2, 3], &[4, 5])));
-        assert_eq!(seen.last(), Some(&membership(&[1, 4, 5], &[])));
-        for joint in seen.iter().filter(|seen| seen.is_joint()) {
-            let gone = joint.outgoing.iter().filter(|voter| !joint.voters.contains(voter));
-            assert_eq!(gone.count(), 1, "{joint:?}");
-        }
-    }
-
-    #[test]
-    fn a_learner_that_is_no_longer_assigned_is_removed() {
-        let seen = path(membership(&[1, 2, 3], &[4]), &[1, 2, 5]);
-        assert_eq!(seen.first(), Some(&membership(&[1, 2, 3], &[5])));
-        assert_eq!(seen.last(), Some(&membership(&[1, 2, 5], &[])));
-    }
-
-    #[test]
-    fn groups_grow_shrink_and_reorder_their_voters() {
-        assert_eq!(path(membership(&[1], &[]), &[1, 2, 3]).last(), Some(&membership(&[1, 2, 3], &[])));
-        assert_eq!(path(membership(&[1, 2, 3], &[]), &[2]).last(), Some(&membership(&[2], &[])));
-        assert_eq!(path(membership(&[1, 2, 3], &[]), &[2, 1, 3]).last(), Some(&membership(&[2, 1, 3], &[])));
-        assert_eq!(path(membership(&[1, 2, 3], &[]), &[1, 2, 3]), []);
-    }
+/// Whether a member would count in a majority now. The leader has no progress of its own.
+fn is_live(status: &Status, member: ReplicaId) -> bool {
+    let progress = status.progress.iter().find(|progress| progress.replica == member);
+    progress.map_or(status.leader == Some(member), |progress| progress.heard && !progress.recovering)
 }

@@ -25,7 +25,9 @@ use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
 use crate::shard::head::opened_head;
 use crate::shard::mailbox::WantedPartition;
 use crate::shard::replica::{Machine, Replica};
+use crate::shard::slots::{AfterReset, Resetting};
 use crate::shard::slots::{AwaitsRepair, Marking, Members, Opening, Slot};
+use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
 /// The size of the newest entries of a recovered group that are kept in memory.
@@ -118,7 +120,7 @@ impl Shard {
     pub(super) fn create_partition(&mut self, wanted: WantedPartition) {
         let group = wanted.group;
         if self.replicas.contains(group) {
-            return;
+            return self.reopen_after_release(wanted);
         }
         if let Err(reason) = self.open_partition(wanted, AtDamage::Wait) {
             return self.fail_group(group, &reason);
@@ -132,10 +134,17 @@ impl Shard {
         let WantedPartition { group, founders, replicas: target_replicas, config, numbering, is_new } =
             wanted.clone();
         let recovered = self.recovered.remove(&group);
-        if self.context.unusable.contains(&group) {
+        let released = self.released.remove(&group);
+        if released.is_some() || self.context.unusable.contains(&group) {
             let partition = self.partition_from(group, config, PartitionCheckpoint::default());
             let machine = Machine::Partition(Box::new(partition.with_numbering(numbering)));
-            return self.reset_at_start(group, target_replicas, machine);
+            return match released {
+                Some(hard_state) => self.add_empty(
+                    group,
+                    Resetting { machine, hard_state, target_replicas, after: AfterReset::Open },
+                ),
+                None => self.reset_at_start(group, target_replicas, machine),
+            };
         }
         let (resume, checkpoint) = resume_partition(recovered.as_ref(), self.context.env.unix_ms())?;
         let head = recovered.as_ref().map(|recovered| opened_head(recovered, &checkpoint));
@@ -308,7 +317,8 @@ impl Shard {
 
     /// Puts a replica in service.
     pub(super) fn add(&mut self, group: GroupId, replica: Marking) -> Result<(), String> {
-        let Marking { options, track, machine, target_replicas } = replica;
+        let Marking { mut options, track, machine, target_replicas } = replica;
+        options.floor = self.floor_of(group);
         self.generations += 1;
         let replica = Replica {
             generation: self.generations,
@@ -331,6 +341,9 @@ impl Shard {
             min_durability: self.context.required,
             stalled: None,
             target_replicas,
+            stage: Stage::Queued,
+            aimed_after: Index::ZERO,
+            confirmed_in: Term::ZERO,
         };
         let last = (options.last_index, options.last_term);
         let (start, applied, recovering) = (options.start_index, options.committed, options.recovering);

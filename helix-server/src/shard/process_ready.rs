@@ -2,6 +2,8 @@
 //! committed entries to the state machines. This is the only place where consensus, storage and the state
 //! machines meet.
 
+use std::sync::Arc;
+
 use helix_raft::{
     Body, CommittedRange, Durability, Entry, GroupId, HardState, Index, ReadRequest, Ready, ReplicaId,
     Snapshot, Term, planted,
@@ -365,11 +367,21 @@ impl Shard {
         self.open_waiting(group, AtDamage::Wait);
     }
 
-    fn read_for_follower(&self, group: GroupId, request: ReadRequest) {
+    fn read_for_follower(&mut self, group: GroupId, request: ReadRequest) {
         let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         let ReadRequest { to, from, through, max_bytes } = request;
+        let is_throttled = self.context.image.load().moves().of(group).is_some_and(|one| one.adds(to))
+            && self.raft.status(group).is_some_and(|status| !status.membership.is_voter(to));
+        if is_throttled && !self.throttled.insert((group, to)) {
+            // An earlier read still waits for the throttle. Without entries, the core asks again later.
+            let (prev_term, entries) = (Term::ZERO, Vec::new());
+            return self.raft.entries_read(group, to, from, prev_term, entries);
+        }
+        let max_bytes =
+            if is_throttled { max_bytes.min(self.context.throttle.read_bytes()) } else { max_bytes };
         let limit = ReadLimit { max_bytes: max_bytes as u64, max_records: MAX_RECORDS_PER_READ };
+        let (env, throttle) = (self.context.env.clone(), Arc::clone(&self.context.throttle));
         self.context.env.spawn_blocking(move || {
             // Without entries the core repeats the request later, or sends a snapshot. Entries damaged here
             // are repaired meanwhile from a follower that has them. If none has, no other leader could do
@@ -383,7 +395,16 @@ impl Shard {
             });
             let entries = if planted("entry-left-out") { without_second(entries) } else { entries };
             let prev_term = entries.first().map_or(Term::ZERO, |entry| entry.prev_term);
-            shards.send(group, ShardMessage::EntriesRead { group, to, from, prev_term, entries });
+            let bytes = entries.iter().map(Entry::len_bytes).sum();
+            let message = ShardMessage::EntriesRead { group, to, from, prev_term, entries };
+            if is_throttled {
+                env.spawn(async move {
+                    throttle.send(to, bytes).await;
+                    shards.send(group, message);
+                });
+            } else {
+                shards.send(group, message);
+            }
         });
     }
 

@@ -11,6 +11,7 @@ use crate::controller::proposed::Proposed;
 use crate::entry::OffsetTrack;
 use crate::partition::Partition;
 use crate::partition::head::Head;
+use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
 /// A group's replica on this node.
@@ -50,6 +51,12 @@ pub(super) struct Replica {
     pub(super) stalled: Option<CommittedRange>,
     /// The replicas that the metadata assigns to the group.
     pub(super) target_replicas: Vec<ReplicaId>,
+    /// As leader: how far it is on the way there.
+    pub(super) stage: Stage,
+    /// The end of the log when it got this target, or began to lead.
+    pub(super) aimed_after: Index,
+    /// The last term of its leadership in which its image has been current.
+    pub(super) confirmed_in: Term,
 }
 
 /// A group's state machine.

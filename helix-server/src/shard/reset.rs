@@ -14,6 +14,7 @@ use tracing::{error, warn};
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::entry::OffsetTrack;
 use crate::env::Event;
+use crate::ids::METADATA_GROUP;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::Head;
 use crate::shard::checkpoint::GroupCheckpoint;
@@ -22,6 +23,7 @@ use crate::shard::entries::snapshot_record;
 use crate::shard::mailbox::ShardMessage;
 use crate::shard::open::hard_state;
 use crate::shard::replica::{Machine, Replica};
+use crate::shard::slots::AfterReset;
 use crate::shard::slots::{Marking, Resetting, Slot};
 
 impl Shard {
@@ -34,7 +36,10 @@ impl Shard {
         let Some(replica) = self.remove_replica(group) else { return };
         let Replica { machine, hard_state, target_replicas, .. } = replica;
         let machine = self.initial_machine(group, &machine);
-        self.begin_reset(group, Resetting { machine, hard_state, target_replicas });
+        self.begin_reset(
+            group,
+            Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
+        );
     }
 
     /// The log of a group on disk is unusable: resets the replica, and its leader sends it the log again.
@@ -47,12 +52,20 @@ impl Shard {
         target_replicas: Vec<ReplicaId>,
         machine: Machine,
     ) -> Result<(), String> {
-        if target_replicas.iter().all(|replica| *replica == self.context.me) {
+        // The metadata group may have grown since it was founded, and a move leaves replicas behind.
+        let has_further = match group {
+            METADATA_GROUP => !self.context.cluster.nodes().is_empty(),
+            _ => self.context.image.load().moves().of(group).is_some(),
+        };
+        if !has_further && target_replicas.iter().all(|replica| *replica == self.context.me) {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
         let hard_state = hard_state(&self.context, group)?;
-        self.begin_reset(group, Resetting { machine, hard_state, target_replicas });
+        self.begin_reset(
+            group,
+            Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
+        );
         Ok(())
     }
 
@@ -102,7 +115,7 @@ impl Shard {
         }
     }
 
-    fn delete_log(&self, group: GroupId, resetting: &Resetting) {
+    pub(super) fn delete_log(&self, group: GroupId, resetting: &Resetting) {
         // The configuration is empty, so that the leader has to send it, also after a restart.
         let checkpoint =
             GroupCheckpoint { membership: Membership::default(), state: resetting.machine.state() };
@@ -122,22 +135,34 @@ impl Shard {
         });
     }
 
-    /// The log has been deleted: adds the replica again, empty and recovering.
+    /// The log has been deleted: adds the replica again, empty, unless it is released.
     pub(super) fn on_log_deleted(&mut self, group: GroupId) {
         if !matches!(self.replicas.slot_mut(group), Some(Slot::Resetting(_))) {
             return;
         }
         let Some(Slot::Resetting(resetting)) = self.replicas.remove(group) else { return };
-        let Resetting { machine, hard_state, target_replicas } = *resetting;
         self.context.env.show(group, &Event::LogDiscarded);
         let obsolete = self.name_pieces(group, &Head::default());
         self.delete_obsolete(group, &obsolete);
-        let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
-        options.hard_state = hard_state;
-        options.recovering = true;
-        let track = OffsetTrack::new(Index::ZERO, Offset(0));
-        if let Err(reason) = self.add(group, Marking { options, track, machine, target_replicas }) {
+        // No group counts on a released log, whatever it has lost.
+        if resetting.after != AfterReset::Recover
+            && self.context.findings.send(SuspectLogUpdate::Verified(group)).is_err()
+        {
+            tracing::debug!(%group, "the node is stopping; its next start drops the mark of a released log");
+        }
+        if resetting.after == AfterReset::Close {
+            self.released.insert(group, resetting.hard_state);
+        } else if let Err(reason) = self.add_empty(group, *resetting) {
             self.fail_group(group, &reason);
         }
+    }
+
+    pub(super) fn add_empty(&mut self, group: GroupId, replica: Resetting) -> Result<(), String> {
+        let Resetting { machine, hard_state, target_replicas, after } = replica;
+        let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
+        options.hard_state = hard_state;
+        options.recovering = after == AfterReset::Recover;
+        let track = OffsetTrack::new(Index::ZERO, Offset(0));
+        self.add(group, Marking { options, track, machine, target_replicas })
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum Slot {
     AwaitsRepair(Box<AwaitsRepair>),
     /// The replica opens once the node's state file records that its log is suspect.
     Marking(Box<Marking>),
-    /// The replica's log is being deleted; it continues with an empty one.
+    /// The replica's log is being deleted.
     Resetting(Box<Resetting>),
     /// The replica is in service.
     Open(Box<Replica>),
@@ -44,6 +44,18 @@ pub(super) struct Resetting {
     pub(super) machine: Machine,
     pub(super) hard_state: HardState,
     pub(super) target_replicas: Vec<ReplicaId>,
+    pub(super) after: AfterReset,
+}
+
+/// What becomes of a replica whose log is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AfterReset {
+    /// It stays a member, and its vote counts once a leader has verified its log.
+    Recover,
+    /// Its partition has moved away.
+    Close,
+    /// Its partition has moved away, and is moving back.
+    Open,
 }
 
 /// A replica to open.

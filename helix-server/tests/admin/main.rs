@@ -7,6 +7,7 @@ mod cluster;
 mod configs;
 mod features;
 mod many;
+mod moves;
 mod nothing;
 mod placement;
 #[path = "../support/mod.rs"]

@@ -8,8 +8,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest,
     DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest,
     DescribeClientQuotasResponse, DescribeTransactionsRequest, DescribeTransactionsResponse,
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, ListTransactionsRequest,
+    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ListTransactionsRequest,
     ListTransactionsResponse, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
@@ -42,10 +41,6 @@ async fn acls_are_refused_because_there_is_no_authorizer() {
 async fn lists_for_missing_features_are_empty() {
     let node = Node::alone(&[]);
     let connection = &mut node.connect().await;
-    let request = ListPartitionReassignmentsRequest::default().with_topics(None);
-    let moves: ListPartitionReassignmentsResponse =
-        call(connection, ApiKey::ListPartitionReassignments, 0, &request).await;
-    assert_eq!((moves.error_code, moves.topics.len()), (NONE, 0));
     let request = DescribeClientQuotasRequest::default();
     let quotas: DescribeClientQuotasResponse =
         call(connection, ApiKey::DescribeClientQuotas, 1, &request).await;
@@ -76,7 +71,7 @@ async fn unsupported_apis_are_not_listed() {
     let served: ApiVersionsResponse =
         call(connection, ApiKey::ApiVersions, 0, &ApiVersionsRequest::default()).await;
     let served = |api: ApiKey| served.api_keys.iter().any(|one| one.api_key == api as i16);
-    for api in [ApiKey::AlterPartitionReassignments, ApiKey::ShareFetch, ApiKey::ShareGroupHeartbeat] {
+    for api in [ApiKey::AddRaftVoter, ApiKey::ShareFetch, ApiKey::ShareGroupHeartbeat] {
         assert!(!served(api), "{api:?}");
     }
     node.end().await;

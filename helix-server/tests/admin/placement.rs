@@ -14,7 +14,7 @@ const GROUPS_TOPIC: &str = "__consumer_offsets";
 const PARTITIONS: i32 = 8;
 
 /// The replicas of each partition, preferred leader first, by topic. Creates topics that do not exist.
-async fn replicas(client: &mut Client, topics: &[&str]) -> BTreeMap<String, Vec<Vec<i32>>> {
+pub(super) async fn replicas(client: &mut Client, topics: &[&str]) -> BTreeMap<String, Vec<Vec<i32>>> {
     let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
     let request = MetadataRequest::default()
         .with_topics(Some(topics.iter().map(topic).collect()))
@@ -54,7 +54,7 @@ async fn create_in_every_way(client: &mut Client, run: &str) -> BTreeMap<String,
 }
 
 /// Waits until a node lists this many brokers, which are those that are registered and up.
-async fn await_brokers(client: &mut Client, count: usize) {
+pub(super) async fn await_brokers(client: &mut Client, count: usize) {
     let request = MetadataRequest::default().with_topics(Some(vec![]));
     until("the brokers", async || {
         let response: MetadataResponse = call(&mut client.connection, ApiKey::Metadata, 8, &request).await;

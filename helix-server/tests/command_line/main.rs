@@ -9,6 +9,7 @@ mod careless;
 mod exports;
 mod groups;
 mod local;
+mod nodes;
 mod outages;
 mod program;
 mod records;

@@ -203,16 +203,3 @@ fn commands_fail_if_there_is_no_log() {
     }
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "nothing is created");
 }
-
-#[test]
-fn a_single_node_with_new_peers_logs_that_it_stays_alone() {
-    let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(directory.path(), &[]);
-    server.line(&["ready"]);
-    server.stop();
-    let peers = format!("1@{},2@{}", free_address(), free_address());
-    let server = Server::start(directory.path(), &["--peers", &peers]);
-    server.line(&["ERROR", "founded by node 1 alone", "empty data directory"]);
-    server.line(&["ready"]);
-    server.stop();
-}

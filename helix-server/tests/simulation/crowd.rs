@@ -13,7 +13,7 @@ use crate::clients::offsets::Offsets;
 use crate::clients::outputs::{Outputs, TOPICS};
 use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
-use crate::clients::{access, admin, newcomers, transactor};
+use crate::clients::{access, admin, mover, newcomers, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 
 /// The first lane number of topics that are created and deleted meanwhile.
@@ -81,7 +81,7 @@ impl Clients {
             nodes: nodes.clone(),
             ledger: Arc::clone(ledger),
             plan: plan.compaction,
-            node_count: plan.nodes,
+            node_count: plan.machines(),
         };
         reading.spawn(keyed.clone().read());
         reading.spawn(keyed.clone().read());
@@ -97,7 +97,7 @@ impl Clients {
             ));
         }
         for topic in TOPICS.into_iter().filter(|_| !plan.transactors.is_empty()) {
-            reading.spawn(Arc::clone(&outputs).read(topic, plan.nodes));
+            reading.spawn(Arc::clone(&outputs).read(topic, plan.machines()));
         }
         let mut clients = Self { tasks, stop, readers, _reading: reading };
         clients.start_others(nodes, plan, ledger);
@@ -111,6 +111,9 @@ impl Clients {
         let (nodes, ledger, stop) = (|| nodes.clone(), || Arc::clone(ledger), || stop.subscribe());
         if let Some(pause_ms) = plan.elections_pause_ms {
             tasks.spawn(admin::elect(nodes(), pause_ms, stop()));
+        }
+        if let Some(pause_ms) = plan.moves_pause_ms {
+            tasks.spawn(mover::run(nodes(), pause_ms, stop()));
         }
         if plan.topics_come_and_go {
             tasks.spawn(admin::create_and_delete(nodes(), ledger(), TEMPORARY_LANES, stop()));

@@ -8,6 +8,7 @@ use rand::rngs::SmallRng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use tokio::time::Instant;
 
+use crate::clients::mover;
 use crate::machine::Ended;
 use crate::network::Place;
 use crate::plan::{self, Plan};
@@ -27,6 +28,7 @@ enum Later {
     HealNetwork,
     SlowDisk(Place),
     RepairDisk(Place),
+    CancelDrain(Place),
 }
 
 /// The kinds of faults.
@@ -61,6 +63,10 @@ pub(crate) enum Fault {
     DiskReturns,
     /// The operator forces partitions with few replicas, whether they need it or not.
     Operator,
+    /// A spare machine becomes a node.
+    Join,
+    /// The operator drains a node, which may be dead, and may think better of it.
+    Drain,
 }
 
 /// All faults with their weights.
@@ -90,6 +96,8 @@ pub(crate) const FAULTS: &[(Fault, u32)] = &[
     (Fault::Pause, 6),
     (Fault::DiskReturns, 15),
     (Fault::Operator, 15),
+    (Fault::Join, 8),
+    (Fault::Drain, 8),
 ];
 
 impl Fault {
@@ -193,7 +201,10 @@ impl Faults {
         for place in 0..world.machines.len() {
             let Some(ended) = world.machines[place].reap().await else { continue };
             tracing::info!(node = place + 1, ?ended, "the process has ended");
-            if let Ended::Failed(error) = &ended
+            if matches!(ended, Ended::Removed) && self.random.random_bool(0.5) {
+                // Otherwise it is started again, as a supervisor would do.
+                world.retire(place);
+            } else if let Ended::Failed(error) = &ended
                 && world.machines[place].started_old_release
                 && is_upgrade_needed(&error.to_string())
             {
@@ -245,6 +256,7 @@ impl Faults {
                 Later::HealNetwork => world.network.heal(),
                 Later::SlowDisk(place) => world.machines[place].set_slow_disk(0),
                 Later::RepairDisk(place) => world.machines[place].repair_disks(),
+                Later::CancelDrain(place) => _ = tokio::spawn(mover::drain(world.nodes.clone(), place, true)),
             }
         }
     }
@@ -261,7 +273,7 @@ impl Faults {
                 here
             })
             .expect("the weights add up");
-        let place = self.random.random_range(0..world.machines.len());
+        let place = world.members().choose(&mut self.random).expect("there are several nodes");
         tracing::info!(?fault, node = place + 1, "injecting a fault");
         match fault {
             Fault::Kill => self.kill(world, &[place]),
@@ -315,6 +327,8 @@ impl Faults {
             }
             Fault::Clock => world.machines[place].turn_clock(self.random.random_range(-600_000..600_000)),
             Fault::Release if self.mixes_releases => self.change_release(world, place),
+            Fault::Join => world.join(),
+            Fault::Drain => self.drain(world, place),
             // Not possible at the moment.
             Fault::Power
             | Fault::PowerEverywhere
@@ -334,6 +348,18 @@ impl Faults {
         };
         world.machines[place].install(newest);
         world.machines[place].ask_to_stop();
+    }
+
+    fn drain(&mut self, world: &mut World, place: Place) {
+        world.machines[place].prepare_to_leave();
+        tokio::spawn(mover::drain(world.nodes.clone(), place, false));
+        if self.random.random_bool(0.3) {
+            world.machines[place].kill_process();
+            self.in_ms(20_000, Later::Start(place));
+        }
+        if self.random.random_bool(0.2) {
+            self.in_ms(2000, Later::CancelDrain(place));
+        }
     }
 
     fn other(&mut self, world: &World, place: Place) -> Place {
@@ -372,7 +398,7 @@ impl Faults {
         self.lost_disk.is_none_or(|lost| lost == place)
             && self.damaged.is_none_or(|damaged| damaged == place)
             && !self.later.iter().any(|(_, later)| about_to(later))
-            && (0..world.machines.len()).all(sound)
+            && world.members().all(sound)
     }
 
     /// Only one disk at a time, and never one with data that other machines may need.
@@ -393,7 +419,7 @@ impl Faults {
     fn lose_disk(&mut self, world: &mut World, place: Place) {
         // The cluster refuses disks that it has replaced at the first level.
         let may_return = world.level() >= Level::SECOND;
-        world.machines[place].lose_disk(may_return);
+        world.lose_disk(place, may_return);
         self.lost_disk = Some(place);
         self.damaged = None;
         self.in_ms(2000, Later::Start(place));
@@ -405,6 +431,11 @@ impl Faults {
             self.lost_disk = Some(place);
             self.in_ms(2000, Later::Start(place));
         }
+    }
+
+    /// Kills the process of the machine with damaged segments, once. Returns whether there is one.
+    pub(crate) fn kill_damaged(&mut self, world: &mut World) -> bool {
+        self.damaged.take().inspect(|place| world.machines[*place].kill_process()).is_some()
     }
 
     /// Runs `recover --force` for every topic that may need it, on every node.

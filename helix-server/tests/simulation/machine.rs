@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
-use helix_raft::GroupId;
+use helix_raft::{GroupId, ReplicaId};
 use helix_server::api::Services;
-use helix_server::config::{HostPort, ServerConfig};
+use helix_server::config::{HostPort, Peer, ServerConfig};
 use helix_server::durable::file_system::FileSystem;
 use helix_server::durable::layout::{DataDir, OpenDataDirError, STATE_FILE};
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState};
@@ -163,7 +163,10 @@ impl Listeners for SimListeners {
         let endpoint = self.hardware.broker.clone();
         let image = services.broker.image();
         let next = (0..).map(GroupId).find(|group| !image.was_allocated(*group)).expect("ids remain");
-        self.witness.serves(self.hardware.place, next);
+        let me = services.broker.node();
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let elsewhere = partitions.filter(|one| image.holders(one).all(|place| place.node != me));
+        self.witness.serves(self.hardware.place, next, elsewhere.map(|one| one.group));
         let (security, process) = (Arc::clone(&security.listeners()[0]), Arc::clone(&self.process));
         let port = Port { services, security, process, stop: stop.clone() };
         Ok(Box::pin(async move {
@@ -187,6 +190,8 @@ struct Running {
 pub(crate) enum Ended {
     /// After a request to stop.
     Cleanly,
+    /// It has learned that its node has left the cluster.
+    Removed,
     /// With an error.
     Failed(NodeError),
 }
@@ -207,6 +212,10 @@ pub(crate) struct Machine {
     syncs_failed: bool,
     /// The last process was of an earlier release, whatever has been installed since.
     pub(crate) started_old_release: bool,
+    /// It is no part of the cluster, and its disk is blank.
+    pub(crate) is_spare: bool,
+    /// Somebody has asked to drain its node.
+    pub(crate) may_leave: bool,
 }
 
 impl Machine {
@@ -247,6 +256,8 @@ impl Machine {
             bad_disk: false,
             syncs_failed: false,
             started_old_release: false,
+            is_spare: false,
+            may_leave: false,
         }
     }
 
@@ -273,6 +284,11 @@ impl Machine {
     /// The node's state file, if it is readable.
     pub(crate) fn state(&self) -> Option<NodeState> {
         NodeState::decode(&self.hardware.root().contents(STATE_FILE)?).ok()
+    }
+
+    /// The identity of its disk, once it has one.
+    pub(crate) fn disk(&self) -> Option<ReplicaId> {
+        Some(self.state()?.replica)
     }
 
     fn disks(&self) -> [FaultyDisk; 2] {
@@ -427,9 +443,19 @@ impl Machine {
         self.config.levels = SupportedLevels::up_to(newest);
     }
 
+    /// From its next start on, the node is configured as the manual says for a cluster that has grown.
+    pub(crate) fn only_join(&mut self, peers: &[Peer]) {
+        (self.config.peers, self.config.only_joins) = (peers.to_vec(), true);
+    }
+
+    /// The node is about to be drained. The cluster will refuse all its disks.
+    pub(crate) fn prepare_to_leave(&mut self) {
+        (self.may_leave, self.away) = (true, None);
+    }
+
     /// Starts the process unless it is running.
     pub(crate) fn start(&mut self) {
-        if self.running.is_some() {
+        if self.running.is_some() || self.is_spare {
             return;
         }
         self.starts += 1;
@@ -490,7 +516,7 @@ impl Machine {
     pub(crate) fn lose_disk(&mut self, may_return: bool) {
         let blank = Volume::blank(&mut self.hardware.random.lock());
         let old = self.mount(blank);
-        self.away = may_return.then_some(old);
+        self.away = (may_return && !self.may_leave).then_some(old);
         self.witness.disk_replaced(self.place(), false);
     }
 
@@ -545,6 +571,7 @@ impl Machine {
         self.kill_process();
         match outcome {
             Ok(Ok(())) if expected => Some(Ended::Cleanly),
+            Ok(Ok(()) | Err(NodeError::Removed { .. })) if self.may_leave => Some(Ended::Removed),
             Ok(Ok(())) => panic!("node {} ended without being asked to", self.place() + 1),
             Ok(Err(error)) => Some(Ended::Failed(error)),
             Err(panic) => std::panic::resume_unwind(panic.into_panic()),

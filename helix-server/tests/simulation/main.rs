@@ -22,7 +22,7 @@ mod world;
 use std::ops::Range;
 
 /// The seeds of every test run. Each kind of fault is the focus of several.
-const SEEDS: Range<u64> = 0..75;
+const SEEDS: Range<u64> = 0..81;
 /// Number of new seeds in each test run.
 const NEW_SEEDS: u64 = 5;
 

@@ -80,7 +80,12 @@ impl Compaction {
 /// Everything that is decided before the simulation begins.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
+    /// The nodes that found the cluster.
     pub(crate) nodes: usize,
+    /// Further machines, which may join.
+    pub(crate) spares: usize,
+    /// The mean pause between two requests to move a partition.
+    pub(crate) moves_pause_ms: Option<u64>,
     pub(crate) synced: bool,
     /// Machines may lose power even if that loses acknowledged data.
     pub(crate) harsh: bool,
@@ -141,7 +146,13 @@ impl Plan {
         let nodes = if random.random_bool(0.25) { 5 } else { 3 };
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
+        let changes_nodes = matches!(focus, Fault::Join | Fault::Drain);
+        // The first level stores none, and nobody may join without TLS between the nodes.
+        let acls = releases.is_none() && !changes_nodes && random.random_bool(0.25);
+        let has_spares = nodes == 3 && !acls && (changes_nodes || random.random_bool(0.8));
         Self {
+            spares: if has_spares { random.random_range(1..=2) } else { 0 },
+            moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
             transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
             first_mixed_group: usize::from(seed % 7 < 2),
             nodes,
@@ -167,8 +178,7 @@ impl Plan {
                 lagging_reader: random.random_bool(0.4),
                 deletes_records: random.random_bool(0.3),
                 quotas: random.random_bool(0.25),
-                // The first level stores none.
-                acls: releases.is_none() && random.random_bool(0.25),
+                acls,
             },
             releases,
             compaction: Compaction::new(random),
@@ -176,6 +186,10 @@ impl Plan {
             steps: if has_few { 2 * steps } else { steps },
             random: random.clone(),
         }
+    }
+
+    pub(crate) const fn machines(&self) -> usize {
+        self.nodes + self.spares
     }
 
     pub(crate) fn promises(&self) -> Promises {

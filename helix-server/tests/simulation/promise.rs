@@ -77,8 +77,14 @@ fn replication_only_does_not_survive_the_power_loss_of_every_machine() {
 fn two_replicas_continue_by_themselves_after_a_disk_is_replaced() {
     const FAULTS: &[(Fault, u32)] = &[(Fault::DiskLost, 3), (Fault::Kill, 2), (Fault::Isolate, 1)];
     let few_replicas = Some(FewReplicas { of_groups: 2, forced_up_to: 1 });
-    let plan =
-        |seed| Plan { may_lose: false, faults: FAULTS.to_vec(), few_replicas, ..Plan::new(seed, STEPS) };
+    let plan = |seed| Plan {
+        may_lose: false,
+        faults: FAULTS.to_vec(),
+        few_replicas,
+        spares: 0,
+        moves_pause_ms: None,
+        ..Plan::new(seed, STEPS)
+    };
     let summary = explore::run_plans(0..SEEDS, plan, None, |_, _| {});
     assert!(summary.broken.is_empty(), "{:#?}", summary.broken);
     let [all, forced] = [Path::Takeover, Path::ForcedTakeover].map(|path| summary.seen.count(path));

@@ -28,6 +28,7 @@ pub(crate) async fn calm_cluster(seed: u64) -> World {
     let random = Plan::new(seed, 0);
     let mut plan = Plan {
         nodes: 3,
+        spares: 0,
         conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
         releases: None,
         transactors: Vec::new(),

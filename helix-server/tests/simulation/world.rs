@@ -1,11 +1,12 @@
 //! A simulation from the founding of the cluster to the final checks: machines, network, clients and faults.
 
+mod members;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::ReplicaId;
 use helix_server::cli::{self, Command};
-use helix_server::config::ServerConfig;
+use helix_server::config::{Peer, ServerConfig};
 use helix_server::controller::commands::METADATA_GROUP;
 use helix_server::levels::{Level, SupportedLevels};
 use rand::RngCore;
@@ -32,6 +33,10 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) witness: Arc<Witness>,
     pub(crate) nodes: Nodes,
+    /// The addresses of all machines.
+    peers: Vec<Peer>,
+    /// New nodes would need TLS.
+    is_closed: bool,
 }
 
 /// The result of a schedule.
@@ -49,23 +54,28 @@ pub(crate) struct Outcome {
 impl World {
     pub(crate) fn new(plan: &mut Plan) -> Self {
         let mut seed = || plan.random.next_u64();
-        let network = Network::new(seed(), plan.nodes);
+        let network = Network::new(seed(), plan.machines());
         network.set_conditions(plan.conditions);
         let witness = Witness::new(Plan::promises(plan));
-        let configs: Vec<ServerConfig> = (0..plan.nodes).map(|place| config(place, plan)).collect();
+        let configs: Vec<ServerConfig> = (0..plan.machines()).map(|place| config(place, plan)).collect();
+        let peer = |config: &ServerConfig| {
+            Some(Peer { node: config.node_id, address: config.peer_advertise.clone()? })
+        };
+        let peers = configs.iter().filter_map(peer).collect();
         let (sizes, has_streams) = (plan.sizes, plan.extras.streams);
         let mut seed = || plan.random.next_u64();
-        let machines: Vec<Machine> = configs
+        let mut machines: Vec<Machine> = configs
             .into_iter()
             .map(|config| Machine::new(seed(), network.clone(), config, sizes, Arc::clone(&witness)))
             .collect();
+        machines[plan.nodes..].iter_mut().for_each(|machine| machine.is_spare = true);
         let nodes = Nodes::new(
             seed(),
             machines.iter().map(Machine::endpoint).collect(),
             has_streams,
             Arc::clone(&witness),
         );
-        Self { machines, network, witness, nodes }
+        Self { machines, network, witness, nodes, peers, is_closed: plan.extras.acls }
     }
 
     pub(crate) fn steps(&self) -> u64 {
@@ -77,7 +87,7 @@ impl World {
     pub(crate) fn is_founded(&self) -> bool {
         let founded =
             |machine: &Machine| machine.state().is_some_and(|state| state.founding.founded().is_some());
-        self.machines.iter().all(founded)
+        self.members().all(|place| founded(&self.machines[place]))
     }
 
     /// Whether a node may have lost data that no leader has confirmed since.
@@ -88,32 +98,12 @@ impl World {
         self.witness.has_crashed(place) || machine.distrusts_disk() || recovering(machine)
     }
 
-    /// Checks that the voters of every group with at least this many replicas are the disks in the machines.
-    pub(crate) fn has_members(&self, least_replicas: usize) -> Result<(), String> {
-        let services = self.nodes.services().into_iter().next().ok_or("no node serves clients")?;
-        let image = services.broker.image();
-        let disks: Vec<ReplicaId> = image.brokers().map(|broker| broker.replica).collect();
-        let mounted = self.machines.iter().filter_map(|machine| Some(machine.state()?.replica));
-        if !mounted.eq(disks.iter().copied()) {
-            return Err("a disk has not registered".to_owned());
-        }
-        let founding = self.machines[0].state().and_then(|state| state.founding.founded().cloned());
-        let founders = founding.iter().flat_map(|founded| &founded.members).map(|member| member.replica);
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let groups = partitions.map(|one| (one.group, one.founders.clone(), one.target_replicas()));
-        for (group, founders, assigned) in groups.chain([(METADATA_GROUP, founders.collect(), disks)]) {
-            if assigned.len() >= least_replicas && !self.witness.has_voters(group, &founders, &assigned) {
-                return Err(format!("group {group} has not got its assigned replicas"));
-            }
-        }
-        Ok(())
-    }
-
     /// The topics whose partitions have up to this many replicas.
     pub(crate) fn topics_with_up_to(&self, replicas: usize) -> Vec<String> {
         let Some(services) = self.nodes.services().into_iter().next() else { return Vec::new() };
         let image = services.broker.image();
-        let few = image.topics().filter(|topic| topic.partitions[0].replicas.len() <= replicas);
+        let few =
+            image.topics().filter(|topic| topic.partitions.iter().any(|one| one.replicas.len() <= replicas));
         few.map(|topic| topic.name.clone()).collect()
     }
 }
@@ -130,7 +120,7 @@ impl World {
         let nodes = self.nodes.services();
         let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::NEWEST);
         match raised.count() {
-            count if count == self.machines.len() => Ok(()),
+            count if count == self.members().count() => Ok(()),
             count => Err(format!("the feature level is raised on {count} nodes")),
         }
     }
@@ -159,7 +149,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     let peers: Vec<String> =
         (0..plan.nodes).map(|other| format!("{}@{}", other + 1, Network::address(other))).collect();
     let (id, peers) = ((place + 1).to_string(), peers.join(","));
-    let listen = format!("node{place}:9092");
+    let (listen, peer_address) = (format!("node{place}:9092"), Network::address(place));
     let retention = plan.retention_bytes.map_or(-1, u64::cast_signed);
     let retention = format!("log.retention.bytes={retention}");
     let returns = format!("auto.leader.rebalance.enable={}", plan.leader_return_delay_ms.is_some());
@@ -176,6 +166,8 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         &peers,
         "--listen",
         &listen,
+        "--peer-advertise",
+        &peer_address,
         "--write-durability",
         if plan.synced { "fsync" } else { "replication-only" },
     ];
@@ -256,6 +248,8 @@ async fn run_phases(
     ledger: &Arc<Ledger>,
 ) -> Result<(), String> {
     found(world, plan, ledger).await?;
+    // Moves need a node more than there are replicas.
+    world.join();
     let mut clients = Clients::start(&world.nodes, plan, ledger);
     while world.steps() < plan.steps && world.witness.verdict().is_none() {
         faults.next(world).await;
@@ -296,7 +290,7 @@ async fn settle(
     ledger: &Arc<Ledger>,
     clients: &mut Clients,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
@@ -311,14 +305,19 @@ async fn settle(
             return Ok(());
         }
         world.note_deleted_groups();
-        let waits_for = clients
+        world.retire_removed();
+        let is_whole = clients
             .unfinished(ledger)
+            .and_then(|()| world.is_still())
             .and_then(|()| world.witness.agreement())
             .and_then(|()| world.has_members(1))
-            .and_then(|()| world.is_raised())
-            .and_then(|()| world.names_all_pieces());
-        match waits_for {
+            .and_then(|()| world.is_raised());
+        match is_whole.clone().and_then(|()| world.names_all_pieces()) {
             Ok(()) => return Ok(()),
+            // A node keeps the pieces that a damaged snapshot may have named until its next start.
+            Err(_) if Instant::now() >= deadline && is_whole.is_ok() && faults.kill_damaged(world) => {
+                deadline += RECOVERY_TIMEOUT;
+            }
             Err(reason) if Instant::now() >= deadline => {
                 return Err(format!("{RECOVERY_TIMEOUT:?} after all faults were healed: {reason}"));
             }

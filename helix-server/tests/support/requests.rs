@@ -24,11 +24,12 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest, AlterConfigsRequest,
-    AlterUserScramCredentialsRequest, ApiKey, ApiVersionsRequest, BrokerId, ConsumerGroupDescribeRequest,
-    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteAclsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest,
-    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
-    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
+    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiKey, ApiVersionsRequest,
+    BrokerId, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
+    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
     DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest,
     FetchRequest, FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
     InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
@@ -36,9 +37,9 @@ use kafka_protocol::messages::{
     MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, ProduceRequest, ProducerId, RequestHeader, SaslAuthenticateRequest,
     SaslHandshakeRequest, SyncGroupRequest, TopicName, TransactionalId, TxnOffsetCommitRequest,
-    UpdateFeaturesRequest, WriteTxnMarkersRequest, alter_configs_request, describe_producers_request,
-    describe_quorum_request, describe_topic_partitions_request, elect_leaders_request,
-    incremental_alter_configs_request, update_features_request,
+    UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest, alter_configs_request,
+    describe_producers_request, describe_quorum_request, describe_topic_partitions_request,
+    elect_leaders_request, incremental_alter_configs_request, update_features_request,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
@@ -549,6 +550,8 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
         ApiKey::DescribeClientQuotas => run::<DescribeClientQuotasRequest>(bytes, version),
         ApiKey::DescribeUserScramCredentials => run::<DescribeUserScramCredentialsRequest>(bytes, version),
         ApiKey::ListPartitionReassignments => run::<ListPartitionReassignmentsRequest>(bytes, version),
+        ApiKey::AlterPartitionReassignments => run::<AlterPartitionReassignmentsRequest>(bytes, version),
+        ApiKey::UnregisterBroker => run::<UnregisterBrokerRequest>(bytes, version),
         ApiKey::DescribeTransactions => run::<DescribeTransactionsRequest>(bytes, version),
         ApiKey::ListTransactions => run::<ListTransactionsRequest>(bytes, version),
         ApiKey::AddPartitionsToTxn => run::<AddPartitionsToTxnRequest>(bytes, version),

@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -11,10 +14,11 @@ use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, ApiKey, CreateAclsRequest, DeleteAclsRequest,
-    DescribeAclsRequest, DescribeClientQuotasRequest, DescribeTransactionsRequest,
-    DescribeUserScramCredentialsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
-    ProducerId, SaslAuthenticateRequest, SaslHandshakeRequest, TransactionalId,
+    AlterClientQuotasRequest, AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiKey,
+    BrokerId, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
+    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ListPartitionReassignmentsRequest,
+    ListTransactionsRequest, ProducerId, SaslAuthenticateRequest, SaslHandshakeRequest, TransactionalId,
+    UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -35,6 +39,10 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Option<Bytes> {
         ApiKey::AlterClientQuotas => encoded(&alter_client_quotas(version), version),
         ApiKey::DescribeUserScramCredentials => encoded(&describe_user_scram_credentials(), version),
         ApiKey::ListPartitionReassignments => encoded(&list_partition_reassignments(), version),
+        ApiKey::AlterPartitionReassignments => encoded(&alter_partition_reassignments(), version),
+        ApiKey::UnregisterBroker => {
+            encoded(&tags!(UnregisterBrokerRequest::default().with_broker_id(BrokerId(99)), true), version)
+        }
         ApiKey::DescribeTransactions => encoded(&describe_transactions(), version),
         ApiKey::ListTransactions => encoded(&list_transactions(version), version),
         _ => return None,
@@ -127,6 +135,16 @@ fn alter_client_quotas(version: i16) -> AlterClientQuotasRequest {
 fn describe_user_scram_credentials() -> DescribeUserScramCredentialsRequest {
     let user = tags!(UserName::default().with_name(text("alice")), true);
     tags!(DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user.clone(), user])), true)
+}
+
+fn alter_partition_reassignments() -> AlterPartitionReassignmentsRequest {
+    let partition =
+        tags!(ReassignablePartition::default().with_replicas(Some(vec![BrokerId(1), BrokerId(2)])), true);
+    let partitions = vec![partition.clone(), partition.with_partition_index(1).with_replicas(None)];
+    let topic =
+        tags!(ReassignableTopic::default().with_name(name("topic")).with_partitions(partitions), true);
+    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(5000);
+    tags!(request.with_topics(vec![topic.clone(), topic]), true)
 }
 
 fn list_partition_reassignments() -> ListPartitionReassignmentsRequest {

@@ -4,20 +4,26 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError::ClusterAuthorizationFailed;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterUserScramCredentialsRequest,
-    AlterUserScramCredentialsResponse, CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest,
-    DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest,
-    DescribeClientQuotasResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, DescribeQuorumRequest, DescribeQuorumResponse,
-    DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, ElectLeadersRequest,
-    ElectLeadersResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
-    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UpdateFeaturesRequest,
-    UpdateFeaturesResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
+    DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeClusterRequest,
+    DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
+    DescribeQuorumResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
+    ElectLeadersRequest, ElectLeadersResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
+    UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -49,12 +55,34 @@ macro_rules! of_cluster {
 }
 
 of_cluster! {
+    UnregisterBrokerRequest => UnregisterBrokerResponse, Alter, 0;
     DescribeAclsRequest => DescribeAclsResponse, Describe, 0;
     DescribeQuorumRequest => DescribeQuorumResponse, Describe, 2;
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, Describe, 0;
     ListConfigResourcesRequest => ListConfigResourcesResponse, DescribeConfigs;
     ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, Describe, 0;
     UpdateFeaturesRequest => UpdateFeaturesResponse, Alter, 0;
+}
+
+impl Restricted for AlterPartitionReassignmentsRequest {
+    type Response = AlterPartitionReassignmentsResponse;
+
+    /// Kafka's client reads only the errors of the partitions.
+    fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
+        let code = ClusterAuthorizationFailed.code();
+        let partition = |one: &ReassignablePartition| {
+            let refused = ReassignablePartitionResponse::default().with_partition_index(one.partition_index);
+            refused.with_error_code(code).with_error_message(message())
+        };
+        let topic = |topic: &ReassignableTopic| {
+            let partitions = topic.partitions.iter().map(partition).collect();
+            ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
+        };
+        Checked::refused_unless(rights.cluster(Operation::Alter), || {
+            let refused = Self::Response::default().with_responses(self.topics.iter().map(topic).collect());
+            refused.with_error_code(code).with_error_message(message())
+        })
+    }
 }
 
 impl Restricted for DescribeClientQuotasRequest {

@@ -18,7 +18,8 @@ impl State {
         let nodes = cluster.all_nodes().await?;
         let is_whole = nodes.iter().all(|node| node.state == NodeState::Up);
         let has_controller = is_whole || !cluster.lacks_controller().await;
-        let topics = cluster.all_topics().await?;
+        let mut topics = cluster.all_topics().await?;
+        cluster.without_new_replicas(&mut topics).await;
         let controller = Some(cluster.controller_id()).filter(|id| has_controller && *id >= 0);
         Ok(Self { nodes, controller, topics })
     }

@@ -35,6 +35,7 @@ impl DescribeArgs {
             names => cluster.topics(names).await?,
         };
         if self.under_replicated {
+            cluster.without_new_replicas(&mut topics).await;
             for topic in &mut topics {
                 topic.partitions.retain(|partition| partition.is_under_replicated());
             }

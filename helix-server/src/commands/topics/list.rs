@@ -24,7 +24,8 @@ impl ListArgs {
             true => &["topic", "partitions", "replicas", "under_replicated", "bytes"],
             false => &["topic", "partitions", "replicas", "under_replicated"],
         });
-        let topics = cluster.all_topics().await?;
+        let mut topics = cluster.all_topics().await?;
+        cluster.without_new_replicas(&mut topics).await;
         let sizes = if self.sizes { sizes(cluster).await? } else { BTreeMap::new() };
         for topic in topics {
             let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();

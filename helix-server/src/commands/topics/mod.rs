@@ -7,6 +7,7 @@ mod delete_records;
 mod describe;
 mod internal;
 mod list;
+mod resize;
 
 use clap::{Args, Subcommand};
 
@@ -31,7 +32,7 @@ enum Action {
     Describe(describe::DescribeArgs),
     /// Create topics
     Create(create::CreateArgs),
-    /// Add partitions, and change configurations
+    /// Add partitions, and change the number of replicas or configurations
     Alter(alter::AlterArgs),
     /// Delete topics with all their records
     Delete(delete::DeleteArgs),

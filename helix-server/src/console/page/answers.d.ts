@@ -44,6 +44,23 @@ export interface Overview {
   partitions: number;
   alarms: Alarm[];
   sees_cluster: boolean;
+  moves: Moves | null;
+}
+export interface Move {
+  topic: string;
+  partition: number;
+  from: number[];
+  to: number[];
+  bytes_left: number | null;
+  waits_for: string;
+  is_stuck: boolean;
+}
+export interface Moves {
+  nodes: { node: number; state: string; waits_for: string | null }[];
+  moving: number;
+  moves: Move[];
+  bytes_left: number | null;
+  seconds_left: number | null;
 }
 
 export interface Rates {

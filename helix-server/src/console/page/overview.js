@@ -8,6 +8,7 @@ import { alarms } from "./alarms.js";
 import { h, marked, replace, show } from "./dom.js";
 import { bytes, count, plural } from "./format.js";
 import { past } from "./history.js";
+import { moves } from "./moves.js";
 import { card, table } from "./tables.js";
 
 const SECONDS = 5;
@@ -59,6 +60,7 @@ export function overview(main, page) {
         nodes,
         table("Nodes", columns, now.nodes, { key: (row) => row.node, empty: "No node has registered yet." }),
       );
+      show(activity, ...moves(now.moves));
       if (history.hasChildNodes()) return;
       const denied = h(
         "p",

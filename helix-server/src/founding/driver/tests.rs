@@ -73,6 +73,8 @@ fn node(disk: &FaultyDisk, number: i32, listener: TcpListener, listed: &[(NodeId
         listener: tcp_listener(listener).unwrap(),
         tls: None,
         peers: listed.to_vec(),
+        address: None,
+        refuses_new_nodes: false,
         limits: PeerLimits::default(),
         heartbeats: HeartbeatTiming { interval: Duration::from_millis(50), timeout: Duration::from_secs(60) },
         board: Arc::default(),

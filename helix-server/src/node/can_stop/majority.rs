@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use helix_raft::ReplicaId;
+use helix_raft::{Membership, ReplicaId};
 
 use crate::cluster::leaders::LeaderInfo;
 
@@ -19,8 +19,8 @@ pub(super) struct Nodes {
     pub(super) ready: BTreeSet<ReplicaId>,
 }
 
-/// What the stop of this node would do to a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What the stop of this node would do to a group, from harmless to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     /// Nothing: this node has no replica of it.
     NoReplica,
@@ -35,6 +35,12 @@ pub(super) enum Effect {
 }
 
 impl Nodes {
+    /// The effect on a group that is changing its voters. Both halves of a joint configuration need a majority.
+    pub(super) fn effect_on(&self, members: &Membership, info: Option<&LeaderInfo>) -> Effect {
+        let halves = [&members.voters, &members.outgoing].into_iter().filter(|half| half.contains(&self.me));
+        halves.map(|half| self.effect(half, info)).max().unwrap_or(Effect::NoReplica)
+    }
+
     /// The effect on a group that should have these replicas. `info` is what its leader has announced. Only
     /// verified voters are in sync, so a replica that is still being filled doesn't count.
     pub(super) fn effect(&self, replicas: &[ReplicaId], info: Option<&LeaderInfo>) -> Effect {
@@ -146,5 +152,20 @@ mod tests {
         assert_eq!(groups.after("lost").unwrap(), "lost: t-0, t-1");
         (2..10_000).for_each(|number| groups.add(|| format!("t-{number}")));
         assert_eq!(groups.to_string(), "t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9 and 9990 more");
+    }
+
+    #[test]
+    fn the_voters_of_a_moving_group_count_and_not_its_target() {
+        let disks = |numbers: &[u64]| numbers.iter().copied().map(ReplicaId).collect::<Vec<_>>();
+        let nodes = Nodes { me: ReplicaId(1), ready: disks(&[2, 3]).into_iter().collect() };
+        let info = LeaderInfo { leader: Some(ReplicaId(2)), term: Term(1), in_sync: disks(&[2, 1, 3]) };
+        let effect = |voters: &[u64], outgoing: &[u64]| {
+            let members = Membership { outgoing: disks(outgoing), ..Membership::of_voters(disks(voters)) };
+            nodes.effect_on(&members, Some(&info))
+        };
+        assert_eq!(effect(&[1, 2, 3, 4, 5], &[]), Effect::Stops, "the two that leave are down");
+        assert_eq!(effect(&[1, 2, 3], &[1, 2, 3, 4, 5]), Effect::Stops);
+        assert_eq!(effect(&[1, 2, 3], &[]), Effect::Continues);
+        assert_eq!(effect(&[2, 3, 4], &[]), Effect::NoReplica);
     }
 }

@@ -5,11 +5,13 @@
 
 mod majority;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use helix_raft::ReplicaId;
+use helix_raft::{GroupId, Membership};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -63,7 +65,11 @@ impl CanStop {
         }
         let (ready, absent) = ask_others(&broker, &image, member.me.replica).await;
         let nodes = Nodes { me: member.me.replica, ready: ready.into_iter().collect() };
-        let mut readiness = member.judge(&broker, &image, &nodes);
+        let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
+        let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
+        let members =
+            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect();
+        let mut readiness = member.judge(&broker, &image, &nodes, &members);
         if !readiness.is_ready() {
             readiness.reasons.extend(absent);
         }
@@ -72,7 +78,14 @@ impl CanStop {
 }
 
 impl Member {
-    fn judge(&self, broker: &Broker, image: &ClusterImage, nodes: &Nodes) -> Readiness {
+    /// `members` has the configurations of the groups whose voters may not be their targets.
+    fn judge(
+        &self,
+        broker: &Broker,
+        image: &ClusterImage,
+        nodes: &Nodes,
+        members: &BTreeMap<GroupId, Membership>,
+    ) -> Readiness {
         let (mut without_leader, mut stopped, mut paused) =
             (Groups::default(), Groups::default(), Groups::default());
         let mut add = |effect, name: &dyn Fn() -> String| match effect {
@@ -83,11 +96,17 @@ impl Member {
         };
         let metadata_replicas = metadata_replicas(&self.founded, image);
         let info = broker.leaders().get(METADATA_GROUP);
-        add(nodes.effect(&metadata_replicas, info.as_ref()), &|| "the cluster's metadata".to_owned());
+        let on_voters = members.get(&METADATA_GROUP).map(|members| nodes.effect_on(members, info.as_ref()));
+        let effect =
+            nodes.effect(&metadata_replicas, info.as_ref()).max(on_voters.unwrap_or(Effect::NoReplica));
+        add(effect, &|| "the cluster's metadata".to_owned());
         for topic in image.topics() {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 let info = broker.leaders().get(partition.group);
-                let effect = nodes.effect(&partition.target_replicas(), info.as_ref());
+                let effect = match members.get(&partition.group) {
+                    Some(members) => nodes.effect_on(members, info.as_ref()),
+                    None => nodes.effect(&partition.target_replicas(), info.as_ref()),
+                };
                 add(effect, &|| format!("{}-{number}", topic.name));
             }
         }

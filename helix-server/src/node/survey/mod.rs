@@ -213,7 +213,8 @@ impl<'a> Survey<'a> {
             if !view.leadership().serving {
                 continue;
             }
-            let (in_sync, replicas) = (u64::from(view.in_sync()), partition.replicas.len() as u64);
+            let (in_sync, replicas) =
+                (u64::from(view.in_sync()), self.image.expected_in_sync(partition) as u64);
             sample.under_replicated += u64::from(in_sync < replicas);
             sample.below_min_isr += u64::from(in_sync < u64::from(view.config().min_insync_replicas));
             partitions.push(PartitionSample {

@@ -9,7 +9,7 @@ use helix_raft::{GroupId, ReplicaId, Takeover};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::{Hosted, record};
+use super::{Hosted, given_up, record};
 use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::controller::takeover_rules::next_term;
@@ -22,28 +22,36 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// The partitions with one or two replicas whose voters may not be the assigned disks.
 struct Unsettled {
-    /// The disks of all nodes when the partitions were listed.
+    /// The disks that counted when the partitions were listed.
     disks: Vec<ReplicaId>,
     partitions: BTreeMap<GroupId, Hosted>,
     /// `None` after the warning.
     warn_at: Option<Instant>,
 }
 
-fn disks(image: &ClusterImage) -> Vec<ReplicaId> {
-    image.brokers().map(|broker| broker.replica).collect()
+fn disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaId> {
+    let given_up = given_up(broker, image);
+    image.brokers().map(|broker| broker.replica).filter(|disk| !given_up.contains(disk)).collect()
 }
 
 /// Runs until it is dropped.
 pub(in crate::node) async fn run(broker: Arc<Broker>, me: ReplicaId) {
     let mut applied = broker.parts.metadata_applied.clone();
-    let mut unsettled = Unsettled::list(&broker.image(), me);
+    let mut unsettled = Unsettled::list(&broker, &broker.image(), me);
+    let mut was_changing = false;
     loop {
         applied.mark_unchanged();
         let image = broker.image();
-        if unsettled.disks != disks(&image) {
-            unsettled = Unsettled::list(&image, me);
+        // While nodes leave or partitions move, a takeover may become due without a change of the disks.
+        let is_changing =
+            !image.moves().is_empty() || image.staying_nodes().count() < image.brokers().count();
+        if unsettled.disks != disks(&broker, &image) {
+            unsettled = Unsettled::list(&broker, &image, me);
+        } else if is_changing || was_changing {
+            unsettled = Unsettled { warn_at: unsettled.warn_at, ..Unsettled::list(&broker, &image, me) };
         }
-        if !unsettled.partitions.is_empty() {
+        was_changing = is_changing;
+        if !unsettled.partitions.is_empty() || is_changing {
             unsettled.check(&broker, &image, me).await;
             tokio::time::sleep(CHECK_INTERVAL).await;
         } else if applied.changed().await.is_err() {
@@ -53,10 +61,10 @@ pub(in crate::node) async fn run(broker: Arc<Broker>, me: ReplicaId) {
 }
 
 impl Unsettled {
-    fn list(image: &ClusterImage, me: ReplicaId) -> Self {
-        let mut partitions = Hosted::all(image, me);
-        partitions.retain(|_, partition| partition.replicas.len() <= 2);
-        Self { disks: disks(image), partitions, warn_at: Some(Instant::now() + WARN_AFTER) }
+    fn list(broker: &Broker, image: &ClusterImage, me: ReplicaId) -> Self {
+        let mut partitions = Hosted::all(broker, image, me);
+        partitions.retain(|_, partition| partition.least_replicas <= 2);
+        Self { disks: disks(broker, image), partitions, warn_at: Some(Instant::now() + WARN_AFTER) }
     }
 
     async fn check(&mut self, broker: &Broker, image: &ClusterImage, me: ReplicaId) {
@@ -76,7 +84,10 @@ impl Unsettled {
                 && let Ok(term) = next_term([standing.term])
             {
                 proposed.push(partition.propose(last, Takeover { term, replica: me, forced: false }));
-            } else if !standing.is_electable(&assigned) && broker.running_leader(group).is_none() {
+            } else if !standing.is_electable(&assigned)
+                && image.moves().of(group).is_none()
+                && broker.running_leader(group).is_none()
+            {
                 stranded.push(partition.name.clone());
             }
         }

@@ -19,6 +19,8 @@ use crate::controller::takeovers::ProposedTakeover;
 
 /// How long the metadata group may take to record takeovers.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+/// A draining node that restarts keeps its votes.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
 /// The most groups in one command or question.
 const GROUPS_PER_MESSAGE: usize = 1000;
 
@@ -28,17 +30,31 @@ pub(super) struct Hosted {
     pub(super) name: String,
     topic_id: Uuid,
     number: u32,
+    /// Those of its target and those that it is leaving, except on dead nodes that are being drained.
     pub(super) replicas: Vec<ReplicaAssignment>,
+    target: Vec<ReplicaId>,
+    /// The number of its replicas before or after its move, whichever is lower.
+    pub(super) least_replicas: usize,
 }
 
 impl Hosted {
     /// All partitions with a replica on this disk.
-    pub(super) fn all(image: &ClusterImage, disk: ReplicaId) -> BTreeMap<GroupId, Self> {
-        let mut all = BTreeMap::new();
+    pub(super) fn all(broker: &Broker, image: &ClusterImage, disk: ReplicaId) -> BTreeMap<GroupId, Self> {
+        let (mut all, given_up) = (BTreeMap::new(), given_up(broker, image));
         for topic in image.topics() {
-            for (number, partition) in (0..).zip(&topic.partitions).filter(|(_, one)| one.has_replica(disk)) {
-                let (name, replicas) = (format!("{}-{number}", topic.name), partition.replicas.clone());
-                all.insert(partition.group, Self { name, topic_id: topic.topic_id, number, replicas });
+            let hosted = (0..).zip(&topic.partitions);
+            for (number, partition) in
+                hosted.filter(|(_, one)| image.holders(one).any(|it| it.replica == disk))
+            {
+                let hosted = Self {
+                    name: format!("{}-{number}", topic.name),
+                    topic_id: topic.topic_id,
+                    number,
+                    replicas: image.holders(partition).filter(|it| !given_up.contains(&it.replica)).collect(),
+                    target: partition.target_replicas(),
+                    least_replicas: image.expected_in_sync(partition),
+                };
+                all.insert(partition.group, hosted);
             }
         }
         all
@@ -50,8 +66,14 @@ impl Hosted {
 
     fn propose(&self, last: Option<Takeover>, takeover: Takeover) -> ProposedTakeover {
         let (topic_id, partition, previous) = (self.topic_id, self.number, last.map(|last| last.term));
-        ProposedTakeover { topic_id, partition, assigned: self.assigned(), previous, takeover }
+        ProposedTakeover { topic_id, partition, assigned: self.target.clone(), previous, takeover }
     }
+}
+
+/// The disks that count as lost: an operator drains their nodes, and these have been down for a while.
+pub(super) fn given_up(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaId> {
+    let draining = image.brokers().filter(|one| image.is_draining(one.node)).map(|one| one.replica);
+    draining.filter(|disk| broker.liveness().is_gone_for(*disk, GIVEN_UP_AFTER)).collect()
 }
 
 /// Submits takeovers to the metadata group. The image then shows those that count.

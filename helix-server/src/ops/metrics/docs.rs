@@ -117,8 +117,9 @@ const WHAT_TO_DO: &[(&str, &str)] = &[
     ("helix_elections_started_total", "The same."),
     (
         "helix_groups_changing",
-        "Above 0 while a replaced disk is filled. Don't restart another node meanwhile.",
+        "Above 0 while a replaced disk is filled, or partitions move. Before a restart, ask `/health/can-stop`.",
     ),
+    ("helix_partitions_moving", "If it doesn't fall, `helix-server node status` says what moves wait for."),
     ("helix_entries_repaired_total", "If it rises, the disk loses data: replace it."),
     (
         "helix_shard_round_duration_seconds",

@@ -33,6 +33,7 @@ use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::{HeadPart, RepairMessage, WantedRecords};
 use crate::shard::mailbox::{HeadCause, NewHead};
+use crate::shard::throttle::Throttle;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A replica counts as a source for this long after a request.
@@ -51,6 +52,8 @@ pub(crate) struct Goal {
     pub(crate) start: i64,
     pub(crate) end: i64,
     pub(crate) epochs: Arc<EpochCache>,
+    /// The partition is moving here, so the throttle applies.
+    pub(crate) is_move: bool,
 }
 
 /// Why a replica needs a fill.
@@ -89,6 +92,7 @@ struct Inner {
     parts: CompactionParts,
     cluster: ClusterLink,
     leaders: Arc<LeaderTable>,
+    throttle: Arc<Throttle>,
     /// Includes the fill that runs.
     wanted: Mutex<BTreeMap<GroupId, Wanted>>,
     added: Notify,
@@ -98,10 +102,24 @@ struct Inner {
 }
 
 impl Fills {
-    pub(crate) fn new(parts: CompactionParts, cluster: ClusterLink, leaders: Arc<LeaderTable>) -> Self {
+    pub(crate) fn new(
+        parts: CompactionParts,
+        cluster: ClusterLink,
+        leaders: Arc<LeaderTable>,
+        throttle: Arc<Throttle>,
+    ) -> Self {
         let calls = Calls::new(&parts.env);
         let (wanted, requested) = (Mutex::default(), Mutex::default());
-        Self(Arc::new(Inner { parts, cluster, leaders, wanted, added: Notify::new(), calls, requested }))
+        Self(Arc::new(Inner {
+            parts,
+            cluster,
+            leaders,
+            throttle,
+            wanted,
+            added: Notify::new(),
+            calls,
+            requested,
+        }))
     }
 
     /// Queues a fill.
@@ -208,7 +226,7 @@ impl Fills {
         let parts = &self.0.parts;
         let Some(view) = parts.partitions.get(group) else { return Ok(()) };
         let head = view.head();
-        let own_goal = |end| Goal { start: view.log_start(), end, epochs: view.epochs() };
+        let own_goal = |end| Goal { start: view.log_start(), end, epochs: view.epochs(), is_move: false };
         let (goal, cause, is_checked) = match need {
             Need::Head => (own_goal(head.end), HeadCause::Repair, true),
             Need::Log => (own_goal(view.stable_end()), HeadCause::Repair, false),
@@ -239,10 +257,14 @@ impl Fills {
         let parts = &self.0.parts;
         let last_epoch = goal.epochs.epoch_at(goal.end - 1).ok_or(CompactionError::NoSource)?;
         let mut nodes = self.0.cluster.nodes_leader_first(&self.0.leaders, group);
-        let mut restarts = 0;
+        let (mut restarts, mut last_bytes) = (0, 0);
         while copied.next < goal.end {
             let wanted = WantedRecords { group, from: copied.next, end: goal.end, last_epoch };
+            if goal.is_move {
+                self.0.throttle.fetched(last_bytes).await;
+            }
             let (part, _permit) = self.request(&mut nodes, wanted).await.ok_or(CompactionError::NoSource)?;
+            last_bytes = part.batches.len();
             if copied.may_continue_with(&part, goal) {
                 let (end, piece_bytes, now_ms) = (goal.end, parts.sizes.piece_bytes, parts.env.unix_ms());
                 (copied, ()) = parts.step(copied, move |it| it.add(part, end, piece_bytes, now_ms)).await?;

@@ -106,6 +106,9 @@ impl Worker {
         let view = Arc::clone(&plan.view);
         view.compaction_status().begin(Activity::Running, self.parts.env.unix_ms());
         let outcome = pass::run(&self.parts, plan, self.is_disk_short()).await;
+        // The replica may have been released or reset during the pass.
+        let is_open = self.parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
+        let outcome = outcome.map_err(|error| if is_open { error } else { CompactionError::Overtaken });
         let activity = match &outcome {
             Ok(()) => Activity::Idle,
             Err(CompactionError::Overtaken) => Activity::Waiting,

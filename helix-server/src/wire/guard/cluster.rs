@@ -1,5 +1,11 @@
 //! Schemas of requests about the cluster and the connection, and of the request header.
 
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -77,3 +83,33 @@ pub(crate) const DESCRIBE_CLUSTER: Schema = Schema::new(
         boolean("include_fenced_brokers").since(2),
     ],
 );
+
+pub(crate) const ALTER_PARTITION_REASSIGNMENTS: Schema = Schema::new(
+    "AlterPartitionReassignmentsRequest",
+    &[
+        int32("timeout_ms"),
+        boolean("allow_replication_factor_change").since(1),
+        answered_array::<ReassignableTopic, ReassignableTopicResponse>(
+            "topics",
+            &Kind::Struct(&REASSIGNABLE_TOPIC),
+        ),
+    ],
+);
+
+const REASSIGNABLE_TOPIC: Schema = Schema::new(
+    "ReassignableTopic",
+    &[
+        text("name"),
+        answered_array::<ReassignablePartition, ReassignablePartitionResponse>(
+            "partitions",
+            &Kind::Struct(&REASSIGNABLE_PARTITION),
+        ),
+    ],
+);
+
+const REASSIGNABLE_PARTITION: Schema = Schema::new(
+    "ReassignablePartition",
+    &[int32("partition_index"), array::<i32>("replicas", &Kind::Fixed(4)).nullable()],
+);
+
+pub(crate) const UNREGISTER_BROKER: Schema = Schema::new("UnregisterBrokerRequest", &[int32("broker_id")]);

@@ -227,7 +227,13 @@ fn seeds() -> Vec<Vec<u8>> {
     let input = |kind: u8, rest: &[u8]| [&[kind], rest].concat();
     let mut seeds = Vec::new();
     for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
-        let hello = Hello { lane, from: identity(2, 4), to: ME.node, about: about() };
+        let hello = Hello {
+            lane,
+            from: identity(2, 4),
+            to: ME.node,
+            about: about(),
+            address: Some("node2:7000".to_owned()),
+        };
         for format in FORMATS {
             let frame = hello::encode_hello(&hello, format).unwrap();
             seeds.push(input(HELLO, &frame[FRAME_HEADER_BYTES..]));

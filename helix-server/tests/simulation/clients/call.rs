@@ -89,6 +89,10 @@ impl Nodes {
         self.calls.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn witness(&self) -> &Witness {
+        &self.witness
+    }
+
     pub(crate) fn random<T>(&self, draw: impl FnOnce(&mut SmallRng) -> T) -> T {
         draw(&mut self.random.lock())
     }

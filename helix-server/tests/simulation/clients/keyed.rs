@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use helix_server::controller::image::ClusterImage;
 use helix_server::partition::batch::BatchHeader;
 use helix_server::watch;
 use kafka_protocol::messages::{ApiKey, FetchResponse};
@@ -91,16 +92,13 @@ impl Keyed {
     }
 
     async fn is_done(&self, place: Place) -> bool {
-        let Some(services) = self.nodes.connect(place).and_then(|node| node.process.upgrade()) else {
-            return false;
+        let lacks_replica = |image: Arc<ClusterImage>| {
+            let nodes = image.topic_named(TABLE).map(|topic| topic.partitions[0].target_nodes());
+            nodes.is_some_and(|nodes| nodes.iter().all(|node| node.get() as usize != place + 1))
         };
-        let image = services.broker.image();
-        let Some(topic) = image.topic_named(TABLE) else { return false };
-        let broker = image.brokers().find(|broker| broker.node.get() as usize == place + 1);
-        if broker.is_some_and(|broker| !topic.partitions[0].target_replicas().contains(&broker.replica)) {
+        if self.nodes.services().iter().map(|services| services.broker.image()).any(lacks_replica) {
             return true;
         }
-        drop(services);
         let Some(read) = self.restore(place, 0).await else { return false };
         !self.plan.is_eager || newest(&read).len() == read.len()
     }

@@ -12,6 +12,7 @@ pub(crate) mod keyed;
 pub(crate) mod ledger;
 pub(crate) mod member;
 pub(crate) mod message;
+pub(crate) mod mover;
 pub(crate) mod newcomers;
 pub(crate) mod offsets;
 pub(crate) mod outputs;

@@ -155,6 +155,8 @@ impl Reader {
         if let Some((before, high_watermark)) = &self.high_watermark
             && before.ptr_eq(process)
             && data.high_watermark < *high_watermark
+            // A replica that has moved away and back begins again.
+            && !self.ledger.witness().was_released(self.ledger.group(&self.partition))
             && !self.ledger.has_lost(&self.partition)
         {
             self.ledger.report_violation(format!(

@@ -24,6 +24,7 @@ pub(super) fn mark(event: &Event<'_>) -> [u64; 3] {
         Event::Sorted => [17, 0, 0],
         Event::HeadChanged { .. } => [18, 0, 0],
         Event::HeadIncomplete => [19, 0, 0],
+        Event::Released => [20, 0, 0],
         Event::InstallingSnapshot { index, term } => [16, index.0, term.0],
     }
 }

@@ -37,6 +37,11 @@ impl Holdings {
         self.identities.insert(place, (replica, incarnation));
     }
 
+    /// The disk on which a node has last run.
+    pub(super) fn disk(&self, place: Place) -> Option<ReplicaId> {
+        self.identities.get(&place).map(|(replica, _)| *replica)
+    }
+
     /// Records an appended entry. Returns false if a different one with its index and term exists.
     pub(super) fn record(&mut self, group: GroupId, entry: &Entry<Command>) -> (Logged, bool) {
         let digest = Digest::of(&entry.body);

@@ -6,12 +6,14 @@
 //! * a commit that too few replicas have stored, or that counts copies of an entry of an earlier term;
 //! * a vote that is given twice or forgotten, or a follower of a replica that has not won its term;
 //! * a log that counts as sound but may lack entries, or the other way round;
+//! * a replica that gives up its log while its group needs it, or keeps it after it has moved away;
 //! * records on a disk that has come back after its group went on without it.
 
 mod brief;
 mod committed;
 mod holdings;
 mod recovering;
+mod released;
 mod seen;
 mod shadow;
 mod votes;
@@ -118,6 +120,10 @@ struct Inner {
     /// For each process that serves clients, the first group that was created after its start.
     young_from: BTreeMap<Place, GroupId>,
     lasting: BTreeSet<GroupId>,
+    /// The groups of which a replica has been released.
+    released: BTreeSet<GroupId>,
+    /// The groups that have had a joint configuration with a half of two voters.
+    changed_pairs: BTreeSet<GroupId>,
     /// The committed batches of compacted topics.
     payloads: BTreeMap<GroupId, Vec<Bytes>>,
     /// Nodes with bad disks: their replicas may give up.
@@ -144,6 +150,8 @@ struct Replica {
     takes_over: bool,
     /// Its disk has come back at some time. An operator may have decided without it.
     has_returned: bool,
+    /// It is closed, and its partition has moved away. Its log may be gone.
+    has_left: bool,
 }
 
 /// Whether a node has ended because the cluster uses formats of a later release.
@@ -171,6 +179,8 @@ impl Witness {
             leaders: HashMap::new(),
             young_from: BTreeMap::new(),
             lasting: BTreeSet::new(),
+            released: BTreeSet::new(),
+            changed_pairs: BTreeSet::new(),
             payloads: BTreeMap::new(),
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
@@ -204,8 +214,11 @@ impl Witness {
     }
 
     /// The process of a node serves clients. Groups from `next` on are younger than it.
-    pub(crate) fn serves(&self, place: Place, next: GroupId) {
-        self.inner.lock().young_from.insert(place, next);
+    /// Its metadata has the groups of `elsewhere` on other nodes.
+    pub(crate) fn serves(&self, place: Place, next: GroupId, elsewhere: impl Iterator<Item = GroupId>) {
+        let mut inner = self.inner.lock();
+        inner.young_from.insert(place, next);
+        elsewhere.for_each(|group| inner.note_elsewhere(place, group));
     }
 
     /// The topic of this group is never deleted.
@@ -296,17 +309,20 @@ impl Witness {
     pub(crate) fn has_crashed(&self, place: Place) -> bool {
         let inner = self.inner.lock();
         inner.replicas.iter().any(|((at, group), replica)| {
-            *at == place && replica.crash == Some(Crash::Machine) && !inner.deleted.contains(group)
+            *at == place
+                && replica.crash == Some(Crash::Machine)
+                && !replica.has_left
+                && !inner.deleted.contains(group)
         })
     }
 
-    /// Whether the newest committed configuration of a group has just these voters. The first configuration is
+    /// Whether the newest committed configuration of a group has just these members. The first one is
     /// `founders`.
-    pub(crate) fn has_voters(&self, group: GroupId, founders: &[ReplicaId], voters: &[ReplicaId]) -> bool {
+    pub(crate) fn has_members(&self, group: GroupId, founders: &[ReplicaId], wanted: &Membership) -> bool {
         let known = self.inner.lock().committed.members(group).cloned();
         let known = known.unwrap_or_else(|| Membership::of_voters(founders.to_vec()));
-        let is_voter = |voter: &ReplicaId| known.voters.contains(voter);
-        !known.is_joint() && known.members().len() == voters.len() && voters.iter().all(is_voter)
+        let sets = |of: &Membership| [&of.voters, &of.learners].map(|it| BTreeSet::from_iter(it.clone()));
+        !known.is_joint() && sets(&known) == sets(wanted)
     }
 
     /// Records which groups were deleted according to the metadata, because nodes that were down did not open
@@ -321,7 +337,7 @@ impl Witness {
     pub(crate) fn agreement(&self) -> Result<(), String> {
         let inner = self.inner.lock();
         for ((place, group), replica) in &inner.replicas {
-            if inner.deleted.contains(group) {
+            if inner.deleted.contains(group) || replica.has_left {
                 continue;
             }
             if !replica.opened {
@@ -416,6 +432,7 @@ impl Inner {
             Event::HeadIncomplete => self.on_head_incomplete(place, group),
             Event::UncleanRecovery => self.on_unclean(place, group),
             Event::Verified => self.on_sound(place, group),
+            Event::Released => self.on_released(place, group),
             Event::LogDiscarded => self.on_log_discarded(place, group),
             Event::Failed(_) if self.may_fail.contains(&place) => {
                 self.failed.insert(place);
@@ -519,6 +536,7 @@ impl Inner {
             damaged: false,
             takes_over: false,
             has_returned: false,
+            has_left: false,
         };
         let replica = self.replicas.entry((place, group)).or_insert_with(fresh);
         replica.applied = applied;
@@ -526,7 +544,7 @@ impl Inner {
         replica.opened = true;
         replica.leads = None;
         let crash = replica.crash.take();
-        if replica.log.is_doubtful() && last.0 == Index::ZERO {
+        if (std::mem::take(&mut replica.has_left) || replica.log.is_doubtful()) && last.0 == Index::ZERO {
             // The log was discarded, and is empty now.
             replica.log = Shadow::default();
         }
@@ -592,6 +610,12 @@ impl Inner {
 
     /// A leader appends a new entry.
     fn on_first_append(&mut self, place: Place, group: GroupId, entry: &Entry<Command>) {
+        if let Body::Membership(members) = &entry.body
+            && members.is_joint()
+            && [&members.voters, &members.outgoing].iter().any(|half| half.len() == 2)
+        {
+            self.changed_pairs.insert(group);
+        }
         let takes_over = is_takeover_between(entry.prev_term, entry.term);
         if takes_over {
             self.seen.reach(Path::Takeover);
@@ -756,14 +780,18 @@ impl Inner {
         if self.is_left_behind(group, winner) {
             return;
         }
-        if !self.promises.may_lose && !is_alone && !was_alone {
+        // A joint configuration with a half of two voters has no majority while one is recovering.
+        // Nothing may be lost then.
+        let is_exchanging = self.voters(group) <= 2 && self.changed_pairs.contains(&group);
+        if !self.promises.may_lose && !is_alone && !was_alone && !is_exchanging {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);
         }
         let was_asked = |replica: &Replica| if forced { !replica.has_returned } else { !is_alone };
         for (index, logged) in self.committed.take_back(group, &winner.log) {
-            let mut others =
-                self.replicas.iter().filter(|((_, of), replica)| *of == group && was_asked(replica));
+            let mut others = self.replicas.iter().filter(|((at, of), replica)| {
+                *of == group && was_asked(replica) && self.may_vote(*at, group)
+            });
             let holds =
                 |replica: &Replica| replica.log.holds(index, logged) && !self.is_left_behind(group, replica);
             let why_not = match others.find(|(_, replica)| holds(replica)) {

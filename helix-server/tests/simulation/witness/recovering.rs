@@ -19,6 +19,7 @@ impl Inner {
         // The mark of a deleted topic may be dropped before its replica is.
         let must_mark = !recovering && self.lasting.contains(&group);
         let wrong = match self.replicas.get(&(place, group)) {
+            Some(before) if before.has_left => return Ok(()),
             None if recovering && is_young => "is recovering, but younger than its process",
             Some(before) if recovering && group == METADATA_GROUP && !before.damaged => {
                 "is recovering, but always synced"

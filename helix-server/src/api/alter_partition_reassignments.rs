@@ -1,0 +1,84 @@
+//! AlterPartitionReassignments (key 45, KIP-455): moves partitions, or cancels their moves.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
+use kafka_protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+use tokio::time::Instant;
+
+use super::context::Context;
+use super::errors::ApiError;
+use super::submit_valid::submit_valid;
+use crate::controller::image::ClusterImage;
+use crate::controller::moves::{Reason, Reassignment};
+use crate::ids::NodeId;
+
+/// Kafka's controller waits for its log however short the timeout is.
+const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Later errors of a request have no message, so that the response stays as small as the request.
+const MAX_MESSAGES: usize = 1000;
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: AlterPartitionReassignmentsRequest,
+) -> AlterPartitionReassignmentsResponse {
+    let (broker, may_resize) = (context.broker(), request.allow_replication_factor_change);
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).max(LEAST_TIMEOUT);
+    let (image, mut messages) = (broker.image(), 0);
+    let mut limited = |error: ApiError| {
+        messages += 1;
+        if messages > MAX_MESSAGES { ApiError { message: None, ..error } } else { error }
+    };
+    let mut wanted = Vec::new();
+    for topic in &request.topics {
+        let parts = topic.partitions.iter().map(|one| reassignment(&image, &topic.name, one, may_resize));
+        wanted.extend(parts.map(|part| part.map_err(&mut limited)));
+    }
+    let submit = |valid| broker.reassign(Reason::Operator, valid, Instant::now() + timeout);
+    let mut outcomes = submit_valid(wanted, submit).await.into_iter();
+    let mut answered = 0;
+    let mut result = |partition: &ReassignablePartition| {
+        let result = ReassignablePartitionResponse::default().with_partition_index(partition.partition_index);
+        let Some(Err(error)) = outcomes.next() else { return result.with_error_message(None) };
+        answered += 1;
+        result
+            .with_error_code(error.code)
+            .with_error_message(error.text().filter(|_| answered <= MAX_MESSAGES))
+    };
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(&mut result).collect();
+        ReassignableTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
+    });
+    AlterPartitionReassignmentsResponse::default()
+        .with_allow_replication_factor_change(may_resize)
+        .with_error_message(None)
+        .with_responses(topics.collect())
+}
+
+fn reassignment(
+    image: &ClusterImage,
+    topic: &str,
+    wanted: &ReassignablePartition,
+    may_resize: bool,
+) -> Result<Reassignment, ApiError> {
+    let unknown =
+        |what| ApiError::new(ResponseError::UnknownTopicOrPartition, format!("there is no such {what}"));
+    let topic = image.topic_named(topic).ok_or_else(|| unknown("topic"))?;
+    let number = u32::try_from(wanted.partition_index).map_err(|_| unknown("partition"))?;
+    let now = topic.partitions.get(number as usize).ok_or_else(|| unknown("partition"))?.replicas.len();
+    let (count, brokers) = (wanted.replicas.as_ref().map_or(now, Vec::len), image.brokers().count());
+    if count > brokers {
+        let message = format!("it names {count} replicas, but the cluster has {brokers} broker(s)");
+        return Err(ApiError::new(ResponseError::InvalidReplicaAssignment, message));
+    }
+    if count != now && count > 0 && !may_resize {
+        let message = format!("it would change the number of replicas from {now} to {count}");
+        return Err(ApiError::new(ResponseError::InvalidReplicationFactor, message));
+    }
+    let replicas = wanted.replicas.as_ref().map(|all| all.iter().map(|broker| NodeId(broker.0)).collect());
+    Ok(Reassignment { topic_id: topic.topic_id, partition: number, replicas, expected: None })
+}

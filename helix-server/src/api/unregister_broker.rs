@@ -1,0 +1,71 @@
+//! UnregisterBroker (key 64): removes a node that holds no replicas. Helix's commands also begin and cancel
+//! drains with it.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use tokio::time::{Instant, timeout_at};
+
+use super::context::Context;
+use super::errors::ApiError;
+use crate::broker::Broker;
+use crate::controller::commands::MetadataCommand;
+use crate::controller::node_states::NodeState;
+use crate::ids::NodeId;
+use crate::ops::move_report::{DrainAction, MOVES_TAG};
+
+/// The request has no timeout. Kafka's clients give up after 30 s.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) async fn handle(
+    context: &mut Context,
+    request: UnregisterBrokerRequest,
+) -> UnregisterBrokerResponse {
+    let (broker, node) = (context.broker(), NodeId(request.broker_id.0));
+    let outcome = match action(&request) {
+        Ok(Some(DrainAction::Begin)) => set(broker, node, NodeState::Draining).await,
+        // It takes its share again.
+        Ok(Some(DrainAction::Cancel)) => set(broker, node, NodeState::Joining).await,
+        Ok(None) => remove(broker, node).await,
+        Err(_) => Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "this node does not know the action: upgrade it",
+        )),
+    };
+    let response = UnregisterBrokerResponse::default().with_error_message(None);
+    let Err(error) = outcome else { return response };
+    response.with_error_code(error.code).with_error_message(error.text())
+}
+
+pub(super) fn action(request: &UnregisterBrokerRequest) -> serde_json::Result<Option<DrainAction>> {
+    request.unknown_tagged_fields.get(&MOVES_TAG).map(|json| serde_json::from_slice(json)).transpose()
+}
+
+async fn set(broker: &Broker, node: NodeId, state: NodeState) -> Result<(), ApiError> {
+    let outcome = broker.controller().submit(MetadataCommand::SetNode { node, state }, TIMEOUT).await;
+    outcome.map(drop).map_err(|error| ApiError::from(&error))
+}
+
+/// Even an empty node is drained: it may have a vote on the metadata to pass on.
+async fn remove(broker: &Broker, node: NodeId) -> Result<(), ApiError> {
+    // A client repeats the request if the node that it has asked was the one that left.
+    let image = broker.image();
+    if image.broker(node).is_none() && image.removed_disks().values().any(|removed| *removed == node) {
+        return Ok(());
+    }
+    let (deadline, held) = (Instant::now() + TIMEOUT, image.held_by(node));
+    if held > 0 {
+        let message =
+            format!("node {node} still has {held} replica(s): run `helix-server node drain {node}`");
+        return Err(ApiError::new(ResponseError::InvalidRequest, message));
+    }
+    set(broker, node, NodeState::Draining).await?;
+    let mut applied = broker.metadata_applied();
+    let is_gone = applied.wait_for(|_| broker.image().broker(node).is_none());
+    timeout_at(deadline, is_gone).await.ok().and_then(Result::ok).map(drop).ok_or_else(|| {
+        let message =
+            format!("node {node} has begun to leave; `helix-server node status` says what it waits for");
+        ApiError::new(ResponseError::RequestTimedOut, message)
+    })
+}

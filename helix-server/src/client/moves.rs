@@ -1,0 +1,110 @@
+//! Moves partitions and drains nodes.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
+};
+
+use super::cluster::{Cluster, topic_name};
+use super::error::{ClientError, check};
+use super::topics::{Partition, Topic};
+use crate::ops::move_report::{DrainAction, MOVES_TAG, MoveReport};
+
+const TIMEOUT_MS: i32 = 30_000;
+
+impl Cluster {
+    async fn reassignments(
+        &mut self,
+        request: ListPartitionReassignmentsRequest,
+    ) -> Result<ListPartitionReassignmentsResponse, ClientError> {
+        let response = self.any(&request.with_timeout_ms(TIMEOUT_MS), 0..=0).await?;
+        check("the list of moves", response.error_code, response.error_message.as_ref())?;
+        Ok(response)
+    }
+
+    /// The nodes and moves; `None` if the cluster is not Helix, or an earlier release.
+    pub(crate) async fn move_report(&mut self) -> Result<Option<MoveReport>, ClientError> {
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_unknown_tagged_field(MOVES_TAG, Default::default());
+        let response = self.reassignments(request).await?;
+        Ok(response.unknown_tagged_fields.get(&MOVES_TAG).and_then(|json| serde_json::from_slice(json).ok()))
+    }
+
+    /// How many partitions of a topic are moving.
+    pub(crate) async fn moving(&mut self, topic: &str) -> Result<usize, ClientError> {
+        let response =
+            self.reassignments(ListPartitionReassignmentsRequest::default().with_topics(None)).await?;
+        Ok(response.topics.iter().filter(|it| it.name.as_str() == topic).map(|it| it.partitions.len()).sum())
+    }
+
+    /// Leaves out the replicas that moves are still filling: no partition lacks them. Without the right to list
+    /// moves, they stay.
+    pub(crate) async fn without_new_replicas(&mut self, topics: &mut [Topic]) {
+        if !topics.iter().flat_map(|topic| &topic.partitions).any(Partition::is_under_replicated) {
+            return;
+        }
+        let request = ListPartitionReassignmentsRequest::default().with_topics(None);
+        for moving in self.reassignments(request).await.unwrap_or_default().topics {
+            let Some(topic) = topics.iter_mut().find(|topic| topic.name == moving.name.as_str()) else {
+                continue;
+            };
+            for one in moving.partitions {
+                let Ok(at) = topic.partitions.binary_search_by_key(&one.partition_index, |it| it.index)
+                else {
+                    continue;
+                };
+                let Partition { replicas, in_sync, .. } = &mut topic.partitions[at];
+                // Once the new replicas are in sync, the old ones may go.
+                let is_new = |node: &i32| one.adding_replicas.contains(&BrokerId(*node));
+                let has_arrived = one.adding_replicas.iter().all(|node| in_sync.contains(&node.0));
+                let is_old = |node: &i32| has_arrived && one.removing_replicas.contains(&BrokerId(*node));
+                replicas.retain(|node| in_sync.contains(node) || !(is_new(node) || is_old(node)));
+            }
+        }
+    }
+
+    /// Gives partitions of a topic new replicas.
+    pub(crate) async fn reassign(
+        &mut self,
+        topic: &str,
+        targets: &[(i32, Vec<i32>)],
+    ) -> Result<(), ClientError> {
+        let partition = |(index, nodes): &(i32, Vec<i32>)| {
+            let replicas = nodes.iter().copied().map(BrokerId).collect();
+            ReassignablePartition::default().with_partition_index(*index).with_replicas(Some(replicas))
+        };
+        let wanted = ReassignableTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(targets.iter().map(partition).collect());
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_topics(vec![wanted])
+            .with_timeout_ms(TIMEOUT_MS);
+        let code = |response: &AlterPartitionReassignmentsResponse| response.error_code;
+        let response = self.controller(&request, 0..=0, code).await?;
+        check(&format!("topic {topic}"), response.error_code, response.error_message.as_ref())?;
+        response.responses.iter().flat_map(|it| &it.partitions).try_for_each(|it| {
+            check(&format!("{topic}-{}", it.partition_index), it.error_code, it.error_message.as_ref())
+        })
+    }
+
+    /// Begins or cancels a drain. Only for a cluster that gives a [`MoveReport`]: Kafka would remove the node.
+    pub(crate) async fn drain(&mut self, node: i32, action: DrainAction) -> Result<(), ClientError> {
+        let action = serde_json::to_vec(&action).map_err(|error| ClientError::Usage(error.to_string()))?;
+        let request = UnregisterBrokerRequest::default()
+            .with_broker_id(BrokerId(node))
+            .with_unknown_tagged_field(MOVES_TAG, action.into());
+        let response = self.any(&request, 0..=0).await?;
+        let is_denied = response.error_code == ResponseError::ClusterAuthorizationFailed.code();
+        let reason = if is_denied {
+            Some("you lack the right Alter on the cluster".into())
+        } else {
+            response.error_message
+        };
+        check("the cluster refuses", response.error_code, reason.as_ref())
+    }
+}

@@ -1,0 +1,64 @@
+//! `node drain`.
+
+use clap::Args;
+
+use crate::client::cluster::Cluster;
+use crate::commands::confirm::Confirmation;
+use crate::commands::failure::Failure;
+use crate::commands::moving;
+use crate::commands::output::{Change, Output, counted};
+use crate::ops::move_report::{DrainAction, MoveReport};
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct DrainArgs {
+    /// The id of the node
+    node: i32,
+    /// Keep the node after all. It gets its share of the replicas again
+    #[arg(long)]
+    cancel: bool,
+    /// Return once the drain has begun
+    #[arg(long, conflicts_with = "cancel")]
+    no_wait: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl DrainArgs {
+    pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        let (id, report) = (self.node, moving::report(cluster).await?);
+        let Some(node) = report.nodes.iter().find(|node| node.node == id) else {
+            let ids: Vec<String> = report.nodes.iter().map(|node| node.node.to_string()).collect();
+            return Err(Failure::new(format!("no node {id}; the cluster has {}", ids.join(", "))));
+        };
+        let text = if self.cancel {
+            if node.state != "draining" {
+                return Err(Failure::new(format!("node {id} is not being drained")));
+            }
+            cluster.drain(id, DrainAction::Cancel).await?;
+            "stays in the cluster"
+        } else {
+            self.confirmation.ask(&format!(
+                "Node {id} gives its {} to other nodes, and leaves the cluster. Its data directory can't return.",
+                counted(node.replicas, "replica")
+            ))?;
+            cluster.drain(id, DrainAction::Begin).await?;
+            if self.no_wait {
+                "is being drained; `helix-server node status` shows how far"
+            } else {
+                moving::wait(cluster, async |_, report| report.map_or(Ok(false), |it| has_left(it, id)))
+                    .await?;
+                "has left the cluster"
+            }
+        };
+        Ok(output.changes(&[Change { name: format!("node {id}"), text: text.to_owned() }])?)
+    }
+}
+
+fn has_left(report: &MoveReport, id: i32) -> Result<bool, Failure> {
+    match report.nodes.iter().find(|node| node.node == id) {
+        Some(node) if node.state != "draining" => {
+            Err(Failure::new(format!("node {id} stays: its drain was cancelled")))
+        }
+        node => Ok(node.is_none()),
+    }
+}

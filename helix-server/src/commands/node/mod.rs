@@ -1,0 +1,38 @@
+//! `helix-server node`.
+
+mod drain;
+mod status;
+
+use clap::{Args, Subcommand};
+
+use super::connection::ConnectionArgs;
+use super::failure::Failure;
+use super::output::Output;
+
+/// The arguments of `node`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct NodeArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq, Subcommand)]
+enum Action {
+    /// Show what each node holds, and what each moving partition waits for
+    Status(status::StatusArgs),
+    /// Move all replicas off a node, also a dead one, and remove it from the cluster
+    Drain(drain::DrainArgs),
+}
+
+impl NodeArgs {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let mut cluster = self.connection.connect().await?;
+        let mut output = Output::new(self.connection.json);
+        match &self.action {
+            Action::Status(args) => args.run(&mut cluster, &mut output).await,
+            Action::Drain(args) => args.run(&mut cluster, &mut output).await,
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Gives a topic another number of replicas, for `topics alter`.
+
+use crate::client::cluster::Cluster;
+use crate::client::nodes::NodeState;
+use crate::client::topics::Topic;
+use crate::commands::failure::Failure;
+use crate::controller::balance::{self, Balancer};
+use crate::ids::NodeId;
+
+/// Begins the moves that give each partition `wanted` replicas.
+pub(super) async fn begin(cluster: &mut Cluster, name: &str, wanted: usize) -> Result<(), Failure> {
+    if cluster.moving(name).await? > 0 {
+        return Err(Failure::new(format!(
+            "partitions of {name} are moving: wait for them with `helix-server node status --wait`"
+        )));
+    }
+    let (topics, nodes) = (cluster.topics(&[name.to_owned()]).await?, nodes(cluster).await?);
+    let targets = topics.iter().map(|topic| plan(topic, &nodes, wanted)).next().unwrap_or(Ok(Vec::new()))?;
+    if !targets.is_empty() {
+        cluster.reassign(name, &targets).await?;
+    }
+    Ok(())
+}
+
+async fn nodes(cluster: &mut Cluster) -> Result<Vec<balance::Node>, Failure> {
+    let reported = cluster.move_report().await?.unwrap_or_default().nodes;
+    let nodes = cluster.all_nodes().await?.into_iter().map(|node| balance::Node {
+        id: NodeId(node.id),
+        rack: node.rack,
+        is_draining: reported.iter().any(|it| it.node == node.id && it.state == "draining"),
+        // A move waits if its target turns out to be full.
+        room_bytes: matches!(node.state, NodeState::Up | NodeState::Unreachable).then_some(u64::MAX),
+    });
+    Ok(nodes.collect())
+}
+
+fn plan(topic: &Topic, nodes: &[balance::Node], wanted: usize) -> Result<Vec<(i32, Vec<i32>)>, Failure> {
+    let partitions = topic.partitions.iter().map(|partition| balance::Partition {
+        topic: 0,
+        replicas: partition.replicas.iter().copied().map(NodeId).collect(),
+        wanted,
+        bytes: 0,
+        is_moving: false,
+    });
+    let partitions: Vec<balance::Partition> = partitions.collect();
+    let plan = Balancer::new(nodes, &partitions).resize();
+    let right = plan.len()
+        + (0..partitions.len())
+            .filter(|at| partitions[*at].replicas.len() == wanted)
+            .filter(|at| plan.binary_search_by_key(at, |(planned, _)| *planned).is_err())
+            .count();
+    if right < partitions.len() {
+        let usable = nodes.iter().filter(|node| node.room_bytes.is_some() && !node.is_draining).count();
+        return Err(Failure::new(format!(
+            "{wanted} replicas need as many nodes, and only {usable} can take any: add or start nodes first"
+        )));
+    }
+    let ids = |replicas: Vec<NodeId>| replicas.into_iter().map(NodeId::get).collect();
+    Ok(plan.into_iter().map(|(at, replicas)| (topic.partitions[at].index, ids(replicas))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::topics::Partition;
+
+    #[test]
+    fn only_nodes_that_are_up_get_replicas() {
+        let node = |id, is_up: bool| balance::Node {
+            id: NodeId(id),
+            rack: None,
+            is_draining: false,
+            room_bytes: is_up.then_some(u64::MAX),
+        };
+        let nodes = [node(1, true), node(2, false), node(3, true)];
+        let partition = Partition { index: 0, leader: Some(1), replicas: vec![1], in_sync: vec![1] };
+        let topic = Topic { name: "orders".to_owned(), is_internal: false, partitions: vec![partition] };
+        assert_eq!(plan(&topic, &nodes, 1).ok(), Some(vec![]));
+        assert_eq!(plan(&topic, &nodes, 2).ok(), Some(vec![(0, vec![1, 3])]));
+        assert!(plan(&topic, &nodes, 3).unwrap_err().to_string().contains("only 2 can take any"));
+    }
+}

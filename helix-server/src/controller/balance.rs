@@ -1,0 +1,308 @@
+//! Decides which replicas move when nodes join or leave, or a topic changes its number of replicas. Pure.
+//!
+//! Racks come first. Then each topic is spread, because traffic is by topic, and then bytes and counts.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::ids::NodeId;
+
+/// Nodes are even while none is further from the mean than this share.
+const TOLERANCE: f64 = 0.1;
+/// Fewer bytes on a node are not worth a move.
+const LEAST_MEAN_BYTES: f64 = (1 << 20) as f64;
+/// A plan must leave at most this share of the unevenness. So partitions that grow don't keep it going.
+const MOST_LEFT: f64 = 0.8;
+/// Each pass moves at most one replica of a partition.
+const MAX_PASSES: usize = 10;
+
+/// A node of the cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Node {
+    pub(crate) id: NodeId,
+    pub(crate) rack: Option<String>,
+    pub(crate) is_draining: bool,
+    /// How many more bytes it takes; `None` if it does not respond.
+    pub(crate) room_bytes: Option<u64>,
+}
+
+/// A partition with its target.
+#[derive(Debug, Clone)]
+pub(crate) struct Partition {
+    /// The same for the partitions of a topic.
+    pub(crate) topic: usize,
+    pub(crate) replicas: Vec<NodeId>,
+    /// The number of replicas that it should have.
+    pub(crate) wanted: usize,
+    pub(crate) bytes: u64,
+    /// The balancer leaves it alone.
+    pub(crate) is_moving: bool,
+}
+
+/// What a node holds, of all topics or of one.
+#[derive(Debug, Clone, Copy, Default)]
+struct Load {
+    bytes: f64,
+    replicas: f64,
+    leaders: f64,
+}
+
+/// The nodes and partitions of a cluster while a plan is made. Nodes are known by their place in `nodes`.
+#[derive(Debug, Clone)]
+pub(crate) struct Balancer<'a> {
+    nodes: &'a [Node],
+    partitions: &'a [Partition],
+    /// For each partition.
+    replicas: Vec<Vec<usize>>,
+    loads: Vec<Load>,
+    /// By topic and node.
+    of_topics: Vec<Load>,
+    /// The bytes that the plan brings to each node, less those that it takes away.
+    added_bytes: Vec<i64>,
+    /// Over the nodes that take replicas.
+    mean: Load,
+}
+
+impl<'a> Balancer<'a> {
+    /// `nodes` must have the nodes of all replicas.
+    pub(crate) fn new(nodes: &'a [Node], partitions: &'a [Partition]) -> Self {
+        let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect();
+        let topics = partitions.iter().map(|one| one.topic + 1).max().unwrap_or(0);
+        let mut balancer = Self {
+            nodes,
+            partitions,
+            replicas: vec![Vec::new(); partitions.len()],
+            loads: vec![Load::default(); nodes.len()],
+            of_topics: vec![Load::default(); topics * nodes.len()],
+            added_bytes: vec![0; nodes.len()],
+            mean: Load::default(),
+        };
+        for (partition, one) in partitions.iter().enumerate() {
+            balancer
+                .set(partition, one.replicas.iter().filter_map(|node| places.get(node)).copied().collect());
+        }
+        balancer.added_bytes.fill(0);
+        let count = balancer.takers().count().max(1) as f64;
+        let mean =
+            |of: fn(&Load) -> f64| balancer.takers().map(|n| of(&balancer.loads[n])).sum::<f64>() / count;
+        balancer.mean = Load {
+            bytes: mean(|load| load.bytes),
+            replicas: mean(|load| load.replicas),
+            leaders: mean(|load| load.leaders),
+        };
+        balancer
+    }
+
+    /// Replaces the replicas on draining nodes, and gives each partition its wanted number. A partition for
+    /// which too few nodes respond stays as it is. Returns the new targets, by the places of their partitions.
+    pub(crate) fn resize(mut self) -> Vec<(usize, Vec<NodeId>)> {
+        for partition in self.largest_first() {
+            if let Some(replicas) = self.resized(partition) {
+                self.set(partition, replicas);
+            }
+        }
+        self.plan()
+    }
+
+    /// Evens out the nodes that respond.
+    pub(crate) fn spread(mut self) -> Vec<(usize, Vec<NodeId>)> {
+        let mut movable = self.largest_first();
+        movable.retain(|&partition| {
+            !self.partitions[partition].is_moving && self.replicas[partition].iter().all(|n| self.takes(*n))
+        });
+        self.improve(&movable, Self::in_better_racks);
+        if self.is_uneven(|load| load.bytes, TOLERANCE * LEAST_MEAN_BYTES)
+            || self.is_uneven(|load| load.replicas, 0.5)
+        {
+            let mut moved = self.clone();
+            moved.improve(&movable, |plan, partition| plan.on_emptier_node(partition, true));
+            moved.improve(&movable, |plan, partition| plan.on_emptier_node(partition, false));
+            if moved.unevenness() <= MOST_LEFT * self.unevenness() {
+                self = moved;
+            }
+        }
+        if self.is_uneven(|load| load.leaders, 0.5) {
+            self.improve(&movable, |plan, partition| plan.with_other_leader(partition, true));
+            self.improve(&movable, |plan, partition| plan.with_other_leader(partition, false));
+        }
+        self.plan()
+    }
+
+    fn plan(&self) -> Vec<(usize, Vec<NodeId>)> {
+        let ids = |replicas: &Vec<usize>| replicas.iter().map(|node| self.nodes[*node].id).collect();
+        let targets = self.replicas.iter().map(ids).enumerate();
+        targets.filter(|(partition, target)| self.partitions[*partition].replicas != *target).collect()
+    }
+
+    fn largest_first(&self) -> Vec<usize> {
+        let mut all: Vec<usize> = (0..self.partitions.len()).collect();
+        all.sort_by_key(|partition| Reverse(self.partitions[*partition].bytes));
+        all
+    }
+
+    fn takes(&self, node: usize) -> bool {
+        self.nodes[node].room_bytes.is_some() && !self.nodes[node].is_draining
+    }
+
+    fn takers(&self) -> impl Iterator<Item = usize> {
+        (0..self.nodes.len()).filter(|node| self.takes(*node))
+    }
+
+    fn has_room(&self, node: usize, partition: usize) -> bool {
+        let needed = self.partitions[partition].bytes.saturating_add_signed(self.added_bytes[node].max(0));
+        self.nodes[node].room_bytes.is_some_and(|room| room > needed)
+    }
+
+    fn of_topic(&self, partition: usize, node: usize) -> Load {
+        self.of_topics[self.partitions[partition].topic * self.nodes.len() + node]
+    }
+
+    /// How many of the other replicas are in the rack of `node`.
+    fn in_rack(&self, node: usize, replicas: &[usize], except: usize) -> usize {
+        let others = replicas.iter().filter(|other| **other != except);
+        others.filter(|other| self.nodes[**other].rack == self.nodes[node].rack).count()
+    }
+
+    fn set(&mut self, partition: usize, replicas: Vec<usize>) {
+        let before = std::mem::replace(&mut self.replicas[partition], replicas);
+        let Partition { topic, bytes, .. } = self.partitions[partition];
+        for (sign, replicas) in [(-1.0, &before), (1.0, &self.replicas[partition])] {
+            for (place, &node) in replicas.iter().enumerate() {
+                self.added_bytes[node] += sign as i64 * bytes.cast_signed();
+                for load in [&mut self.loads[node], &mut self.of_topics[topic * self.nodes.len() + node]] {
+                    load.bytes += sign * bytes as f64;
+                    load.replicas += sign;
+                    load.leaders += if place == 0 { sign } else { 0.0 };
+                }
+            }
+        }
+    }
+
+    /// Bytes and replicas as shares of their means.
+    fn shares(&self, Load { bytes, replicas, .. }: Load) -> [f64; 2] {
+        [bytes / self.mean.bytes.max(LEAST_MEAN_BYTES), replicas / self.mean.replicas.max(1.0)]
+    }
+
+    /// An order of the nodes for a replica of this partition: the emptiest first.
+    fn fullness(&self, partition: usize, node: usize) -> (u64, u64) {
+        // The bits of positive numbers have their order.
+        let share: f64 = self.shares(self.loads[node]).iter().sum();
+        (self.of_topic(partition, node).replicas as u64, share.abs().to_bits())
+    }
+
+    fn unevenness(&self) -> f64 {
+        let mean = self.shares(self.mean);
+        let squares =
+            |node: usize| self.shares(self.loads[node]).into_iter().zip(mean).map(|(a, b)| (a - b).powi(2));
+        self.takers().flat_map(squares).sum()
+    }
+
+    /// Differences up to `least` don't count.
+    fn is_uneven(&self, of: fn(&Load) -> f64, least: f64) -> bool {
+        let allowed = (TOLERANCE * of(&self.mean)).max(least);
+        self.takers().any(|node| (of(&self.loads[node]) - of(&self.mean)).abs() > allowed)
+    }
+
+    /// Takes the steps that `step` finds, until it finds none.
+    fn improve(&mut self, partitions: &[usize], step: impl Fn(&Self, usize) -> Option<Vec<usize>>) {
+        for _ in 0..MAX_PASSES {
+            let mut has_changed = false;
+            for &partition in partitions {
+                if let Some(replicas) = step(self, partition) {
+                    self.set(partition, replicas);
+                    has_changed = true;
+                }
+            }
+            if !has_changed {
+                return;
+            }
+        }
+    }
+
+    fn resized(&self, partition: usize) -> Option<Vec<usize>> {
+        let (before, wanted) = (&self.replicas[partition], self.partitions[partition].wanted);
+        let mut replicas: Vec<usize> =
+            before.iter().copied().filter(|n| !self.nodes[*n].is_draining).collect();
+        if replicas.len() == before.len() && replicas.len() == wanted {
+            return None;
+        }
+        while replicas.len() > wanted {
+            let worst = replicas.iter().copied().max_by_key(|&node| {
+                let in_rack = self.in_rack(node, &replicas, node);
+                (!self.takes(node), in_rack, node != before[0], self.fullness(partition, node))
+            })?;
+            replicas.retain(|node| *node != worst);
+        }
+        while replicas.len() < wanted {
+            let best = self.takers().filter(|node| !replicas.contains(node)).min_by_key(|&node| {
+                let in_rack = self.in_rack(node, &replicas, node);
+                (!self.has_room(node, partition), in_rack, self.fullness(partition, node))
+            })?;
+            replicas.push(best);
+        }
+        if replicas.first() != before.first() {
+            let leaders = |node: usize| (!self.takes(node), self.loads[node].leaders as u64);
+            let first = (0..replicas.len()).min_by_key(|place| leaders(replicas[*place]))?;
+            replicas.swap(0, first);
+        }
+        Some(replicas)
+    }
+
+    /// Each replica of a partition with each node that could take it.
+    fn steps(&self, partition: usize) -> impl Iterator<Item = (usize, usize)> {
+        let replicas = &self.replicas[partition];
+        let free = self.takers().filter(move |to| !replicas.contains(to) && self.has_room(*to, partition));
+        free.flat_map(move |to| replicas.iter().map(move |from| (*from, to)))
+    }
+
+    /// How many fewer replicas share a rack after a step.
+    fn rack_gain(&self, partition: usize, (from, to): (usize, usize)) -> isize {
+        let in_rack = |node| self.in_rack(node, &self.replicas[partition], from).cast_signed();
+        in_rack(from) - in_rack(to)
+    }
+
+    /// By how much a step lowers the unevenness.
+    fn gain(&self, partition: usize, (from, to): (usize, usize)) -> f64 {
+        let moved = Load { bytes: self.partitions[partition].bytes as f64, replicas: 1.0, leaders: 0.0 };
+        let [from, to, moved] = [self.loads[from], self.loads[to], moved].map(|load| self.shares(load));
+        (0..2).map(|kind| 2.0 * moved[kind] * (from[kind] - to[kind] - moved[kind])).sum()
+    }
+
+    fn best(&self, partition: usize, steps: impl Iterator<Item = (usize, usize)>) -> Option<Vec<usize>> {
+        let (from, to) =
+            steps.max_by(|a, b| self.gain(partition, *a).total_cmp(&self.gain(partition, *b)))?;
+        Some(self.replicas[partition].iter().map(|&node| if node == from { to } else { node }).collect())
+    }
+
+    fn in_better_racks(&self, partition: usize) -> Option<Vec<usize>> {
+        self.best(partition, self.steps(partition).filter(|step| self.rack_gain(partition, *step) > 0))
+    }
+
+    /// With `spreads_topic`, only to a node that has fewer replicas of the topic.
+    fn on_emptier_node(&self, partition: usize, spreads_topic: bool) -> Option<Vec<usize>> {
+        let of_topic = |node| self.of_topic(partition, node).replicas;
+        let is_useful = |&(from, to): &(usize, usize)| {
+            (!spreads_topic || of_topic(from) > of_topic(to) + 1.0)
+                && self.gain(partition, (from, to)) > 1e-12
+                && self.rack_gain(partition, (from, to)) >= 0
+        };
+        self.best(partition, self.steps(partition).filter(is_useful))
+    }
+
+    fn with_other_leader(&self, partition: usize, spreads_topic: bool) -> Option<Vec<usize>> {
+        let mut replicas = self.replicas[partition].clone();
+        let leaders =
+            |node: usize| (self.loads[node].leaders as u64, self.of_topic(partition, node).leaders as u64);
+        let (all, of_topic) = leaders(*replicas.first()?);
+        let is_useful = |place: &usize| {
+            let (fewer, fewer_of_topic) = leaders(replicas[*place]);
+            all > fewer + 1 && (!spreads_topic || of_topic > fewer_of_topic + 1)
+        };
+        let best = (1..replicas.len()).filter(is_useful).min_by_key(|place| leaders(replicas[*place]))?;
+        replicas.swap(0, best);
+        Some(replicas)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! What operators are told about nodes that join or leave, and partitions that move.
+
+use serde::{Deserialize, Serialize};
+
+/// The tagged field of ListPartitionReassignments in which Helix's commands request a [`MoveReport`], and that
+/// of UnregisterBroker in which they send a [`DrainAction`]. Kafka ignores it, and would unregister the broker.
+pub(crate) const MOVES_TAG: i32 = 0x4858;
+
+/// What to do instead of removing an empty node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum DrainAction {
+    Begin,
+    Cancel,
+}
+
+/// The nodes and the moves of a cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveReport {
+    /// All nodes, by id.
+    pub nodes: Vec<NodeReport>,
+    /// The number of partitions that are moving.
+    pub moving: usize,
+    /// Some of them, beginning with those that need an operator.
+    pub moves: Vec<MoveLine>,
+    /// What remains to be copied; unknown while a moving partition has no leader that responds.
+    pub bytes_left: Option<u64>,
+    /// At the recent speed; unknown while nothing is being copied.
+    pub seconds_left: Option<u64>,
+}
+
+/// One node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// Its id.
+    pub node: i32,
+    /// `joining`, `active` or `draining`.
+    pub state: String,
+    /// Its rack.
+    pub rack: Option<String>,
+    /// Whether it should vote in the metadata group.
+    pub votes: bool,
+    /// The partitions that it has, or is to get.
+    pub replicas: usize,
+    /// The partitions that it leads.
+    pub leaders: usize,
+    /// The size of its replicas; unknown if it does not respond.
+    pub bytes: Option<u64>,
+    /// What its join or drain waits for, besides moves.
+    pub waits_for: Option<String>,
+}
+
+/// One moving partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveLine {
+    /// Its topic.
+    pub topic: String,
+    /// Its number.
+    pub partition: u32,
+    /// Its nodes before the move.
+    pub from: Vec<i32>,
+    /// Its nodes afterwards.
+    pub to: Vec<i32>,
+    /// What remains to be copied.
+    pub bytes_left: Option<u64>,
+    /// What it waits for.
+    pub waits_for: String,
+    /// Whether that takes an operator, or a node's return.
+    pub is_stuck: bool,
+}
