@@ -220,6 +220,9 @@ pub(crate) struct Chaos {
     /// The load
     #[arg(long, value_enum, default_value_t = Mode::Plain)]
     pub(crate) mode: Mode,
+    /// Let nodes join and leave, and move partitions, during the faults
+    #[arg(long)]
+    pub(crate) moves: bool,
     /// Start no new fault after this many minutes
     #[arg(long, default_value_t = 5.0)]
     pub(crate) minutes: f64,
@@ -235,7 +238,8 @@ pub(crate) struct Chaos {
     /// Repeat the schedule of an earlier run [default: random]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// Faults to inject [default: all, each kind once per round]
+    /// Faults to inject [default: all, each kind once per round; with --moves: source-killed, target-killed,
+    /// metadata-leader-killed]
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
     pub(crate) faults: Vec<Fault>,
     /// Mean duration of a fault in seconds; each lasts between half and one and a half times as long

@@ -156,6 +156,13 @@ impl ClusterClient {
         Ok(metadata.brokers().iter().map(rdkafka::metadata::MetadataBroker::id).collect())
     }
 
+    /// The names of all topics.
+    pub fn topics(&self) -> Result<Vec<String>, ClientError> {
+        let metadata = self.metadata.fetch_metadata(None, REQUEST_TIMEOUT);
+        let metadata = metadata.map_err(|source| self.failed("listing the topics", source))?;
+        Ok(metadata.topics().iter().map(|topic| topic.name().to_owned()).collect())
+    }
+
     /// The brokers, and the leaders of the partitions of `topic`.
     pub fn view(&self, topic: &str) -> Result<ClusterView, ClientError> {
         let metadata = self

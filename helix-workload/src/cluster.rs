@@ -7,7 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,6 +25,9 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 /// Runs a program with the soft limit of open files that shells and service managers usually set, even if
 /// this process has a higher one.
 const WITH_USUAL_LIMIT: &str = r#"ulimit -S -n 1024; exec "$0" "$@""#;
+
+/// What a node says when it is started with a disk that the cluster has removed.
+const REMOVED_MESSAGE: &str = "has left the cluster";
 
 /// Options of a cluster.
 #[derive(Debug, Clone)]
@@ -89,10 +92,23 @@ struct Ports {
     http: u16,
 }
 
+/// Whether a node belongs to the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// It has not joined, or has left.
+    Spare,
+    Member,
+    /// It is being drained, so its process may end.
+    Leaving,
+    /// It was restarted during its drain, so the cluster may refuse it.
+    Returning,
+}
+
 /// One node: its directories, its ports, and its process while it runs.
 #[derive(Debug)]
 struct Node {
     id: u32,
+    standing: Standing,
     ports: Ports,
     directory: PathBuf,
     data: PathBuf,
@@ -111,6 +127,7 @@ impl Node {
         let data = directory.join("data");
         Self {
             id,
+            standing: Standing::Spare,
             ports,
             directory,
             data,
@@ -119,6 +136,19 @@ impl Node {
             settings: Vec::new(),
             binary: None,
             process: None,
+        }
+    }
+
+    fn runs_and_stays(&self) -> bool {
+        self.process.is_some() && self.standing == Standing::Member
+    }
+
+    fn may_end_with(&self, status: ExitStatus) -> bool {
+        let is_refused = || self.log_tail().lines().last().is_some_and(|it| it.contains(REMOVED_MESSAGE));
+        match self.standing {
+            Standing::Spare | Standing::Member => false,
+            Standing::Leaving => status.success(),
+            Standing::Returning => status.success() || is_refused(),
         }
     }
 
@@ -144,6 +174,10 @@ impl Node {
 pub struct Cluster {
     options: ClusterOptions,
     nodes: Vec<Node>,
+    /// The nodes in `--peers`.
+    peers: Vec<u32>,
+    /// `--join`.
+    only_joins: bool,
     keeps_files: bool,
 }
 
@@ -161,15 +195,58 @@ impl Cluster {
             fs::remove_dir_all(&options.directory)
                 .map_err(|source| io_error("emptying", &options.directory, source))?;
         }
-        let ports = free_ports(options.nodes as usize * 3)?;
-        let mut nodes = Vec::new();
-        for (id, ports) in (1..).zip(ports.chunks_exact(3)) {
-            let directory = options.directory.join(id.to_string());
+        let (count, peers) = (options.nodes, (1..=options.nodes).collect());
+        let mut cluster = Self { options, nodes: Vec::new(), peers, only_joins: false, keeps_files: false };
+        cluster.add_spares(count)?;
+        cluster.nodes.iter_mut().for_each(|node| node.standing = Standing::Member);
+        Ok(cluster)
+    }
+
+    /// Creates the directories and chooses the ports of nodes that may join later. They get the next ids.
+    pub fn add_spares(&mut self, count: u32) -> Result<(), ClusterError> {
+        let ports = free_ports(count as usize * 3)?;
+        for (id, ports) in (self.nodes.len() as u32 + 1..).zip(ports.chunks_exact(3)) {
+            let directory = self.options.directory.join(id.to_string());
             fs::create_dir_all(&directory).map_err(|source| io_error("creating", &directory, source))?;
             let ports = Ports { kafka: ports[0], peers: ports[1], http: ports[2] };
-            nodes.push(Node::new(id, ports, directory));
+            self.nodes.push(Node::new(id, ports, directory));
         }
-        Ok(Self { options, nodes, keeps_files: false })
+        Ok(())
+    }
+
+    /// Starts a spare node with a blank disk.
+    pub fn join(&mut self, id: u32) -> Result<(), ClusterError> {
+        if self.data_directory(id).exists() {
+            self.lose_disk(id)?;
+        }
+        self.node_mut(id).standing = Standing::Member;
+        self.start_node(id)
+    }
+
+    /// Sets whether a node is being drained. If so, its process may end with exit code 0.
+    pub fn set_leaving(&mut self, id: u32, is_leaving: bool) {
+        self.node_mut(id).standing = if is_leaving { Standing::Leaving } else { Standing::Member };
+    }
+
+    /// Waits for the process of a drained node to end by itself. The node is a spare afterwards.
+    pub fn await_left(&mut self, id: u32) -> Result<(), ClusterError> {
+        let ended =
+            wait::until(format!("node {id} to end after its drain"), DEADLINE, || match self.check_alive() {
+                Ok(()) if self.is_running(id) => Err("still running".into()),
+                outcome => Ok(outcome),
+            });
+        self.node_mut(id).standing = Standing::Spare;
+        ended.map_err(|source| self.timed_out(source))?
+    }
+
+    /// Sets the nodes in `--peers` from each node's next start on. At first these are the founders.
+    pub fn set_peers(&mut self, ids: Vec<u32>) {
+        self.peers = ids;
+    }
+
+    /// Gives each node `--join` from its next start on.
+    pub fn only_join(&mut self) {
+        self.only_joins = true;
     }
 
     /// Starts every node that does not run, and waits until the cluster is ready.
@@ -221,12 +298,32 @@ impl Cluster {
         self.keeps_files = true;
     }
 
-    /// The ids of all nodes.
+    /// The ids of all nodes that belong to the cluster.
     pub fn ids(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.id).collect()
+        self.nodes.iter().filter(|node| node.standing != Standing::Spare).map(|node| node.id).collect()
     }
 
-    /// Kafka addresses of all nodes.
+    /// The ids of the nodes that have not joined, or have left.
+    pub fn spare_ids(&self) -> Vec<u32> {
+        self.nodes.iter().filter(|node| node.standing == Standing::Spare).map(|node| node.id).collect()
+    }
+
+    /// The ids of the nodes that run and are not being drained.
+    pub fn staying_ids(&self) -> Vec<u32> {
+        self.nodes.iter().filter(|node| node.runs_and_stays()).map(|node| node.id).collect()
+    }
+
+    /// The Kafka addresses of those nodes.
+    pub fn kafka_addresses(&self) -> Vec<String> {
+        self.staying_ids().into_iter().map(|id| self.kafka_address(id)).collect()
+    }
+
+    /// The `helix-server` of the cluster.
+    pub fn binary(&self) -> &Path {
+        &self.options.binary
+    }
+
+    /// Kafka addresses of all nodes, spares included.
     pub fn bootstrap(&self) -> String {
         let addresses: Vec<String> =
             self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.ports.kafka)).collect();
@@ -275,6 +372,9 @@ impl Cluster {
         let node = self.node_mut(id);
         if node.process.is_none() {
             node.process = Some(command.spawn().map_err(|source| io_error("starting", &binary, source))?);
+            if node.standing == Standing::Leaving {
+                node.standing = Standing::Returning;
+            }
         }
         Ok(())
     }
@@ -351,6 +451,9 @@ impl Cluster {
             let Some(process) = &mut node.process else { continue };
             if let Ok(Some(status)) = process.try_wait() {
                 node.process = None;
+                if node.may_end_with(status) {
+                    continue;
+                }
                 let (log, tail) = (node.log(), node.log_tail());
                 return Err(ClusterError::Died { node: node.id, status: status.to_string(), log, tail });
             }
@@ -358,10 +461,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every running node reports that it is ready and knows all running nodes.
+    /// Waits until every node that runs and stays reports that it is ready and knows as many nodes.
     pub fn await_ready(&mut self) -> Result<(), ClusterError> {
-        let running: Vec<u32> =
-            self.nodes.iter().filter(|node| node.process.is_some()).map(|node| node.id).collect();
+        let running = self.staying_ids();
         let expected = running.len();
         for id in running {
             self.await_node(id, expected)?;
@@ -458,13 +560,14 @@ impl Cluster {
         if node.settings.iter().all(|(name, _)| name != "listeners") {
             command.args(["--listen", &kafka, "--advertise", &kafka]);
         }
-        if self.nodes.len() > 1 {
+        if self.peers.len() > 1 {
             let route_to =
                 |other: u32| node.routes.get(&other).cloned().unwrap_or_else(|| self.peer_address(other));
             let peers: Vec<String> =
-                self.ids().into_iter().map(|other| format!("{other}@{}", route_to(other))).collect();
+                self.peers.iter().map(|other| format!("{other}@{}", route_to(*other))).collect();
             command.args(["--peer-listen", &self.peer_address(id)]);
             command.args(["--peers", &peers.join(",")]);
+            command.args(self.only_joins.then_some("--join"));
         }
         if let Some(durability) = &self.options.write_durability {
             command.args(["--write-durability", durability]);

@@ -272,16 +272,18 @@ fn run_chaos(command: Chaos) -> CommandResult {
     let seconds = |name: &str, value: f64| {
         Duration::try_from_secs_f64(value).map_err(|error| format!("{name} {value}: {error}"))
     };
+    let usual_faults: &[Fault] = if command.moves { &Fault::OF_MOVES } else { &Fault::ALL };
     let options = ChaosOptions {
         binary: server_binary()?,
         directory: command.dir,
         mode: command.mode,
+        moves: command.moves,
         nodes: command.nodes,
         write_durability: command.write_durability,
         duration: seconds("--minutes", command.minutes * 60.0)?,
         rounds: command.rounds,
         seed: command.seed.unwrap_or_else(|| SmallRng::from_os_rng().random()),
-        faults: if command.faults.is_empty() { Fault::ALL.to_vec() } else { command.faults },
+        faults: if command.faults.is_empty() { usual_faults.to_vec() } else { command.faults },
         fault: seconds("--fault-secs", command.fault_secs)?,
         calm: seconds("--calm-secs", command.calm_secs)?,
         messages_per_second: command.rate,

@@ -17,8 +17,8 @@
 //! * [`differential`] sends the same requests to both and compares the responses field by field.
 //!
 //! [`cluster`] starts, kills and restarts real `helix-server` processes, for the tests under `tests/` and for
-//! [`chaos`], which injects faults while [`two_loads`] run. `message`, `history` and `check` are pure: no IO,
-//! no clock.
+//! [`chaos`], which injects faults while [`two_loads`] run. [`operator`] runs the commands that change a
+//! cluster's nodes. `message`, `history` and `check` are pure: no IO, no clock.
 
 pub mod bench;
 pub mod bootstrap;
@@ -41,6 +41,7 @@ mod load_options;
 mod load_state;
 pub mod message;
 pub mod metrics;
+pub mod operator;
 pub mod preload;
 pub mod process;
 pub mod producer;

@@ -1,12 +1,14 @@
 //! Runs every fault that can be injected on this machine once. No acknowledged message is lost, no message
 //! fails, the replicas are equal, the cluster recovers fully after each fault, and committed offsets of
-//! consumer groups remain. Times are measured and printed, but not asserted. A shorter run adds
-//! transactions.
+//! consumer groups remain. Times are measured and printed, but not asserted. Shorter runs add
+//! transactions and moves.
 //!
 //! `HELIX_ROUNDS` sets the number of rounds (default 1), `HELIX_SEED` repeats a schedule, and
 //! `HELIX_WRITE_DURABILITY` sets the mode (default `replication-only`). `helix-workload chaos` does the same
 //! for any length of time.
 
+#[path = "chaos/growth.rs"]
+mod growth;
 mod support;
 
 use std::path::PathBuf;
@@ -30,6 +32,7 @@ fn run(name: &str, mode: Mode, faults: &[Fault], messages_per_second: u32) -> Re
         binary: server_binary().or_panic(),
         directory: directory.clone(),
         mode,
+        moves: faults == Fault::OF_MOVES,
         nodes: 3,
         write_durability: variable("HELIX_WRITE_DURABILITY", "replication-only".to_owned()),
         // The number of rounds ends the run. This limit is never reached on a machine that works.
@@ -71,4 +74,14 @@ fn transactions_copy_each_input_once() {
     let report = run("chaos-transactions", Mode::Transactions, &faults, 400);
     let counts = &report.transactions.as_ref().expect("the mode has transactions").counts;
     assert!(counts.committed > 0 && counts.aborted > 0 && counts.read > 0, "{report}");
+}
+
+#[test]
+fn moves_survive_kills_of_sources_targets_and_the_metadata_leader() {
+    let report = run("chaos-moves", Mode::Plain, &Fault::OF_MOVES, 400);
+    let moves = report.moves.as_ref().expect("the run has moves");
+    assert!(moves.joined > 0 && moves.drained > 0, "{report}");
+    assert!(moves.reassignments > 0 && moves.cancellations > 0, "{report}");
+    assert!(moves.sources_killed > 0 && moves.targets_killed > 0, "{report}");
+    assert!(moves.metadata_leaders_killed > 0 && moves.is_at_rest, "{report}");
 }

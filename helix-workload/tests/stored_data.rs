@@ -14,6 +14,8 @@ mod assigned;
 mod contents;
 #[path = "stored_data/ledger.rs"]
 mod ledger;
+#[path = "stored_data/moved.rs"]
+mod moved;
 mod support;
 
 use std::fs;
@@ -64,10 +66,13 @@ fn data_of_every_earlier_version_can_be_opened() {
         if version >= ledger::FROM {
             ledger::continue_and_check(&cluster);
         }
+        if version >= moved::FROM {
+            moved::check(&cluster);
+        }
         write_and_open_again(&mut cluster);
         opened += 1;
     }
-    assert!(opened >= 16, "only {opened} archives in {:?}", archives());
+    assert!(opened >= 18, "only {opened} archives in {:?}", archives());
 }
 
 #[test]
@@ -80,6 +85,7 @@ fn data_of_this_version_can_be_opened() {
         contents::found(&cluster);
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
+        moved::write(&cluster);
         assigned::write(&cluster);
         ledger::write(&cluster);
         end(&mut cluster);
@@ -90,6 +96,7 @@ fn data_of_this_version_can_be_opened() {
         contents::check(&cluster, 1);
         ledger::continue_and_check(&cluster);
         assigned::check(&cluster);
+        moved::check(&cluster);
         write_and_open_again(&mut cluster);
     }
 }

@@ -53,6 +53,17 @@ fn prepare_preload(
     Preload::prepare(directory).map_err(skip).ok()
 }
 
+/// The selected faults that don't fit a run with moves, or one without.
+fn unfit_faults(options: &ChaosOptions) -> Vec<(Fault, Unavailable)> {
+    let reason = |fault: Fault| match (fault, options.moves) {
+        (Fault::DiskFull, true) => Some("with --moves, the node with the small disk may leave"),
+        (Fault::RollingRestart, true) => Some("with --moves, the replicas are never all in sync"),
+        (_, false) if Fault::OF_MOVES.contains(&fault) => Some("it needs --moves"),
+        _ => None,
+    };
+    options.faults.iter().filter_map(|fault| Some((*fault, Unavailable(reason(*fault)?.into())))).collect()
+}
+
 /// A running cluster into which faults can be injected.
 pub struct ChaosCluster {
     /// First, so that it is unmounted before the cluster's directory is removed.
@@ -68,9 +79,11 @@ impl ChaosCluster {
     /// Starts a cluster with everything that the selected faults need.
     pub fn start(options: &ChaosOptions) -> Result<Self, ChaosError> {
         let mut cluster = Cluster::prepare(cluster_options(options))?;
-        let network = connect(&mut cluster)?;
-        let mut skipped = Vec::new();
-        let wanted = |fault: Fault| options.faults.contains(&fault).then_some(fault);
+        cluster.add_spares(options.spares())?;
+        let all = [cluster.ids(), cluster.spare_ids()].concat();
+        let network = connect(&mut cluster, &all)?;
+        let mut skipped = unfit_faults(options);
+        let wanted = |fault: Fault| (options.faults.contains(&fault) && !options.moves).then_some(fault);
         let small_disk = wanted(Fault::DiskFull).and_then(|fault| {
             let id = options.nodes;
             match SmallDisk::mount(cluster.node_directory(id), small_disk_bytes(options)) {
@@ -86,13 +99,20 @@ impl ChaosCluster {
             cluster.set_data_directory(*id, disk.directory());
         }
         if let Some(preload) = &preload {
-            for id in cluster.ids() {
+            for &id in &all {
                 for (name, value) in preload.environment(cluster.node_directory(id)) {
                     cluster.set_environment(id, name, value);
                 }
             }
         }
         cluster.start_all()?;
+        if options.moves {
+            // A node uses the proxies only for the nodes in its list, and the founders can't list others.
+            cluster.set_peers(all);
+            cluster.only_join();
+            cluster.ids().into_iter().try_for_each(|id| cluster.stop(id))?;
+            cluster.start_all()?;
+        }
         Ok(Self { small_disk, preload, network, cluster, skipped })
     }
 
@@ -104,6 +124,11 @@ impl ChaosCluster {
     /// The nodes.
     pub fn nodes(&self) -> &Cluster {
         &self.cluster
+    }
+
+    /// The nodes, to let some join or leave.
+    pub fn nodes_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
     }
 
     /// Keeps logs and data when this is dropped.
@@ -121,7 +146,10 @@ impl ChaosCluster {
 
     /// Selects the nodes for a fault, given the current leaders.
     pub fn victims(&self, planned: &PlannedFault, views: &[ClusterView]) -> Vec<u32> {
-        let mut order = planned.order.clone();
+        let is_for_all = planned.fault.victims() == Victims::All;
+        let candidates = if is_for_all { self.cluster.ids() } else { self.cluster.staying_ids() };
+        let mut order: Vec<u32> =
+            planned.order.iter().copied().filter(|id| candidates.contains(id)).collect();
         let leads = |id: &u32| {
             let partitions = views.iter().flat_map(|view| &view.partitions);
             partitions.filter(|one| u32::try_from(one.leader) == Ok(*id)).count()
@@ -130,7 +158,7 @@ impl ChaosCluster {
             Victims::Leaders => order.sort_by_key(|id| std::cmp::Reverse(leads(id))),
             Victims::Followers => order.sort_by_key(leads),
             Victims::SmallDisk => order = self.small_disk.iter().map(|(id, _)| *id).collect(),
-            Victims::Any | Victims::All => {}
+            Victims::Any | Victims::Moving(_) | Victims::All => {}
         }
         order.truncate(planned.victims as usize);
         order
@@ -139,7 +167,12 @@ impl ChaosCluster {
     /// Starts a fault.
     pub fn begin(&mut self, planned: &PlannedFault, victims: &[u32]) -> Result<(), ChaosError> {
         match planned.fault {
-            Fault::LeaderKilled | Fault::FollowerKilled | Fault::AllKilled => {
+            Fault::LeaderKilled
+            | Fault::FollowerKilled
+            | Fault::AllKilled
+            | Fault::SourceKilled
+            | Fault::TargetKilled
+            | Fault::MetadataLeaderKilled => {
                 self.cluster.kill_all(victims)?;
             }
             Fault::NodePaused => victims.iter().try_for_each(|id| self.cluster.pause(*id))?,
@@ -211,7 +244,8 @@ impl ChaosCluster {
         if let Some((_, disk)) = &self.small_disk {
             ignore_missing(disk.empty())?;
         }
-        for id in order {
+        let members = self.cluster.ids();
+        for id in order.iter().filter(|id| members.contains(id)) {
             if let Some(preload) = &self.preload {
                 ignore_missing(preload.restore_syncs(self.cluster.node_directory(*id)))?;
             }
@@ -339,16 +373,15 @@ fn small_disk_bytes(options: &ChaosOptions) -> u64 {
 }
 
 /// Starts the network and routes all connections between the nodes through it.
-fn connect(cluster: &mut Cluster) -> Result<Network, ChaosError> {
-    let ids = cluster.ids();
+fn connect(cluster: &mut Cluster, ids: &[u32]) -> Result<Network, ChaosError> {
     let address = |id: u32| -> Result<(u32, SocketAddr), ChaosError> {
         let address = cluster.peer_address(id).parse().map_err(io::Error::other)?;
         Ok((id, address))
     };
     let nodes = ids.iter().map(|id| address(*id)).collect::<Result<Vec<_>, _>>()?;
     let network = Network::start(&nodes, &free_ports(ids.len() * (ids.len() - 1))?)?;
-    for from in &ids {
-        for to in &ids {
+    for from in ids {
+        for to in ids {
             if let Some(address) = network.address(*from, *to) {
                 cluster.set_route(*from, *to, address.to_string());
             }

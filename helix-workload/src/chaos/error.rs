@@ -5,6 +5,7 @@ use rdkafka::error::KafkaError;
 use super::replicas::DumpError;
 use crate::client::ClientError;
 use crate::cluster::ClusterError;
+use crate::operator::OperatorError;
 use crate::reader::ReadError;
 use crate::transactions::RequestError;
 use crate::two_loads::TwoLoadsError;
@@ -33,13 +34,16 @@ pub enum ChaosError {
     /// A request without a client library failed.
     #[error(transparent)]
     Request(#[from] RequestError),
+    /// A command failed, or the cluster has not come to rest.
+    #[error(transparent)]
+    Operator(#[from] OperatorError),
     /// An operation took too long.
     #[error(transparent)]
     TimedOut(#[from] TimedOut),
     /// The loads could not be started.
     #[error(transparent)]
     Loads(#[from] TwoLoadsError),
-    /// The compacted topic could not be created.
+    /// The compacted topic could not be created, or is wrong.
     #[error(transparent)]
     Table(#[from] crate::table::TableError),
     /// The consumers could not be started.

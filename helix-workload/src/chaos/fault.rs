@@ -37,6 +37,23 @@ pub enum Fault {
     AllMachinesRestarted,
     /// SIGTERM and restart of one node after the other.
     RollingRestart,
+    /// SIGKILL of a node that a partition is leaving.
+    SourceKilled,
+    /// SIGKILL of a node that a partition is moving to.
+    TargetKilled,
+    /// SIGKILL of the leader of the metadata while a partition moves.
+    MetadataLeaderKilled,
+}
+
+/// The part that a node plays in a move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// The partition is leaving it.
+    Source,
+    /// The partition is moving to it.
+    Target,
+    /// It leads the metadata.
+    MetadataLeader,
 }
 
 /// The nodes that a fault affects.
@@ -50,12 +67,14 @@ pub enum Victims {
     Any,
     /// The node whose file system can be filled.
     SmallDisk,
+    /// One node with this role in a move.
+    Moving(Role),
     /// All nodes.
     All,
 }
 
 impl Fault {
-    /// All kinds of faults.
+    /// All kinds of faults that need no moves.
     pub const ALL: [Self; 14] = [
         Self::LeaderKilled,
         Self::FollowerKilled,
@@ -72,6 +91,13 @@ impl Fault {
         Self::AllMachinesRestarted,
         Self::RollingRestart,
     ];
+
+    /// The kinds of faults that need moves.
+    pub const OF_MOVES: [Self; 3] = [Self::SourceKilled, Self::TargetKilled, Self::MetadataLeaderKilled];
+
+    fn every() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain(Self::OF_MOVES)
+    }
 
     /// The name on the command line and in reports.
     pub const fn name(self) -> &'static str {
@@ -90,6 +116,9 @@ impl Fault {
             Self::MachineRestarted => "machine-restarted",
             Self::AllMachinesRestarted => "all-machines-restarted",
             Self::RollingRestart => "rolling-restart",
+            Self::SourceKilled => "source-killed",
+            Self::TargetKilled => "target-killed",
+            Self::MetadataLeaderKilled => "metadata-leader-killed",
         }
     }
 
@@ -108,6 +137,9 @@ impl Fault {
             | Self::MachineRestarted => Victims::Any,
             Self::DiskFull => Victims::SmallDisk,
             Self::AllKilled | Self::AllMachinesRestarted | Self::RollingRestart => Victims::All,
+            Self::SourceKilled => Victims::Moving(Role::Source),
+            Self::TargetKilled => Victims::Moving(Role::Target),
+            Self::MetadataLeaderKilled => Victims::Moving(Role::MetadataLeader),
         }
     }
 }
@@ -126,7 +158,7 @@ impl Serialize for Fault {
 
 /// A fault with this name does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown fault {name:?}; expected one of {}", Fault::ALL.map(Fault::name).join(", "))]
+#[error("unknown fault {name:?}; expected one of {}", Vec::from_iter(Fault::every().map(Fault::name)).join(", "))]
 pub struct UnknownFault {
     name: String,
 }
@@ -135,10 +167,7 @@ impl FromStr for Fault {
     type Err = UnknownFault;
 
     fn from_str(name: &str) -> Result<Self, UnknownFault> {
-        Self::ALL
-            .into_iter()
-            .find(|fault| fault.name() == name)
-            .ok_or_else(|| UnknownFault { name: name.to_owned() })
+        Self::every().find(|fault| fault.name() == name).ok_or_else(|| UnknownFault { name: name.to_owned() })
     }
 }
 
@@ -148,7 +177,7 @@ mod tests {
 
     #[test]
     fn faults_are_parsed_by_their_exact_names() {
-        for fault in Fault::ALL {
+        for fault in Fault::every() {
             assert_eq!(fault.name().parse(), Ok(fault));
         }
         let error = "leader-kiled".parse::<Fault>().unwrap_err().to_string();

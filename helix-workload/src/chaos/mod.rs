@@ -1,10 +1,11 @@
 //! Runs a cluster of real processes under load, injects one fault after the other, and verifies the result.
 //!
 //! [`schedule`] determines from a seed which [`fault`] happens when. [`cluster`] runs the nodes and injects
-//! the faults into them, their disks and the [`network`] between them. Meanwhile [`two_loads`] produce,
+//! the faults into them, their disks and the [`network`] between them. Meanwhile [`TwoLoads`] produce,
 //! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, a
 //! compacted table is updated, and [`timeline`] records everything. On request, workers also copy inputs in
-//! [`transactions`].
+//! [`transactions`]. These are the [`clients`]. Also on request, nodes join and leave and partitions change
+//! their nodes ([`moves`]).
 //!
 //! At the end all records are read back and checked
 //! ([`check`](crate::check)), the logs of the replicas are compared ([`replicas`]), and [`report`] and [`page`]
@@ -13,11 +14,13 @@
 //! `fault`, `schedule`, `report`, the checks in `tail` and `groups`, and the comparison in `replicas` are
 //! pure.
 
+pub mod clients;
 pub mod cluster;
 mod compacted;
 mod error;
 pub mod fault;
 pub mod groups;
+pub mod moves;
 pub mod network;
 mod newcomers;
 mod options;
@@ -39,53 +42,38 @@ use parking_lot::Mutex;
 pub use error::{ChaosError, Unavailable};
 pub use options::{ChaosOptions, Mode};
 
-use crate::client::{ClusterClient, ClusterView};
-use crate::cluster::DEADLINE;
-use crate::engine::LoadOutcome;
-use crate::history::ReadLog;
-use crate::profile::ProducerShape;
+use crate::client::ClusterView;
 use crate::progress::{Progress, TimedStage};
-use crate::two_loads::{self, TOPICS, TwoLoads, TwoLoadsOptions};
-use crate::wait::{self, TimedOut};
+use crate::two_loads::TwoLoads;
+use clients::{ClientOptions, Clients};
 use cluster::ChaosCluster;
 use compacted::Compacted;
-use fault::Fault;
-use groups::{Groups, GroupsReport};
+use fault::{Fault, Victims};
+use moves::Mover;
 use newcomers::Newcomers;
 use report::Report;
 use schedule::{Plan, PlannedFault, Schedule};
 use tail::Tail;
 use timeline::{Episode, Timeline, Totals};
-use transactions::{Transactions, TransactionsReport};
 
-/// The number of producers of each of the two loads.
-const PRODUCERS: u32 = 2;
-/// The number of partitions of each topic. There are few, so that each one receives messages often at a
-/// moderate rate.
-const PARTITIONS: u32 = 6;
-/// Each producer's window, in seconds at its rate. It is longer than an election, so that a partition without
-/// a leader does not block the others.
-const WINDOW_SECONDS: u32 = 15;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl ChaosOptions {
     fn plan(&self, cluster: &ChaosCluster) -> Plan {
         let skipped: Vec<Fault> = cluster.skipped().iter().map(|(fault, _)| *fault).collect();
         let possible = self.faults.iter().copied().filter(|fault| !skipped.contains(fault));
-        Plan { seed: self.seed, nodes: self.nodes, faults: possible.collect(), fault: self.fault }
+        Plan {
+            seed: self.seed,
+            nodes: self.nodes,
+            spares: self.spares(),
+            faults: possible.collect(),
+            fault: self.fault,
+        }
     }
 
-    fn loads(&self) -> TwoLoadsOptions {
-        let per_producer = (self.messages_per_second / (PRODUCERS * TOPICS.len() as u32)).max(1);
-        let inflight = per_producer * WINDOW_SECONDS;
-        let message_size = self.message_size;
-        TwoLoadsOptions {
-            partitions: PARTITIONS,
-            replication_factor: self.nodes,
-            producers: ProducerShape { threads: PRODUCERS, inflight, message_size, linger_ms: 5 },
-            messages_per_second: per_producer,
-            timeline: true,
-        }
+    fn clients(&self) -> ClientOptions {
+        let Self { mode, nodes, messages_per_second, message_size, seed, .. } = *self;
+        ClientOptions { mode, replicas: nodes, messages_per_second, message_size, seed }
     }
 }
 
@@ -100,27 +88,21 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
     }
     let bootstrap = cluster.nodes().bootstrap();
     let newcomers = Newcomers::create_topics(&bootstrap)?;
-    let compacted = Compacted::start(&bootstrap, options.nodes)?;
-    let loads = TwoLoads::start(&bootstrap, &options.loads())?;
-    let tail =
-        |load: usize| Tail::start(&bootstrap, TOPICS[load], PARTITIONS as i32, loads.messages(load).clone());
-    let tails = [tail(0)?, tail(1)?];
-    let groups = Groups::start(&bootstrap, PARTITIONS as i32, options.seed)?;
-    let transactions = match options.mode {
-        Mode::Plain => None,
-        Mode::Transactions => Some(Transactions::start(&bootstrap, options.seed)?),
-    };
+    let clients = Clients::start(&bootstrap, &options.clients())?;
+    let Clients { loads, tails, compacted, .. } = &clients;
+    let mut mover = options.moves.then(|| Mover::new(options));
     let stage = progress.timed_stage("chaos", options.duration);
     let status = Mutex::new(String::from("calm"));
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        scope.spawn(|| sample(&loads, &tails, &timeline, &stage, &status, &done));
+        scope.spawn(|| sample(loads, tails, &timeline, &stage, &status, &done));
         let mut run = Run {
             options,
             cluster: &mut cluster,
-            loads: &loads,
+            loads,
             newcomers,
-            compacted: &compacted,
+            compacted,
+            mover: mover.as_mut(),
             timeline: &timeline,
             stage: &stage,
             status: &status,
@@ -129,11 +111,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
         done.store(true, Ordering::Relaxed);
     });
     stage.finish();
-    if let Err(error) = compacted.finish() {
-        timeline.violation(format!("the compacted topic at the end: {error}"));
-    }
-    let clients = Clients { loads, tails, groups, transactions };
-    let report = conclude(options, &mut cluster, clients, timeline, progress)?;
+    let report = conclude(options, &mut cluster, (clients, mover), timeline, progress)?;
     if report.violations.is_empty() {
         return Ok(report);
     }
@@ -183,6 +161,7 @@ struct Run<'a> {
     loads: &'a TwoLoads,
     newcomers: Newcomers,
     compacted: &'a Compacted,
+    mover: Option<&'a mut Mover>,
     timeline: &'a Timeline,
     stage: &'a TimedStage,
     status: &'a Mutex<String>,
@@ -206,6 +185,8 @@ impl Run<'_> {
         if let Err(error) = views {
             self.violation(format!("the cluster has not fully recovered: {error}"));
         }
+        // After an error, partitions are still being reassigned.
+        self.mover.iter_mut().for_each(|mover| mover.stop_shuffler());
         *self.status.lock() = "calm".into();
     }
 
@@ -219,10 +200,40 @@ impl Run<'_> {
             Err(error) if cluster::is_node_death(&error) || matches!(error, ChaosError::SilentEnd { .. }) => {
                 self.violation(format!("during or before {}: {error}", planned.fault));
                 self.cluster.heal(&planned.order)?;
-                self.cluster.await_recovered(self.loads)
+                self.await_recovered(&[])
             }
             other => other,
         }
+    }
+
+    /// Waits until the cluster is whole and nothing moves. The nodes of `wiped` have lost their disks.
+    fn await_recovered(&mut self, wiped: &[u32]) -> Result<[ClusterView; 2], ChaosError> {
+        let Some(mover) = &mut self.mover else {
+            let views = self.cluster.await_recovered(self.loads)?;
+            newcomers::force_lost(self.cluster.nodes(), wiped)?;
+            return Ok(views);
+        };
+        let nodes = self.cluster.nodes_mut();
+        nodes.await_ready()?;
+        mover.release(nodes)?;
+        // A move of a partition that has lost its only disk waits for this.
+        newcomers::force_lost(nodes, wiped)?;
+        mover.await_rest(nodes)?;
+        self.cluster.await_recovered(self.loads)
+    }
+
+    /// Selects the nodes for a fault. In a run with moves, a node first joins or begins to drain.
+    fn victims(&mut self, planned: &PlannedFault, views: &[ClusterView; 2]) -> Result<Vec<u32>, ChaosError> {
+        if let Some(mover) = &mut self.mover {
+            let (change, head_start) = mover.change_nodes(self.cluster.nodes_mut())?;
+            self.stage.note(&format!("{:>7.1} s  {change}", self.timeline.now_s()));
+            self.timeline.note(&change);
+            self.cluster.wait(Instant::now() + head_start)?;
+            if let Victims::Moving(role) = planned.fault.victims() {
+                return Ok(vec![mover.aim(self.cluster.nodes(), role, &planned.order)?]);
+            }
+        }
+        Ok(self.cluster.victims(planned, views))
     }
 
     fn violation(&self, text: String) {
@@ -237,8 +248,10 @@ impl Run<'_> {
         views: &[ClusterView; 2],
     ) -> Result<[ClusterView; 2], ChaosError> {
         *self.status.lock() = "calm".into();
+        self.mover.iter_mut().try_for_each(|mover| mover.shuffle(self.cluster.nodes()))?;
         let (before_per_s, gap_before) = self.calm()?;
-        let victims = self.cluster.victims(planned, views);
+        let victims = self.victims(planned, views)?;
+        let wiped = if planned.fault == Fault::DiskWiped { victims.clone() } else { Vec::new() };
         let particulars = particulars(planned);
         *self.status.lock() = format!("{} of {victims:?}", planned.fault);
         self.stage.note(&format!(
@@ -251,6 +264,7 @@ impl Run<'_> {
         let begun_s = self.timeline.now_s();
         let (started, acknowledged) = (Instant::now(), self.loads.acknowledged());
         self.cluster.begin(planned, &victims)?;
+        self.mover.iter_mut().try_for_each(|mover| mover.count_hit(self.cluster.nodes()))?;
         let newcomer = self.newcomers.begin();
         self.cluster.sustain(planned, &victims, self.loads)?;
         let during_per_s =
@@ -281,15 +295,13 @@ impl Run<'_> {
             nodes: victims,
         };
         let whole = match serving {
-            Ok(_) => self.cluster.await_recovered(self.loads),
+            Ok(_) => self.await_recovered(&wiped),
             Err(error) => Err(error.into()),
         };
         episode.whole_after_ms = whole.is_ok().then(|| milliseconds(healed.elapsed()));
         self.stage.note(&report::episode_line(&episode));
         if whole.is_ok() {
-            let wiped = if planned.fault == Fault::DiskWiped { &episode.nodes[..] } else { &[] };
-            let (nodes, binary) = (self.cluster.nodes(), &self.options.binary);
-            if let Err(error) = newcomer.and_then(|it| self.newcomers.finish(&it, nodes, binary, wiped)) {
+            if let Err(error) = newcomer.and_then(|it| self.newcomers.finish(&it, &wiped)) {
                 self.violation(format!("a producer that began during {}: {error}", planned.fault));
             }
             if let Err(error) = self.compacted.check() {
@@ -336,82 +348,26 @@ fn particulars(planned: &PlannedFault) -> String {
     }
 }
 
-/// All clients of the cluster.
-struct Clients {
-    loads: TwoLoads,
-    tails: [Tail; 2],
-    groups: Groups,
-    transactions: Option<Transactions>,
-}
-
-/// What the clients sent and received.
-struct ClientResults {
-    client: ClusterClient,
-    outcomes: [LoadOutcome; 2],
-    reads: [ReadLog; 2],
-    groups: GroupsReport,
-    transactions: Option<TransactionsReport>,
-}
-
-/// Stops all clients once the consumers and groups have received every record. If they do not, that is a
-/// violation.
-fn stop_clients(clients: Clients, timeline: &Timeline) -> ClientResults {
-    let Clients { loads, tails, groups, transactions } = clients;
-    let transactions = transactions.map(|transactions| {
-        let (report, violations) = transactions.finish();
-        violations.into_iter().for_each(|violation| timeline.violation(violation));
-        report
-    });
-    if let Err(late) = groups.await_migrations() {
-        timeline.violation(late.to_string());
-    }
-    let settled = groups.settle();
-    let (client, outcomes) = loads.stop();
-    for (load, tail) in tails.iter().enumerate() {
-        if let Err(late) = await_end_of(&client, TOPICS[load], tail) {
-            timeline.violation(format!("consumers of {}: {late}", TOPICS[load]));
-        }
-    }
-    let mut reads: [ReadLog; 2] = Default::default();
-    for (load, tail) in tails.into_iter().enumerate() {
-        let (log, findings) = tail.stop();
-        if !findings.is_intact() {
-            timeline.violation(format!("consumers of {}: {findings:#?}", TOPICS[load]));
-        }
-        reads[load] = log;
-    }
-    let (groups, violations) = groups.finish(&client, settled);
-    violations.into_iter().for_each(|violation| timeline.violation(violation));
-    ClientResults { client, outcomes, reads, groups, transactions }
-}
-
 /// Stops all clients and verifies everything.
 fn conclude(
     options: &ChaosOptions,
     cluster: &mut ChaosCluster,
-    clients: Clients,
+    (clients, mover): (Clients, Option<Mover>),
     timeline: Timeline,
     progress: Progress,
 ) -> Result<Report, ChaosError> {
     let seconds = timeline.now_s();
-    let ClientResults { client, outcomes, reads, groups, transactions } = stop_clients(clients, &timeline);
-    let read = reads.iter().map(ReadLog::count).sum();
-    let repeated = outcomes.iter().map(|outcome| outcome.retried_messages).sum();
-    let failed = outcomes.iter().map(LoadOutcome::failed).sum();
-    let verdict = two_loads::verify(&client, outcomes, reads, progress);
+    let results = clients.finish(cluster.nodes(), progress);
+    let (moves, still_moving) = mover.map(|mover| mover.finish(cluster.nodes())).unzip();
+    results.violations.into_iter().chain(still_moving.flatten()).for_each(|text| timeline.violation(text));
     if let Err(died) = cluster.check_alive() {
         timeline.violation(format!("after the last fault: {died}"));
     }
     let comparison = cluster.compare_replicas(&options.binary)?;
-    match &verdict {
-        Ok(verdict) => verdict.faults.iter().for_each(|fault| timeline.violation(fault.clone())),
-        Err(error) => timeline.violation(format!("the topics can't be read back completely: {error}")),
-    }
     if !comparison.is_clean() {
         timeline.violation(format!("replicas differ: {comparison:#?}"));
     }
     let (samples, episodes, violations) = timeline.finish()?;
-    let verdict = verdict.ok();
     Ok(Report {
         nodes: options.nodes,
         write_durability: options.write_durability.clone(),
@@ -419,29 +375,18 @@ fn conclude(
         seconds,
         messages_per_second: options.messages_per_second,
         message_size: options.message_size,
-        acknowledged: verdict.as_ref().map_or(0, |verdict| verdict.acknowledged),
-        failed,
-        repeated,
-        read,
-        groups,
-        transactions,
-        findings: verdict.map(|verdict| verdict.findings),
+        acknowledged: results.acknowledged,
+        failed: results.failed,
+        repeated: results.repeated,
+        read: results.read,
+        groups: results.groups,
+        transactions: results.transactions,
+        moves,
+        findings: results.findings,
         replicas: comparison,
         skipped: cluster.skipped().iter().map(|(fault, reason)| (*fault, reason.0.clone())).collect(),
         violations,
         episodes,
         samples,
     })
-}
-
-/// Waits until a consumer has received every record of its topic.
-fn await_end_of(client: &ClusterClient, topic: &str, tail: &Tail) -> Result<(), TimedOut> {
-    for partition in 0..PARTITIONS as i32 {
-        wait::until(format!("the end of partition {partition}"), DEADLINE, || {
-            let (_, end) = client.watermarks(topic, partition).map_err(|error| error.to_string())?;
-            let next = tail.next(partition);
-            if next >= end { Ok(()) } else { Err(format!("offset {next} of {end}")) }
-        })?;
-    }
-    Ok(())
 }

@@ -4,7 +4,6 @@
 //! the documented command if a disk was lost, all must be acknowledged, at the offsets that follow the last ones.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{self, Receiver, Sender};
 
@@ -14,7 +13,7 @@ use rdkafka::{ClientConfig, ClientContext, Message};
 use super::error::ChaosError;
 use crate::client::{ClusterClient, TopicSpec};
 use crate::cluster::{Cluster, DEADLINE};
-use crate::wait;
+use crate::wait::{self, TimedOut};
 
 /// The topics, with the replicas of their partitions.
 const TOPICS: [(&str, usize); 2] = [("one-replica", 1), ("two-replicas", 2)];
@@ -83,20 +82,9 @@ impl Newcomers {
         Ok(Newcomer { _producer: producer, deliveries })
     }
 
-    /// Forces the topics that may have lost all disks of a partition with those of `wiped`, and checks what the
-    /// producer was told.
-    pub(super) fn finish(
-        &mut self,
-        newcomer: &Newcomer,
-        cluster: &Cluster,
-        binary: &Path,
-        wiped: &[u32],
-    ) -> Result<(), String> {
-        let may_lose = |topic: &str| TOPICS.iter().any(|it| it.0 == topic && it.1 <= wiped.len());
+    /// Checks what the producer was told. The nodes of `wiped` have lost their disks.
+    pub(super) fn finish(&mut self, newcomer: &Newcomer, wiped: &[u32]) -> Result<(), String> {
         for (topic, _) in TOPICS {
-            if may_lose(topic) {
-                force(cluster, binary, topic, wiped)?;
-            }
             self.client.await_in_sync(topic, DEADLINE).map_err(|error| error.to_string())?;
         }
         for _ in 0..self.ends.len() {
@@ -104,7 +92,7 @@ impl Newcomers {
             let (partition, offset) = delivery.map_err(|_| format!("a record waits after {DEADLINE:?}"))?;
             let offset = offset.map_err(|error| format!("{partition:?}: {error}"))?;
             let expected = self.ends.insert(partition.clone(), offset + 1).unwrap_or(0);
-            if offset != expected && !(offset == 0 && may_lose(&partition.0)) {
+            if offset != expected && !(offset == 0 && may_lose(&partition.0, wiped)) {
                 return Err(format!("{partition:?}: the record has offset {offset} instead of {expected}"));
             }
         }
@@ -112,14 +100,26 @@ impl Newcomers {
     }
 }
 
+/// Whether a partition of the topic may have had all its disks on these nodes.
+fn may_lose(topic: &str, wiped: &[u32]) -> bool {
+    TOPICS.iter().any(|it| it.0 == topic && it.1 <= wiped.len())
+}
+
+/// Forces the topics that may have lost all disks of a partition with those of `wiped`.
+pub(super) fn force_lost(cluster: &Cluster, wiped: &[u32]) -> Result<(), TimedOut> {
+    let mut lost = TOPICS.iter().filter(|(topic, _)| may_lose(topic, wiped));
+    lost.try_for_each(|(topic, _)| force(cluster, topic, wiped))
+}
+
 /// Runs `recover --force` on the nodes with new disks, until every partition of the topic has a leader.
-fn force(cluster: &Cluster, binary: &Path, topic: &str, nodes: &[u32]) -> Result<(), String> {
+fn force(cluster: &Cluster, topic: &str, nodes: &[u32]) -> Result<(), TimedOut> {
     let recover = |node: &u32| {
         let arguments = ["recover", "--force", "--topic", topic, "--http", &cluster.http_address(*node)];
-        let output = Command::new(binary).args(arguments).output().map_err(|error| error.to_string())?;
+        let output =
+            Command::new(cluster.binary()).args(arguments).output().map_err(|error| error.to_string())?;
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(()) } else { Err(said) }
     };
     let everywhere = || nodes.iter().map(recover).fold(Ok(()), Result::and);
-    wait::until(format!("the recovery of {topic}"), DEADLINE, everywhere).map_err(|late| late.to_string())
+    wait::until(format!("the recovery of {topic}"), DEADLINE, everywhere)
 }

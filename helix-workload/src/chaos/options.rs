@@ -23,7 +23,9 @@ pub struct ChaosOptions {
     pub directory: PathBuf,
     /// The load.
     pub mode: Mode,
-    /// The number of nodes: 3 or 5.
+    /// Whether nodes join and leave, and partitions move, during the faults.
+    pub moves: bool,
+    /// The number of nodes: 3 or 5. With moves, up to two more.
     pub nodes: u32,
     /// `--write-durability`.
     pub write_durability: String,
@@ -45,4 +47,11 @@ pub struct ChaosOptions {
     pub message_size: usize,
     /// A file for all events, one line of JSON each.
     pub history: Option<PathBuf>,
+}
+
+impl ChaosOptions {
+    /// The number of nodes that may join.
+    pub(super) const fn spares(&self) -> u32 {
+        if self.moves { 2 } else { 0 }
+    }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::fault::Fault;
 use super::groups::GroupsReport;
+use super::moves::MovesReport;
 use super::replicas::Comparison;
 use super::timeline::{Episode, Second};
 use super::transactions::TransactionsReport;
@@ -43,6 +44,8 @@ pub struct Report {
     pub groups: GroupsReport,
     /// The results of the transactions, if the run had any.
     pub transactions: Option<TransactionsReport>,
+    /// What has moved, if the run had moves.
+    pub moves: Option<MovesReport>,
     /// The findings about the plain and the idempotent load; `None` if their topics could not be read back.
     pub findings: Option<[Findings; 2]>,
     /// The result of comparing the replicas' logs.
@@ -164,6 +167,7 @@ impl Report {
             Some(transactions) => rows.extend(transactions.verdicts()),
             None => rows.push(("transactions", "not checked; use --mode transactions".into())),
         }
+        rows.extend(self.moves.iter().flat_map(MovesReport::verdicts));
         rows
     }
 
@@ -275,6 +279,7 @@ pub(super) mod tests {
             read: 99,
             groups: GroupsReport::default(),
             transactions: None,
+            moves: None,
             findings: Some(Default::default()),
             replicas: Comparison::default(),
             skipped: vec![(Fault::DiskFull, "no root".into())],

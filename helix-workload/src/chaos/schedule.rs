@@ -16,6 +16,8 @@ pub struct Plan {
     pub seed: u64,
     /// The number of nodes, with ids from 1.
     pub nodes: u32,
+    /// The number of further nodes that may join, with the next ids.
+    pub spares: u32,
     /// The faults to inject; each kind occurs once per round, in random order.
     pub faults: Vec<Fault>,
     /// The mean duration of a fault; each lasts between half and one and a half times as long.
@@ -88,13 +90,13 @@ impl Iterator for Schedule {
         let duration = self.plan.fault.mul_f64(self.random.random_range(0.5..1.5));
         let minority = (self.plan.nodes - 1) / 2;
         let victims = match fault.victims() {
-            Victims::All => self.plan.nodes,
-            Victims::SmallDisk => 1,
+            Victims::All => self.plan.nodes + self.plan.spares,
+            Victims::SmallDisk | Victims::Moving(_) => 1,
             Victims::Leaders | Victims::Followers | Victims::Any => {
                 self.random.random_range(1..=minority.max(1))
             }
         };
-        let mut order: Vec<u32> = (1..=self.plan.nodes).collect();
+        let mut order: Vec<u32> = (1..=self.plan.nodes + self.plan.spares).collect();
         order.shuffle(&mut self.random);
         let outward = self.random.random();
         let slowness = LinkConditions {
@@ -114,7 +116,7 @@ mod tests {
     use super::*;
 
     fn plan(seed: u64, nodes: u32) -> Plan {
-        Plan { seed, nodes, faults: Fault::ALL.to_vec(), fault: Duration::from_secs(10) }
+        Plan { seed, nodes, spares: 0, faults: Fault::ALL.to_vec(), fault: Duration::from_secs(10) }
     }
 
     fn strikes(seed: u64, nodes: u32) -> Vec<PlannedFault> {

@@ -80,7 +80,7 @@ impl Brokers {
     }
 
     /// The same for a request that any broker can answer.
-    pub(super) async fn call_any<R: Request>(
+    pub(crate) async fn call_any<R: Request>(
         &mut self,
         version: i16,
         request: &R,

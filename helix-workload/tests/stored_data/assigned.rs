@@ -16,7 +16,7 @@ use crate::support::OrPanic;
 pub(crate) const FROM: u32 = 8;
 const GROUP: &str = "assigned";
 
-fn run(cluster: &Cluster, arguments: &[&str]) -> Value {
+pub(crate) fn run(cluster: &Cluster, arguments: &[&str]) -> Value {
     let mut command = Command::new(server_binary().or_panic());
     let output =
         command.args(arguments).args(["--json", "--bootstrap", &cluster.bootstrap()]).output().or_panic();

@@ -37,9 +37,9 @@ const DELETED: &str = "deleted";
 const PAIR: &str = "pair";
 const GROUP: &str = "readers";
 const USER: &str = "alice";
-const PARTITIONS: i32 = 2;
+pub(crate) const PARTITIONS: i32 = 2;
 /// Messages in each partition of each topic per round.
-const MESSAGES: i64 = 800;
+pub(crate) const MESSAGES: i64 = 800;
 const FIRST_KEPT: i64 = 150;
 const COMMITTED: i64 = 300;
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -220,7 +220,7 @@ pub(crate) fn check(cluster: &Cluster, rounds: i64) {
     assert_eq!(committed, positions(PLAIN, COMMITTED));
 }
 
-fn write(cluster: &Cluster, topic: &str, round: i64) {
+pub(crate) fn write(cluster: &Cluster, topic: &str, round: i64) {
     let producer: BaseProducer = ClientConfig::new()
         .set("bootstrap.servers", cluster.bootstrap())
         .set("enable.idempotence", "true")
@@ -239,7 +239,7 @@ fn write(cluster: &Cluster, topic: &str, round: i64) {
     producer.flush(DEADLINE).or_panic();
 }
 
-fn read(cluster: &Cluster, topic: &str, partition: i32, offsets: std::ops::Range<i64>) {
+pub(crate) fn read(cluster: &Cluster, topic: &str, partition: i32, offsets: std::ops::Range<i64>) {
     let consumer: BaseConsumer = reader_config(&cluster.bootstrap()).create().or_panic();
     let mut from = TopicPartitionList::new();
     from.add_partition_offset(topic, partition, Offset::Offset(offsets.start)).or_panic();

@@ -33,7 +33,7 @@ use checker::{GroupChecker, GroupCounts};
 use shared::{GROUPS, GroupShape, GroupsState, HEARTBEAT, MemberKind, SESSION_TIMEOUT, Stage, runtime};
 
 /// Gives members of the consumer protocol the times that classic members choose themselves.
-pub(super) fn broker_settings() -> [(&'static str, String); 4] {
+pub fn broker_settings() -> [(&'static str, String); 4] {
     [
         ("group.consumer.min.session.timeout.ms", SESSION_TIMEOUT),
         ("group.consumer.session.timeout.ms", SESSION_TIMEOUT),

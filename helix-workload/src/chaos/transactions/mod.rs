@@ -14,7 +14,7 @@ mod source;
 mod topics;
 mod worker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
@@ -30,9 +30,10 @@ use super::error::ChaosError;
 use crate::client::ClusterClient;
 use crate::cluster::DEADLINE;
 use crate::connection::{Connection, RESPONSE_TIMEOUT};
-use crate::wait;
+use crate::wait::{self, TimedOut};
 use checker::Reader;
 use feeder::Feeder;
+use report::MIN_COMMITS;
 use shared::{Failure, Shared};
 use topics::INPUTS;
 use worker::{Kind, Worker};
@@ -73,8 +74,27 @@ impl Transactions {
         Ok(Self { shared, client, started: Instant::now(), feeder, workers, live_reader })
     }
 
-    /// Lets the workers copy the remaining inputs, and checks everything. Also returns the violations.
-    pub(super) fn finish(self) -> (TransactionsReport, Vec<String>) {
+    /// Waits for a further commit of any worker.
+    pub(super) fn await_commit(&self) -> Result<(), TimedOut> {
+        let before = self.shared.commits.lock().clone();
+        self.await_commits(|now| *now != before)
+    }
+
+    /// Waits until every worker has committed as often as the checks need.
+    pub(super) fn await_enough_commits(&self) -> Result<(), TimedOut> {
+        self.await_commits(|now| now.values().filter(|it| **it >= MIN_COMMITS).count() == WORKERS.len())
+    }
+
+    fn await_commits(&self, suffice: impl Fn(&BTreeMap<String, u64>) -> bool) -> Result<(), TimedOut> {
+        wait::until("transactions to commit", DEADLINE, || {
+            let now = self.shared.commits.lock();
+            if suffice(&now) { Ok(()) } else { Err(format!("{now:?}")) }
+        })
+    }
+
+    /// Lets the workers copy the remaining inputs, and checks everything, also on the nodes with these
+    /// addresses. Also returns the violations.
+    pub(super) fn finish(self, addresses: &[String]) -> (TransactionsReport, Vec<String>) {
         let Self { shared, client, started, feeder, workers, live_reader } = self;
         let seconds = started.elapsed().as_secs_f64();
         shared.stop_inputs.request();
@@ -86,7 +106,7 @@ impl Transactions {
         let written = feeder.and_then(|feeder| feeder.end_outputs());
         let ended = [
             consumed,
-            await_none_listed(&shared.bootstrap),
+            await_none_listed(addresses),
             written.map_err(Failure::from).and_then(|()| read_to_the_end(&shared, live_reader)),
         ];
         shared.stop_readers.request();
@@ -109,9 +129,9 @@ fn start_reader(shared: &Arc<Shared>, reader: Reader) -> ReaderThread {
 }
 
 /// Waits until no coordinator lists a transaction that has not ended.
-fn await_none_listed(bootstrap: &str) -> Result<(), Failure> {
+fn await_none_listed(addresses: &[String]) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    for address in bootstrap.split(',') {
+    for address in addresses {
         wait::until(format!("the transactions of {address} to end"), DEADLINE, || {
             runtime.block_on(check_none_listed(address)).map_err(|error| error.to_string())
         })?;

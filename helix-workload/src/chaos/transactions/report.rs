@@ -7,7 +7,7 @@ use super::worker::WorkerReport;
 
 /// A run means too little if a worker has committed less often than this, or less than so many times.
 const MAX_SECONDS_PER_COMMIT: f64 = 10.0;
-const MIN_COMMITS: u64 = 10;
+pub(super) const MIN_COMMITS: u64 = 10;
 
 /// The result of the transactional load.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -1,5 +1,6 @@
 //! What all threads of the transactional load share.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -34,6 +35,8 @@ impl Stop {
 pub(super) struct Shared {
     pub(super) bootstrap: String,
     pub(super) checker: Mutex<Checker>,
+    /// By worker, its commits so far.
+    pub(super) commits: Mutex<BTreeMap<String, u64>>,
     pub(super) stop_inputs: Stop,
     pub(super) stop_mishaps: Stop,
     pub(super) stop_workers: Stop,

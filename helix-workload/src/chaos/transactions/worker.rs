@@ -225,7 +225,10 @@ impl<'a> Worker<'a> {
         steps: &[Step],
     ) -> Result<(), Failure> {
         match transaction.run(steps, &mut *clients.sink, self.shared) {
-            Ok(()) => self.report.commits += 1,
+            Ok(()) => {
+                self.report.commits += 1;
+                self.shared.commits.lock().insert(self.report.id.clone(), self.report.commits);
+            }
             Err(error) => self.recover(clients, transaction, &error)?,
         }
         Ok(())

@@ -14,6 +14,7 @@ mod features;
 mod groups;
 mod log;
 mod membership;
+mod moves;
 mod offsets;
 mod partitions;
 mod produce;
@@ -74,6 +75,8 @@ pub(super) const APIS: &[Api] = &[
     api(ApiKey::SaslHandshake, security::sasl_handshake),
     api(ApiKey::SaslAuthenticate, security::sasl_authenticate),
     api(ApiKey::ListPartitionReassignments, security::list_partition_reassignments),
+    api(ApiKey::AlterPartitionReassignments, moves::alter_partition_reassignments),
+    api(ApiKey::UnregisterBroker, moves::unregister_broker),
     api(ApiKey::JoinGroup, membership::join_group),
     api(ApiKey::SyncGroup, membership::sync_group),
     api(ApiKey::Heartbeat, membership::heartbeat),
