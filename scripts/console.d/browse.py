@@ -39,6 +39,7 @@ WITH_CONSUMERS: list[Callable[[User], None]] = [
     changes.add_and_delete_a_user,
     cluster_pages.task_see_what_fills_the_disk,
     cluster_pages.sort_topics_by_size_and_traffic,
+    cluster_pages.watch_a_move,
     cluster_pages.keep_selection_scrolling_and_focus,
     cluster_pages.use_a_phone,
     consumers.abort_a_transaction,

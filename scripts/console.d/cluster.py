@@ -122,6 +122,10 @@ class Cluster:
                 time.sleep(0.1)  # a node can only be asked
         sys.exit(f"node {node} is not ready:\n{self.log(node)[-3000:]}")
 
+    def command(self, *words: str) -> None:
+        run = [self.server, *words, "--bootstrap", self.bootstrap()]
+        subprocess.run(run, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+
     def kill(self, *nodes: int) -> None:
         for node in nodes:
             self.nodes[node].kill()

@@ -44,6 +44,21 @@ def sort_topics_by_size_and_traffic(user: User) -> None:
     expect(first).to_have_text("avro")
 
 
+def watch_a_move(user: User) -> None:
+    throttle = ["configs", "set", "--broker", "all"]
+    user.cluster.command("topics", "create", "growing", "-p", "1", "-r", "1")
+    writer, load = Writer(user.cluster, "growing"), batch([(b"k", b"v" * 1000)] * 100)
+    for _ in range(30):
+        writer.write(0, load)
+    user.cluster.command(*throttle, "helix.move.bytes.per.second=10KiB")
+    user.cluster.command("topics", "alter", "growing", "--replication-factor", "3", "--no-wait")
+    user.go("")
+    user.see(re.compile(r"Moving 1 partition\. Left to copy: [\d.]+\sMiB\. Time left: about"), "#activity")
+    expect(user.row("activity", "growing-0")).to_contain_text("the copy on node")
+    user.cluster.command(*throttle, "helix.move.bytes.per.second=100MiB")
+    expect(user.page.locator("#activity")).to_be_empty()
+
+
 def keep_selection_scrolling_and_focus(user: User) -> None:
     user.go("#/topics/wide")
     row = user.page.locator("#partitions tbody tr").nth(40)
