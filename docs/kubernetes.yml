@@ -1,5 +1,6 @@
 # A cluster of three nodes: kubectl apply -f kubernetes.yml
 # Needs Kubernetes 1.28 or newer. Set the name of your image, and the size of the disks, before you apply it.
+# Read scaling.md before you change the number of replicas.
 
 # Where clients connect first. The nodes then tell them their own addresses.
 apiVersion: v1
@@ -84,8 +85,14 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
             - {name: HELIX_ADVERTISE, value: "$(POD).helix-nodes.$(NAMESPACE).svc:9092"}
             - {name: HELIX_PEER_LISTEN, value: "0.0.0.0:19092"}
+            - {name: HELIX_PEER_ADVERTISE, value: "$(POD).helix-nodes:19092"}
+            # The founders. Further pods join through them, so the list stays as it is.
             - name: HELIX_PEERS
               value: "0@helix-0.helix-nodes:19092,1@helix-1.helix-nodes:19092,2@helix-2.helix-nodes:19092"
+            # Once this ConfigMap exists, pods with blank volumes never found a second cluster.
+            - name: HELIX_JOIN
+              valueFrom:
+                configMapKeyRef: {name: helix-founded, key: join, optional: true}
             - {name: HELIX_DEFAULT_REPLICATION_FACTOR, value: "3"}
           ports:
             - {name: kafka, containerPort: 9092}
