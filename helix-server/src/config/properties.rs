@@ -60,7 +60,10 @@ impl Property {
             return *kind;
         }
         let wide = self.range.as_ref().is_some_and(|range| *range.end() > I32_MAX);
-        if wide { ConfigKind::Long } else { self.narrow_kind }
+        match self.narrow_kind {
+            ConfigKind::Short | ConfigKind::Int if wide => ConfigKind::Long,
+            kind => kind,
+        }
     }
 
     /// The value in force; `None` if it is not set.
@@ -572,6 +575,7 @@ mod tests {
         assert_eq!(kind("offsets.topic.replication.factor"), ConfigKind::Short);
         assert_eq!(kind("log.retention.check.interval.ms"), ConfigKind::Long);
         assert_eq!(kind("num.partitions"), ConfigKind::Int);
+        assert_eq!(kind("log.cleaner.io.max.bytes.per.second"), ConfigKind::Double);
         for property in PROPERTIES {
             let most = match property.kind() {
                 ConfigKind::Short => i64::from(i16::MAX),
