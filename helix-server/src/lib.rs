@@ -41,4 +41,6 @@ pub mod watch;
 pub mod wire;
 
 #[doc(hidden)]
+pub use console::search_record;
+#[doc(hidden)]
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};

@@ -56,6 +56,7 @@ use crate::security::listener::Security;
 pub(crate) use alarms::Affected;
 use doorway::Doorway;
 use messages::Readers;
+pub use messages::fuzzed::search_record;
 pub(crate) use open_addresses::OpenAddresses;
 use sessions::Sessions;
 

@@ -25,6 +25,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::node_files::TARGET,
         targets::schemas::TARGET,
         targets::command_input::TARGET,
+        targets::searches::TARGET,
     ])
 });
 

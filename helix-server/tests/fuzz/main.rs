@@ -62,3 +62,8 @@ fn schemas() {
 fn command_input() {
     replay(&targets::command_input::TARGET);
 }
+
+#[test]
+fn searches() {
+    replay(&targets::searches::TARGET);
+}

@@ -210,10 +210,14 @@ fn has_field(json: &Value, path: &str, is_wanted: &impl Fn(&Value) -> bool) -> b
         None => false,
     };
     match json {
-        Value::Array(all) => all
-            .iter()
-            .enumerate()
-            .any(|(at, one)| has_field(one, path, is_wanted) || inside(&at.to_string(), one)),
+        // Trying both readings would take exponential time in nested lists.
+        Value::Array(all) => {
+            let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+            match first.parse().ok().and_then(|at: usize| all.get(at)) {
+                Some(chosen) => has_field(chosen, rest, is_wanted),
+                None => all.iter().any(|one| has_field(one, path, is_wanted)),
+            }
+        }
         _ if path.is_empty() => is_wanted(json),
         Value::Object(fields) => fields.iter().any(|(name, inner)| inside(name, inner)),
         _ => false,
@@ -294,6 +298,14 @@ mod tests {
         }
         assert!(Filter::new(Scope::Field, "who.id").is_err());
         assert!(finds(Scope::Key, "256", &[0, 0, 1, 0], b"").0);
+    }
+
+    #[test]
+    fn a_search_in_deeply_nested_lists_ends() {
+        let value = format!("{}12{}", "[".repeat(100), "]".repeat(100));
+        let finds =
+            |number| finds(Scope::Field, &format!("{}0={number}", "0.".repeat(50)), b"", value.as_bytes()).0;
+        assert_eq!([finds(1), finds(12)], [false, true]);
     }
 
     #[test]

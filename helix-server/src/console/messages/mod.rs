@@ -6,6 +6,7 @@
 
 mod decoder;
 mod filter;
+pub(super) mod fuzzed;
 mod lane;
 mod reading;
 mod scan;

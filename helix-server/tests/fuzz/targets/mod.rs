@@ -10,3 +10,4 @@ pub(crate) mod node_files;
 pub(crate) mod peer_frames;
 pub(crate) mod record_batches;
 pub(crate) mod schemas;
+pub(crate) mod searches;
