@@ -77,11 +77,15 @@ impl Shard {
             return Vec::new();
         }
         let is_changing = |group: GroupId, target: &[ReplicaId]| {
-            let Some(Status { membership, .. }) = self.raft.status(group) else { return false };
+            let Some(Status { membership, leader, .. }) = self.raft.status(group) else { return false };
+            let (me, moving) = (self.context.me, image.moves().of(group));
+            if moving.is_some_and(|one| one.adds(me)) && leader.is_some_and(|leader| leader != me) {
+                // It may still be copying entries with members of long ago. Its leader answers.
+                return false;
+            }
             let has_lost_voter =
                 membership.all_voters().iter().any(|it| image.broker_of_replica(*it).is_none());
-            let has_usual_learners =
-                image.moves().of(group).is_some() || self.learners_of(group, &image).next().is_some();
+            let has_usual_learners = moving.is_some() || self.learners_of(group, &image).next().is_some();
             // With one or two replicas the change may wait for an operator. Another blank disk loses nothing then:
             // the last sound replica continues when its disk is back.
             target.len() > 2

@@ -1,6 +1,7 @@
 //! Schedules that are written down step by step, for states that random faults hardly ever reach.
 
 mod compaction;
+mod moves;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,9 +26,13 @@ pub(crate) fn block_on<T>(script: impl Future<Output = T>) -> T {
 
 /// Three nodes on a good network, with a topic. Only the newest records are in memory.
 pub(crate) async fn calm_cluster(seed: u64) -> World {
+    calm_cluster_of(3, seed).await
+}
+
+async fn calm_cluster_of(nodes: usize, seed: u64) -> World {
     let random = Plan::new(seed, 0);
     let mut plan = Plan {
-        nodes: 3,
+        nodes,
         spares: 0,
         conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
         releases: None,

@@ -73,7 +73,7 @@ impl World {
     }
 
     /// Checks that no partition moves, no node joins or leaves, and no node keeps what has moved away.
-    pub(super) fn is_still(&self) -> Result<(), String> {
+    pub(crate) fn is_still(&self) -> Result<(), String> {
         let image = self.image()?;
         if let Some((group, one)) = image.moves().iter().next() {
             return Err(format!("group {group} is still moving: {one:?}"));

@@ -1,0 +1,93 @@
+//! Moves that meet old metadata, and blank disks.
+
+use helix_server::ids::NodeId;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+
+use super::{SETTLED, block_on, calm_cluster_of, leader, takes_records};
+use crate::clients::mover;
+use crate::machine::Machine;
+use crate::plan::TOPIC;
+use crate::witness::Path;
+use crate::world::World;
+
+async fn settle() {
+    tokio::time::sleep(10 * SETTLED).await;
+}
+
+/// A clean stop writes a checkpoint of the metadata.
+async fn stop(machine: &mut Machine) {
+    machine.ask_to_stop();
+    settle().await;
+    machine.reap().await.expect("it has stopped");
+}
+
+async fn move_to(world: &World, nodes: [i32; 3]) {
+    while !mover::reassign(&world.nodes, &(TOPIC.to_owned(), 0), Some(&nodes)).await {}
+    settle().await;
+}
+
+async fn throttle(world: &World, bytes_per_s: &'static str) {
+    const BROKER: i8 = 4;
+    let name = "helix.move.bytes.per.second";
+    let config = AlterableConfig::default().with_name(name.into()).with_value(Some(bytes_per_s.into()));
+    let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let node = world.nodes.connect_to_any().expect("a running node");
+    let response: Option<IncrementalAlterConfigsResponse> =
+        node.ask(ApiKey::IncrementalAlterConfigs, 1, &request).await;
+    assert_eq!(response.map(|response| response.responses[0].error_code), Some(0));
+}
+
+/// Returns whether the blank disk has taken the place of the old one.
+async fn replace_disk(world: &mut World, node: u8) -> bool {
+    let place = usize::from(node) - 1;
+    world.machines[place].lose_disk(false);
+    world.machines[place].start();
+    settle().await;
+    let image = world.nodes.services()[0].broker.image();
+    image.broker(NodeId(node.into())).map(|broker| broker.replica) == world.machines[place].disk()
+}
+
+#[test]
+fn a_blank_disk_does_not_wait_for_a_move_that_copies_old_members() {
+    block_on(async {
+        let mut world = calm_cluster_of(5, 0).await;
+        move_to(&world, [1, 2, 4]).await;
+        move_to(&world, [1, 2, 3]).await;
+        let (_, node) = leader(&world).await;
+        for _ in 0..100 {
+            assert!(takes_records(&node).await);
+        }
+        assert!(replace_disk(&mut world, 3).await);
+        throttle(&world, "2000").await;
+        // Node 5 is in the middle of the records, where the lost disk of node 3 is still a voter.
+        move_to(&world, [1, 2, 5]).await;
+        assert!(replace_disk(&mut world, 4).await);
+        assert!(!world.nodes.services()[0].broker.image().moves().is_empty(), "the move has already ended");
+    });
+}
+
+#[test]
+fn a_leader_with_old_metadata_does_not_undo_a_move() {
+    block_on(async {
+        let mut world = calm_cluster_of(5, 0).await;
+        move_to(&world, [1, 2, 3]).await;
+        stop(&mut world.machines[0]).await;
+        move_to(&world, [1, 2, 4]).await;
+        let changes = world.witness.seen().count(Path::MembershipChanged);
+        // Node 1 gets the partition's log from node 2, but the metadata has no leader.
+        world.machines[2..].iter_mut().for_each(|machine| machine.kill_process());
+        world.machines[0].start();
+        settle().await;
+        let elections = world.witness.seen().count(Path::Election);
+        stop(&mut world.machines[1]).await;
+        world.machines[1].start();
+        settle().await;
+        assert!(world.witness.seen().count(Path::Election) > elections);
+        assert_eq!(world.witness.seen().count(Path::MembershipChanged), changes);
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        settle().await;
+        assert_eq!((world.is_still(), world.witness.verdict()), (Ok(()), None));
+    });
+}
