@@ -10,6 +10,7 @@ mod support;
 mod certificates;
 mod console;
 mod logins;
+mod patterns;
 mod properties;
 mod rights;
 mod server;
