@@ -120,6 +120,13 @@ fn force(cluster: &Cluster, topic: &str, nodes: &[u32]) -> Result<(), TimedOut> 
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(()) } else { Err(said) }
     };
-    let everywhere = || nodes.iter().map(recover).fold(Ok(()), Result::and);
+    // During a move, the command may refer to the other end of it.
+    let follow_advice = |said: String| {
+        let named = said.split("the replica on node ").filter_map(|rest| rest.split_once(" holds more"));
+        named.filter_map(|(node, _)| node.parse().ok()).for_each(|node| drop(recover(&node)));
+        said
+    };
+    let everywhere =
+        || nodes.iter().map(|node| recover(node).map_err(follow_advice)).fold(Ok(()), Result::and);
     wait::until(format!("the recovery of {topic}"), DEADLINE, everywhere)
 }
