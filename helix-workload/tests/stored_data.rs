@@ -41,38 +41,45 @@ fn archives() -> PathBuf {
 
 #[test]
 fn data_of_every_earlier_version_can_be_opened() {
-    let mut opened = 0;
-    for entry in fs::read_dir(archives()).or_panic() {
-        let archive = entry.or_panic().path();
-        let name = archive.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let Some(stored) = name.strip_suffix(".tar.gz") else { continue };
-        let version = stored.split('-').next().and_then(|version| version.parse().ok()).unwrap_or(0);
-        let nodes = stored.split('-').nth(1).and_then(|nodes| nodes.parse().ok());
-        let nodes = nodes.unwrap_or_else(|| panic!("{name} is not named VERSION-NODES.tar.gz"));
-        let mut cluster = prepare(&format!("stored-{stored}"), nodes);
-        run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
-        cluster.start_all().or_panic();
-        line(&format!("opened {name}"));
-        contents::check(&cluster, 1);
-        contents::check_users(&cluster, version);
-        contents::check_quotas(&cluster, version);
-        contents::check_replicas(&cluster, version);
-        if version >= contents::COMPACTION_FROM {
-            contents::update_table(&cluster);
+    let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
+    let stored: Vec<String> =
+        names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
+    assert!(stored.len() >= 18, "only {stored:?} in {:?}", archives());
+    // Most of the time passes in waiting.
+    std::thread::scope(|scope| {
+        for some in stored.chunks(stored.len().div_ceil(3)) {
+            scope.spawn(|| some.iter().for_each(|stored| open(stored)));
         }
-        if version >= assigned::FROM {
-            assigned::check(&cluster);
-        }
-        if version >= ledger::FROM {
-            ledger::continue_and_check(&cluster);
-        }
-        if version >= moved::FROM {
-            moved::check(&cluster);
-        }
-        write_and_open_again(&mut cluster);
-        opened += 1;
+    });
+}
+
+fn open(stored: &str) {
+    let name = format!("{stored}.tar.gz");
+    let archive = archives().join(&name);
+    let version = stored.split('-').next().and_then(|version| version.parse().ok()).unwrap_or(0);
+    let nodes = stored.split('-').nth(1).and_then(|nodes| nodes.parse().ok());
+    let nodes = nodes.unwrap_or_else(|| panic!("{name} is not named VERSION-NODES.tar.gz"));
+    let mut cluster = prepare(&format!("stored-{stored}"), nodes);
+    run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
+    cluster.start_all().or_panic();
+    line(&format!("opened {name}"));
+    contents::check(&cluster, 1);
+    contents::check_users(&cluster, version);
+    contents::check_quotas(&cluster, version);
+    contents::check_replicas(&cluster, version);
+    if version >= contents::COMPACTION_FROM {
+        contents::update_table(&cluster);
     }
-    assert!(opened >= 18, "only {opened} archives in {:?}", archives());
+    if version >= assigned::FROM {
+        assigned::check(&cluster);
+    }
+    if version >= ledger::FROM {
+        ledger::continue_and_check(&cluster);
+    }
+    if version >= moved::FROM {
+        moved::check(&cluster);
+    }
+    write_and_open_again(&mut cluster);
 }
 
 #[test]

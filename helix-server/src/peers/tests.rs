@@ -575,6 +575,7 @@ fn a_second_process_does_not_take_the_place_of_a_running_node() {
     let mut second = net.start_on(StdListener::bind("127.0.0.1:0").unwrap(), copied);
     let refused = second.wait(|event| match event {
         Event::Peer(PeerState::Rejected(refusal)) => Some(refusal),
+        Event::Peer(PeerState::Connected(_)) => panic!("the second process was accepted"),
         _ => None,
     });
     assert_eq!(refused, Refusal::NodeIsRunning { node: NodeId(2) });

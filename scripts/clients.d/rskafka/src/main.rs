@@ -21,6 +21,7 @@ const NO_GROUPS: Cannot = Cannot("the client has no groups");
 const TIMEOUT_MS: i32 = 30_000;
 const FETCH_BYTES: std::ops::Range<i32> = 1..1_000_000;
 const MAX_WAIT_MS: i32 = 200;
+const ATTEMPT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// With a login, if the cluster asks for one.
 #[expect(deprecated, reason = "the client brings ring, which has no post-quantum algorithms")]
@@ -69,12 +70,18 @@ impl Rskafka {
         waited.map_err(|_| format!("waited {:?}", 2 * DEADLINE))?.map_err(Into::into)
     }
 
+    /// The client tries a wrong leader from its cached metadata for ever. Listing the topics renews the cache.
     fn partition(&self, topic: &str, partition: i32) -> Result<Arc<PartitionClient>> {
-        Ok(Arc::new(self.within(self.connection.partition_client(
-            topic,
-            partition,
-            UnknownTopicHandling::Retry,
-        ))?))
+        let connect = async {
+            loop {
+                let attempt = self.connection.partition_client(topic, partition, UnknownTopicHandling::Retry);
+                match tokio::time::timeout(ATTEMPT, attempt).await {
+                    Ok(client) => return client,
+                    Err(_) => drop(self.connection.list_topics().await?),
+                }
+            }
+        };
+        Ok(Arc::new(self.within(connect)?))
     }
 
     fn read_partition(&self, topic: &str, partition: i32, from: OffsetAt) -> Result<Vec<Message>> {
