@@ -39,7 +39,8 @@ pub(super) async fn wait(
         return;
     }
     info!("this disk is blank: asking the other nodes whether all partitions have their replicas");
-    loop {
+    // It may have registered just before a crash. Then it gets replicas, and others may wait for it.
+    while !is_known(me, broker) {
         let Some(reason) = reported(engine, broker).await else { break };
         if obstacle.get().as_ref() != Some(&reason) {
             warn!("{reason}");

@@ -66,13 +66,14 @@ impl Shard {
         }
     }
 
-    /// The groups whose voters, as this replica knows them, have a disk that was replaced. Followers answer
-    /// too: a group that is about to lose its majority may have no leader.
+    /// The groups whose voters, as this replica knows them, have a disk that was replaced, and the one that
+    /// `joining` would replace. Followers answer too: a group that is about to lose its majority may have no
+    /// leader.
     pub(super) fn changing_members(&self, joining: ReplicaId) -> Vec<GroupId> {
         let image = self.context.image.load();
-        let is_new_node =
-            self.context.cluster.node_of(joining).is_some_and(|node| image.broker(node).is_none());
-        if is_new_node || image.broker_of_replica(self.context.me).is_none() {
+        let node = self.context.cluster.node_of(joining);
+        let old = node.and_then(|node| Some(image.broker(node)?.replica));
+        if (node.is_some() && old.is_none()) || image.broker_of_replica(self.context.me).is_none() {
             // No disk is given up, or this one is waiting itself.
             return Vec::new();
         }
@@ -85,10 +86,13 @@ impl Shard {
             }
             let has_lost_voter =
                 membership.all_voters().iter().any(|it| image.broker_of_replica(*it).is_none());
-            let has_usual_learners = moving.is_some() || self.learners_of(group, &image).next().is_some();
+            let has_usual_learners = moving.is_some() || group == METADATA_GROUP;
+            // A group whose learner is the lost disk would wait for it for ever.
+            let voters = if membership.voters.is_empty() { target.to_vec() } else { membership.all_voters() };
             // With one or two replicas the change may wait for an operator. Another blank disk loses nothing then:
             // the last sound replica continues when its disk is back.
             target.len() > 2
+                && old.is_none_or(|old| voters.contains(&old))
                 && (has_lost_voter || !has_usual_learners)
                 && !is_settled(&membership, target, joining)
         };

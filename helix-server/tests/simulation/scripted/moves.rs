@@ -39,14 +39,31 @@ async fn throttle(world: &World, bytes_per_s: &'static str) {
     assert_eq!(response.map(|response| response.responses[0].error_code), Some(0));
 }
 
-/// Returns whether the blank disk has taken the place of the old one.
+/// Starts a node with a blank disk, and returns as soon as that has taken the place of the old one.
 async fn replace_disk(world: &mut World, node: u8) -> bool {
     let place = usize::from(node) - 1;
     world.machines[place].lose_disk(false);
     world.machines[place].start();
-    settle().await;
-    let image = world.nodes.services()[0].broker.image();
-    image.broker(NodeId(node.into())).map(|broker| broker.replica) == world.machines[place].disk()
+    for _ in 0..10_000 {
+        // No event says that. Simulated time costs nothing.
+        tokio::time::sleep(SETTLED / 1000).await;
+        let image = world.nodes.services()[0].broker.image();
+        if image.broker(NodeId(node.into())).map(|broker| broker.replica) == world.machines[place].disk() {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn a_blank_disk_does_not_wait_for_its_lost_predecessor_to_catch_up() {
+    block_on(async {
+        let mut world = calm_cluster_of(3, 0).await;
+        assert!(replace_disk(&mut world, 3).await);
+        assert!(replace_disk(&mut world, 3).await);
+        settle().await;
+        assert_eq!((world.is_still(), world.witness.verdict()), (Ok(()), None));
+    });
 }
 
 #[test]
@@ -60,10 +77,11 @@ fn a_blank_disk_does_not_wait_for_a_move_that_copies_old_members() {
             assert!(takes_records(&node).await);
         }
         assert!(replace_disk(&mut world, 3).await);
+        settle().await;
         throttle(&world, "2000").await;
         // Node 5 is in the middle of the records, where the lost disk of node 3 is still a voter.
         move_to(&world, [1, 2, 5]).await;
-        assert!(replace_disk(&mut world, 4).await);
+        assert!(replace_disk(&mut world, 2).await);
         assert!(!world.nodes.services()[0].broker.image().moves().is_empty(), "the move has already ended");
     });
 }
