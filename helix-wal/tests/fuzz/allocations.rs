@@ -9,12 +9,26 @@ struct Counting;
 
 thread_local! {
     static ALLOCATED_BYTES: Cell<usize> = const { Cell::new(0) };
+    /// What this thread has allocated and not freed, and the maximum of that.
+    static OWN_BYTES: Cell<(isize, isize)> = const { Cell::new((0, 0)) };
 }
 
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static PEAK_BYTES: AtomicUsize = AtomicUsize::new(0);
 
+fn hold(change_bytes: isize) {
+    let (held, peak) = OWN_BYTES.get();
+    let held = held.saturating_add(change_bytes);
+    OWN_BYTES.set((held, peak.max(held)));
+}
+
+fn free(bytes: usize) {
+    hold(-bytes.cast_signed());
+    HELD_BYTES.fetch_sub(bytes, Ordering::Relaxed);
+}
+
 fn count(bytes: usize) {
+    hold(bytes.cast_signed());
     let held = HELD_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes;
     PEAK_BYTES.fetch_max(held, Ordering::Relaxed);
     // At the end of a thread the counter is gone.
@@ -38,14 +52,14 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn dealloc(&self, memory: *mut u8, layout: Layout) {
-        HELD_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
+        free(layout.size());
         // SAFETY: the caller keeps the contract of this very function.
         unsafe { System.dealloc(memory, layout) }
     }
 
     unsafe fn realloc(&self, memory: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         count(new_size);
-        HELD_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
+        free(layout.size());
         // SAFETY: the caller keeps the contract of this very function.
         unsafe { System.realloc(memory, layout, new_size) }
     }
@@ -78,5 +92,19 @@ pub(crate) fn take_peak() -> usize {
 pub(crate) fn within<T>(limit: usize, work: impl FnOnce() -> T) -> T {
     let (result, allocated) = counted(work);
     assert!(allocated <= limit, "{allocated} bytes were allocated, more than {limit}");
+    result
+}
+
+/// Runs `work` and checks that its thread never holds more than `limit` further bytes.
+#[allow(dead_code, reason = "not all who count ask for it")]
+#[track_caller]
+pub(crate) fn holding<T>(limit: usize, work: impl FnOnce() -> T) -> T {
+    let (before, earlier_peak) = OWN_BYTES.get();
+    OWN_BYTES.set((before, before));
+    let result = work();
+    let (held, peak) = OWN_BYTES.get();
+    OWN_BYTES.set((held, peak.max(earlier_peak)));
+    let most = peak.abs_diff(before);
+    assert!(most <= limit, "{most} bytes were held at once, more than {limit}");
     result
 }
