@@ -7,6 +7,7 @@
 mod message;
 mod support;
 
+use helix_server::partition::batch::BatchHeader;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -24,6 +25,7 @@ use tokio::net::TcpStream;
 use message::{MessageId, NOT_IDEMPOTENT};
 use support::allocations::{held, take_peak};
 use support::node::{ANY_TIME, Node, call, until};
+use support::records::expanding;
 
 const TOPIC: &str = "topic";
 const PARTITIONS: i32 = 50;
@@ -39,11 +41,15 @@ fn topic_name() -> TopicName {
 /// Writes one batch with one record to each partition, and returns whether all were accepted.
 async fn write_to_all(connection: &mut TcpStream, record_bytes: usize) -> bool {
     let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, record_bytes, NOT_IDEMPOTENT, -1);
+    write(connection, PARTITIONS, &batch).await
+}
+
+async fn write(connection: &mut TcpStream, partitions: i32, batch: &bytes::Bytes) -> bool {
     let partition =
         |index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
     let topic = TopicProduceData::default()
         .with_name(topic_name())
-        .with_partition_data((0..PARTITIONS).map(partition).collect());
+        .with_partition_data((0..partitions).map(partition).collect());
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
     let response: ProduceResponse = call(connection, ApiKey::Produce, 11, &request).await;
@@ -199,5 +205,29 @@ async fn loading_committed_offsets_needs_little_memory() {
     }
     let used = take_peak() - before;
     assert!(used < 32 * MIB, "{} MiB", used / MIB);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn checks_and_passes_hold_no_whole_record() {
+    let _alone = ALONE.lock().await;
+    let node =
+        Node::alone(&[ANY_TIME, "log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "log.roll.ms=1"]);
+    let mut connection = node.connect_to(TOPIC).await;
+    let batch = expanding(&["key", "key"], 1000, 40, 0);
+    let before = held();
+    take_peak();
+    assert!(write(&mut connection, 1, &batch).await);
+    let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default().with_topic(topic_name()).with_partitions(vec![partition]);
+    let request = FetchRequest::default().with_topics(vec![topic]);
+    until("a thinned batch", async || {
+        let response: FetchResponse = call(&mut connection, ApiKey::Fetch, 12, &request).await;
+        let records = response.responses[0].partitions[0].records.as_ref()?;
+        BatchHeader::parse(records).ok().filter(|header| header.record_count == 1)
+    })
+    .await;
+    let used = take_peak() - before;
+    assert!(used < 20 * MIB, "{} MiB", used / MIB);
     node.end().await;
 }

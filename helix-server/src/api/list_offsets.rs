@@ -33,6 +33,8 @@ const LATEST_TIERED: i64 = -5;
 const MAX_CONFIRMING: usize = 1000;
 /// How long that may take for all of them. Clients ask again for the rest.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request may go on searching. By then its client has given up.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 const UNKNOWN_EPOCH: i32 = -1;
 const UNKNOWN: TimestampedOffset = TimestampedOffset { offset: -1, timestamp_ms: -1 };
@@ -42,6 +44,7 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
     let read_committed = request.isolation_level == 1;
     let mut named = named_partitions(&request).into_iter();
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    let search_deadline = Instant::now() + SEARCH_TIMEOUT;
     let all = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
     let confirming: Vec<_> =
         all.map(|(topic, requested)| is_current(broker, &topic.name, requested, deadline)).collect();
@@ -53,6 +56,9 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
         for requested in &topic.partitions {
             let is_current = current.next().unwrap_or(false);
             match named.next().unwrap_or(Occurrence::Repeated) {
+                Occurrence::Unique if Instant::now() > search_deadline => {
+                    partitions.push(failed(requested, ResponseError::RequestTimedOut));
+                }
                 Occurrence::Unique => {
                     let found = find(broker, &topic.name, requested, version, read_committed).await;
                     let if_current =

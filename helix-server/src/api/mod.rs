@@ -73,6 +73,7 @@ mod operations;
 mod partition_state;
 mod permissions;
 mod produce;
+mod produce_check;
 mod produce_permission;
 mod reading_pace;
 mod request;

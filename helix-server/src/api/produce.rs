@@ -20,12 +20,12 @@ use uuid::Uuid;
 use super::context::{Services, Session};
 use super::errors::{self, ApiError};
 use super::leader_endpoints::leader_endpoints;
+use super::produce_check::Admission;
 use super::produce_outline::ProduceOutline;
 use super::produce_permission::{self, Joining};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
 use crate::broker::Broker;
-use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
@@ -33,9 +33,7 @@ use crate::coordinator::transactions::state::Member;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
 };
-use crate::partition::batch::{
-    BatchError, InvalidRecord, ProduceRules, ValidBatch, validate_if_quick, validate_produce,
-};
+use crate::partition::batch::{BatchError, InvalidRecord, ProduceRules, ValidBatch};
 use crate::partition::producers::SentBatch;
 use crate::partition::transactions::TransactionRefusal;
 use crate::partition::view::PartitionView;
@@ -47,14 +45,6 @@ const MAX_RECORD_ERRORS: usize = 10_000;
 const PARTITION_SHARE: usize = 4;
 /// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_FROM: i16 = 11;
-
-/// What the connection has granted to a request.
-struct Admission {
-    /// Permits for the request's memory.
-    permits: Vec<Permit>,
-    /// Until when the request may block the connection.
-    hold_until: Instant,
-}
 
 /// The response without its results, which are filled in as they arrive.
 struct Shape {
@@ -83,7 +73,7 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     Box::pin(async move {
         let (decoded, reply, version) = (decode(&request)?, Reply::to(&request), request.version);
         let throttled_ms = i32::try_from(request.throttled.as_millis()).unwrap_or(i32::MAX);
-        let admission = Admission { permits: request.permits, hold_until: request.hold_until };
+        let admission = Admission::new(request.permits, request.hold_until);
         let answer = append(services, request.session, decoded, version, admission).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {
@@ -294,10 +284,7 @@ async fn check_one(
         now_ms,
         produce_version: version,
     };
-    let checked = match validate_if_quick(records, &rules) {
-        Some(checked) => checked.map_err(AppendError::from),
-        None => validate_in_background(broker, records.clone(), rules, admission).await,
-    };
+    let checked = admission.check(broker, records, rules).await;
     let batch = checked.inspect_err(|_| note_refusal(&view, SentBatch::in_bytes(records)))?;
     Ok(Ready { topic: Arc::clone(topic), partition: data.index, view, batch })
 }
@@ -308,31 +295,6 @@ fn note_refusal(view: &PartitionView, batch: Option<SentBatch>) {
     if let Some(batch) = batch {
         view.refusals().note(batch, Instant::now());
     }
-}
-
-/// Validates a batch in a thread of its own, because it has to be decompressed or compressed. If the batch
-/// grows, reserves the additional memory before the next batch is validated.
-async fn validate_in_background(
-    broker: &Broker,
-    records: Bytes,
-    rules: ProduceRules,
-    admission: &mut Admission,
-) -> Result<ValidBatch, AppendError> {
-    let (received, hold_until) = (records.len(), admission.hold_until);
-    let thread = tokio::time::timeout_at(hold_until, broker.budgets().inspections.acquire(1));
-    let permit = thread.await.map_err(|_| AppendError::Overloaded)?;
-    let validate = move || {
-        let _permit = permit;
-        validate_produce(&records, &rules)
-    };
-    // The thread ends without a result only if the node stops.
-    let batch = broker.env().spawn_blocking(validate).await.map_err(|_| AppendError::NotLeader)??;
-    let growth = batch.total_bytes().saturating_sub(received);
-    if growth > 0 {
-        let room = tokio::time::timeout_at(hold_until, broker.budgets().produce_bytes.acquire(growth));
-        admission.permits.push(room.await.map_err(|_| AppendError::Overloaded)?);
-    }
-    Ok(batch)
 }
 
 /// Waits until no partition of the request holds more than its share of the budget. Returns false if that

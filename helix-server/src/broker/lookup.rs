@@ -6,12 +6,12 @@ use helix_wal::{ReadError, Wal};
 
 use super::Broker;
 use super::fetch::FetchError;
-use crate::partition::batch::TimestampedOffset;
+use crate::budget::Budget;
+use crate::partition::batch::{Effort, Lookup, TimestampedOffset};
 use crate::partition::reader::by_time;
 use crate::partition::view::PartitionView;
 
-/// Concurrent searches. Each decompresses one batch at a time, which may be up to
-/// [`MAX_DECOMPRESSED_BYTES`](crate::partition::batch::MAX_DECOMPRESSED_BYTES).
+/// Concurrent searches. Each decompresses one batch at a time. Those that meet a costly batch take turns.
 pub const MAX_SEARCHES: usize = 4;
 /// Produced batches that are decompressed or recompressed concurrently. They have their own limit so that
 /// searches do not delay producers.
@@ -26,7 +26,8 @@ pub async fn first_at_or_after(
     view: &Arc<PartitionView>,
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
-    on_blocking_thread(broker, view, move |wal, view| by_time::first_at_or_after(wal, view, target_ms)).await
+    search(broker, view, move |wal, view, lookup| by_time::first_at_or_after(wal, view, lookup, target_ms))
+        .await
 }
 
 /// The committed record with the largest timestamp.
@@ -37,16 +38,38 @@ pub async fn of_max_timestamp(
     broker: &Broker,
     view: &Arc<PartitionView>,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
-    on_blocking_thread(broker, view, by_time::of_max_timestamp).await
+    search(broker, view, by_time::of_max_timestamp).await
 }
 
-async fn on_blocking_thread(
+type Found = Option<TimestampedOffset>;
+
+async fn search(
     broker: &Broker,
     view: &Arc<PartitionView>,
-    work: impl FnOnce(&Wal, &PartitionView) -> Result<Option<TimestampedOffset>, ReadError> + Send + 'static,
-) -> Result<Option<TimestampedOffset>, FetchError> {
+    work: impl Fn(&Wal, &PartitionView, &Lookup) -> Result<Found, ReadError> + Copy + Send + 'static,
+) -> Result<Found, FetchError> {
+    let with = |effort| {
+        move |wal: &Wal, view: &PartitionView| {
+            let lookup = Lookup::new(effort);
+            work(wal, view, &lookup).map(|found| (found, lookup.needs_more()))
+        }
+    };
+    let (budgets, usual) = (broker.budgets(), Effort::Usual { memory_bytes: broker.config().memory_bytes });
+    let (found, needs_more) = on_blocking_thread(broker, view, &budgets.searches, with(usual)).await?;
+    if !needs_more {
+        return Ok(found);
+    }
+    Ok(on_blocking_thread(broker, view, &budgets.costly_search, with(Effort::Full)).await?.0)
+}
+
+async fn on_blocking_thread<T: Send + 'static>(
+    broker: &Broker,
+    view: &Arc<PartitionView>,
+    threads: &Budget,
+    work: impl FnOnce(&Wal, &PartitionView) -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, FetchError> {
     let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
-    let permit = broker.budgets().searches.acquire(1).await;
+    let permit = threads.acquire(1).await;
     let search = move || {
         // The thread continues if the caller gives up, so it must keep the permit.
         let _permit = permit;

@@ -88,6 +88,10 @@ pub struct Budgets {
     pub searches: Budget,
     /// Produced batches that are decompressed or recompressed concurrently.
     pub inspections: Budget,
+    /// The one search that has met a batch which takes much time or memory to unpack.
+    pub(crate) costly_search: Budget,
+    /// The one produced batch of that kind.
+    pub(crate) costly_inspection: Budget,
     /// Bytes of responses that can be much larger than their requests, until they have been sent.
     pub answers: Budget,
     /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of

@@ -13,14 +13,22 @@ use super::error::{ClientError, check};
 use super::offsets::{Isolation, Offsets};
 use super::retry::Retry;
 use super::topics::TopicPartition;
-use crate::partition::batch::MAX_DECOMPRESSED_BYTES;
-use crate::partition::batch::codec::{ReadRecords, Record, read_committed};
+use crate::partition::batch::BatchError;
+use crate::partition::batch::codec::{FetchedBatch, committed_batches};
 
 /// How long brokers wait for new records.
 const MAX_WAIT_MS: i32 = 250;
 /// The most bytes of a response, unless a single batch is larger.
 const MAX_BYTES: i32 = 16 << 20;
 const MAX_PARTITION_BYTES: usize = 1 << 20;
+
+/// Batches of a partition. They stay packed, because all their records may not fit in memory.
+pub(crate) struct Polled {
+    pub(crate) partition: TopicPartition,
+    /// The first batch may have records before this offset.
+    pub(crate) from: i64,
+    pub(crate) batches: Vec<FetchedBatch>,
+}
 
 /// Reads from these positions on.
 pub(crate) struct Consumer {
@@ -48,10 +56,7 @@ impl Consumer {
     }
 
     /// The next records. There may be none, after a short wait.
-    pub(crate) async fn poll(
-        &mut self,
-        cluster: &mut Cluster,
-    ) -> Result<Vec<(TopicPartition, Vec<Record>)>, ClientError> {
+    pub(crate) async fn poll(&mut self, cluster: &mut Cluster) -> Result<Vec<Polled>, ClientError> {
         let mut retry = Retry::new();
         loop {
             let (records, error) = match self.fetch(cluster).await {
@@ -72,7 +77,7 @@ impl Consumer {
     async fn fetch(
         &mut self,
         cluster: &mut Cluster,
-    ) -> Result<(Vec<(TopicPartition, Vec<Record>)>, Option<ClientError>), ClientError> {
+    ) -> Result<(Vec<Polled>, Option<ClientError>), ClientError> {
         if self.leaders.is_empty() {
             let partitions: Vec<TopicPartition> = self.positions.keys().cloned().collect();
             self.leaders = cluster.leaders(&partitions).await?;
@@ -111,7 +116,7 @@ impl Consumer {
     fn take_records(
         &mut self,
         response: FetchResponse,
-        records: &mut Vec<(TopicPartition, Vec<Record>)>,
+        records: &mut Vec<Polled>,
     ) -> Result<(), ClientError> {
         check("reading", response.error_code, None)?;
         let mut result = Ok(());
@@ -127,13 +132,13 @@ impl Consumer {
                     result = Err(error);
                     continue;
                 }
-                let read = records_of(partition, *position);
-                if let Some(error) = read.errors.first() {
-                    return Err(ClientError::Usage(format!("{what} at offset {position}: {error}")));
-                }
-                *position = read.next_offset.unwrap_or(*position).max(*position);
-                if !read.records.is_empty() {
-                    records.push((from, read.records));
+                let start = *position;
+                let mut batches = batches_of(partition)
+                    .map_err(|error| ClientError::Usage(format!("{what} at offset {start}: {error}")))?;
+                *position = batches.last().map_or(start, |last| last.header.next_offset().max(start));
+                batches.retain(FetchedBatch::has_records);
+                if !batches.is_empty() {
+                    records.push(Polled { partition: from, from: start, batches });
                 }
             }
         }
@@ -163,11 +168,11 @@ pub(super) fn fetch_request<'a>(
         .with_topics(topics.collect())
 }
 
-/// The records of a response from an offset on, without those that it lists as aborted.
-pub(super) fn records_of(data: PartitionData, from: i64) -> ReadRecords {
+/// The whole batches of a response.
+pub(super) fn batches_of(data: PartitionData) -> Result<Vec<FetchedBatch>, BatchError> {
     let aborted = data.aborted_transactions.iter().flatten();
     let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
-    read_committed(data.records.unwrap_or_default(), from, MAX_DECOMPRESSED_BYTES, aborted)
+    committed_batches(data.records.unwrap_or_default(), aborted).collect()
 }
 
 fn out_of_range(what: &str, offset: i64) -> ClientError {

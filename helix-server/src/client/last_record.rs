@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::cluster::Cluster;
-use super::consumer::{fetch_request, records_of};
+use super::consumer::{batches_of, fetch_request};
 use super::error::ClientError;
 use super::offsets::{Isolation, Offsets};
 use super::topics::TopicPartition;
@@ -67,13 +67,13 @@ fn goes_on(search: &mut Search, data: PartitionData) -> bool {
         return false;
     }
     let bytes = data.records.as_ref().map_or(0, |batches| batches.len());
-    let read = records_of(data, 0);
+    let Ok(batches) = batches_of(data) else { return false };
     // Other partitions may have filled the response.
-    let Some(next_offset) = read.next_offset else { return !search.is_probing() };
-    if !read.errors.is_empty() {
-        return false;
-    }
-    let last = read.records.iter().rfind(|record| record.offset < search.end());
-    search.take(Batches { record_end: last.map(|record| record.offset + 1), next_offset, bytes });
+    let Some(next_offset) = batches.last().map(|last| last.header.next_offset()) else {
+        return !search.is_probing();
+    };
+    let last = batches.iter().rfind(|batch| batch.has_records() && batch.header.base_offset < search.end());
+    let record_end = last.map(|batch| batch.header.next_offset().min(search.end()));
+    search.take(Batches { record_end, next_offset, bytes });
     search.wanted().is_some()
 }

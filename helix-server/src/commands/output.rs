@@ -39,22 +39,9 @@ impl Output {
 
     /// Writes a value as JSON on lines of its own.
     pub(super) fn json(&mut self, value: &Value) -> io::Result<()> {
-        self.json_line(&serde_json::to_string_pretty(value)?)?;
-        self.out.flush()
-    }
-
-    /// Writes JSON and a line end. A terminal also gets escapes for the control characters that JSON allows.
-    pub(super) fn json_line(&mut self, json: &str) -> io::Result<()> {
-        if !self.is_terminal {
-            return writeln!(self.out, "{json}");
-        }
-        for character in json.chars() {
-            match is_harmful(character) {
-                true => write!(self.out, "\\u{:04x}", u32::from(character))?,
-                false => write!(self.out, "{character}")?,
-            }
-        }
-        writeln!(self.out)
+        let json = serde_json::to_string_pretty(value)?;
+        writeln!(self.writer(Escapes::Json), "{json}")?;
+        self.flush()
     }
 
     /// Writes text, which may have names that clients have chosen.
@@ -74,9 +61,55 @@ impl Output {
         self.text(&lines)
     }
 
-    /// The writer itself, for records.
-    pub(super) fn writer(&mut self) -> &mut impl Write {
-        &mut self.out
+    /// The writer itself, for records. Only a terminal gets the escapes.
+    pub(super) fn writer(&mut self, escapes: Escapes) -> impl Write {
+        Escaping { out: &mut self.out, escapes: self.is_terminal.then_some(escapes) }
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+/// How characters that could control a terminal are written.
+#[derive(Clone, Copy)]
+pub(super) enum Escapes {
+    /// As `\x1b`.
+    Text,
+    /// As `\u009b`; JSON allows some of them unescaped.
+    Json,
+}
+
+/// Escapes what passes through it. A character that is split between two writes counts as invalid bytes.
+struct Escaping<W> {
+    out: W,
+    escapes: Option<Escapes>,
+}
+
+impl<W: Write> Escaping<W> {
+    fn write_hex(&mut self, bytes: &[u8]) -> io::Result<()> {
+        bytes.iter().try_for_each(|byte| write!(self.out, "\\x{byte:02x}"))
+    }
+}
+
+impl<W: Write> Write for Escaping<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Some(escapes) = self.escapes else { return self.out.write(bytes) };
+        for chunk in bytes.utf8_chunks() {
+            for character in chunk.valid().chars() {
+                match escapes {
+                    _ if !is_harmful(character) => write!(self.out, "{character}")?,
+                    Escapes::Json => write!(self.out, "\\u{:04x}", u32::from(character))?,
+                    Escapes::Text => self.write_hex(character.encode_utf8(&mut [0; 4]).as_bytes())?,
+                }
+            }
+            self.write_hex(chunk.invalid())?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
     }
 }
 
@@ -98,16 +131,7 @@ fn is_harmful(character: char) -> bool {
 
 /// Text that can't control a terminal: such characters, and bytes that are not UTF-8, become `\x1b`.
 pub(super) fn masked(bytes: &(impl AsRef<[u8]> + ?Sized)) -> String {
-    let escaped = |bytes: &[u8]| bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
-    let mut text = String::new();
-    for chunk in bytes.as_ref().utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match is_harmful(character) {
-                true => text += &escaped(character.to_string().as_bytes()),
-                false => text.push(character),
-            }
-        }
-        text += &escaped(chunk.invalid());
-    }
-    text
+    let mut text = Escaping { out: Vec::new(), escapes: Some(Escapes::Text) };
+    text.write_all(bytes.as_ref()).expect("memory can be written");
+    String::from_utf8(text.out).expect("other bytes are escaped")
 }

@@ -6,7 +6,8 @@ use clap::ValueEnum;
 
 use super::time;
 use crate::client::topics::TopicPartition;
-use crate::partition::batch::codec::Record;
+use crate::partition::batch::export::Lossy;
+use crate::partition::batch::stored::StoredRecord;
 
 /// A part of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -33,7 +34,7 @@ pub(super) fn write_fields(
     fields: &[Field],
     null: &str,
     (topic, partition): &TopicPartition,
-    record: &Record,
+    record: &StoredRecord<'_>,
 ) -> io::Result<()> {
     let null = null.as_bytes();
     for (at, field) in fields.iter().enumerate() {
@@ -45,12 +46,12 @@ pub(super) fn write_fields(
             Field::Partition => write!(out, "{partition}")?,
             Field::Offset => write!(out, "{}", record.offset)?,
             Field::Time => out.write_all(time::format(record.timestamp_ms).as_bytes())?,
-            Field::Key => out.write_all(record.key.as_deref().unwrap_or(null))?,
-            Field::Value => out.write_all(record.value.as_deref().unwrap_or(null))?,
+            Field::Key => out.write_all(record.key.unwrap_or(null))?,
+            Field::Value => out.write_all(record.value.unwrap_or(null))?,
             Field::Headers => {
-                for (at, (name, value)) in record.headers.iter().enumerate() {
-                    write!(out, "{}{name}=", if at > 0 { "," } else { "" })?;
-                    out.write_all(value.as_deref().unwrap_or_default())?;
+                for (at, (name, value)) in record.headers().enumerate() {
+                    write!(out, "{}{}=", if at > 0 { "," } else { "" }, Lossy(name))?;
+                    out.write_all(value.unwrap_or_default())?;
                 }
             }
         }
@@ -60,14 +61,19 @@ pub(super) fn write_fields(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
-    fn record() -> Record {
-        let headers = vec![("a".to_owned(), Some(Bytes::from_static(b"1"))), ("b".to_owned(), None)];
-        let value = Some(Bytes::from_static(b"v\xFF"));
-        Record { offset: 5, timestamp_ms: 0, key: None, value, headers }
+    fn record() -> StoredRecord<'static> {
+        let (value, encoded_headers) = (Some(&b"v\xFF"[..]), b"\x04\x02a\x021\x02b\x01");
+        StoredRecord {
+            offset: 5,
+            timestamp_ms: 0,
+            key: None,
+            is_tombstone: false,
+            value,
+            encoded: &[],
+            encoded_headers,
+        }
     }
 
     #[test]

@@ -107,6 +107,8 @@ pub(super) fn gather(
             slow_fetch: Budget::new(memory.fetch_bytes / SLOW_FETCH_SHARE),
             searches: Budget::new(MAX_SEARCHES),
             inspections: Budget::new(MAX_INSPECTIONS),
+            costly_search: Budget::new(1),
+            costly_inspection: Budget::new(1),
             answers: Budget::new(memory.response_bytes),
             joining_bytes: Budget::new(memory.produce_bytes / JOINING_SHARE),
             node_requests: Budget::new(MAX_NODE_REQUESTS),

@@ -1,5 +1,9 @@
 //! What the compaction of a replica is doing and has done since the node started, for operators. Pure.
 
+use std::ops::Range;
+
+use super::batch::{BatchError, BatchHeader};
+
 /// What the node's worker does with a replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Activity {
@@ -8,6 +12,23 @@ pub(crate) enum Activity {
     Waiting,
     Running,
     Failed(String),
+}
+
+/// A batch that passes can't read or thin. It may hold an old value of any key, so all later tombstones stay.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct KeptBatch {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) reason: String,
+}
+
+impl KeptBatch {
+    pub(crate) fn new(header: &BatchHeader, error: &BatchError) -> Self {
+        let reason = match error {
+            BatchError::TooLarge { .. } => "it would grow if it were compressed again".to_owned(),
+            error => error.to_string(),
+        };
+        Self { offsets: header.base_offset..header.next_offset(), reason }
+    }
 }
 
 /// The part of a report that does not follow from the replica's log and head.
@@ -20,9 +41,16 @@ pub(crate) struct CompactionStatus {
     pub(crate) last_pass_ms: Option<i64>,
     pub(crate) freed_bytes: u64,
     pub(crate) keyless_records: u64,
+    /// The first batch that the last pass kept whole, and the first tombstone that it left.
+    pub(crate) kept: Option<(KeptBatch, Option<i64>)>,
 }
 
 impl CompactionStatus {
+    /// [`Self::kept`], unless the batch has been deleted since.
+    pub(crate) fn kept_from(&self, log_start: i64) -> Option<(KeptBatch, Option<i64>)> {
+        self.kept.clone().filter(|(batch, _)| batch.offsets.end > log_start)
+    }
+
     /// A pass stays due from the first time that it was, through failures and new attempts.
     pub(crate) fn begin(&mut self, activity: Activity, now_ms: i64) {
         self.due_since_ms = (activity != Activity::Idle).then(|| self.due_since_ms.unwrap_or(now_ms));

@@ -9,6 +9,10 @@ const FIRST_PIECE: u64 = 1 << 62;
 /// A tombstone may stay this share of `delete.retention.ms` longer, so that few passes have to be remembered.
 const RETENTION_PARTS: i64 = 16;
 
+/// As the first tombstone, it has always expired and makes a pass due. A head with a batch that stays whole has it, so
+/// that a node finds the batch again after a start, and removes tombstones once the batch is deleted.
+pub(crate) const LOOK_AGAIN: Option<i64> = Some(-1);
+
 /// Names the WAL group of a piece.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct PieceId(u64);
@@ -54,7 +58,7 @@ pub(crate) struct Progress {
     pub(crate) through: i64,
     /// A random number that changes whenever tombstones may go.
     pub(crate) stamp: u64,
-    /// As of the last complete pass.
+    /// No tombstone is before this offset, as of the last complete pass. It may be [`LOOK_AGAIN`].
     pub(crate) first_tombstone: Option<i64>,
     /// The ends of complete passes, oldest first.
     cleaned: Vec<Cleaned>,

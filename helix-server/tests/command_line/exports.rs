@@ -2,11 +2,15 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::process::Stdio;
 
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TopicName};
 use serde_json::{Value, json};
 
-use crate::program::Cluster;
-use crate::support::node::free_address;
+use crate::program::{Cluster, program};
+use crate::support::node::{call, free_address};
+use crate::support::records::expanding;
 use crate::terminal::Terminal;
 
 fn lines(text: &str) -> Vec<Value> {
@@ -71,4 +75,32 @@ async fn records_are_decoded_with_a_registry_and_printed_without_one() {
     let down = cluster.run(&format!("consume orders --schema-registry http://{}", free_address()));
     assert_eq!(down.errors.matches("undecoded").count(), 1, "{down:?}");
     assert_eq!(down.ok(), record.repeat(2));
+}
+
+#[tokio::test]
+async fn an_export_holds_one_record_and_none_of_its_json() {
+    let cluster = Cluster::start(&["log.retention.ms=-1"]).await;
+    let mut connection = cluster.node.connect_to("large").await;
+    for batch in [expanding(&["headers"], 1, 0, 1), expanding(&["value"; 120], 1, 1, 0)] {
+        let partition = PartitionProduceData::default().with_records(Some(batch));
+        let topic = TopicProduceData::default()
+            .with_name(TopicName("large".into()))
+            .with_partition_data(vec![partition]);
+        let request =
+            ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
+        let response: ProduceResponse = call(&mut connection, ApiKey::Produce, 11, &request).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+    let mut consume = program(&["consume", "large", "--json", "-b", &cluster.node.kafka])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(consume.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap().matches(r#"{"name":"","value":""}"#).count(), 1 << 19);
+    assert!(lines.next().unwrap().contains(r#""offset":1,"#));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", consume.id())).unwrap();
+    consume.kill().and_then(|()| consume.wait()).unwrap();
+    let peak_kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
+    assert!(peak_kib.parse::<usize>().unwrap() < 100 << 10, "{peak_kib} KiB");
+    cluster.node.end().await;
 }

@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use helix_server::levels::Level;
+use helix_server::partition::batch::BatchHeader;
 use kafka_protocol::records::RecordBatchDecoder;
+use rand::{RngCore, SeedableRng};
 
 use super::support::node::free_address;
+use super::support::records::{expanding, packed};
 use super::*;
 
 /// Everything is compacted as soon as it is written.
@@ -32,11 +35,16 @@ async fn put(connection: &mut TcpStream, timestamp_ms: i64, keys: &str) {
         ..record(offset, timestamp_ms + offset, None)
     };
     let records: Vec<Record> = (0..).zip(keys.chars()).map(keyed).collect();
-    let response = write(connection, batch(&records)).await;
+    put_batch(connection, batch(&records)).await;
+}
+
+async fn put_batch(connection: &mut TcpStream, batch: Bytes) {
+    let response = write(connection, batch).await;
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
-/// All records, each as its offset and its key in the form that [`put`] takes.
+/// All records, each as its offset and its key in the form that [`put`] takes. A compressed batch is its
+/// offset and, in brackets, the number of its records.
 async fn table(connection: &mut TcpStream) -> String {
     let mut position = list_offset(connection, EARLIEST).await.offset;
     let mut shown = Vec::new();
@@ -46,8 +54,13 @@ async fn table(connection: &mut TcpStream) -> String {
             return shown.join(" ");
         }
         assert!(has_records(&found), "the reader is stuck at {position}");
-        let sets = RecordBatchDecoder::decode_all(&mut found.records.unwrap()).unwrap();
-        for record in sets.into_iter().flat_map(|set| set.records) {
+        let mut batches = found.records.unwrap();
+        let header = BatchHeader::parse(&batches).unwrap();
+        if header.attributes != 0 {
+            shown.push(format!("{}[{}]", header.base_offset, header.record_count));
+        }
+        let plain = (header.attributes == 0).then(|| RecordBatchDecoder::decode(&mut batches).unwrap());
+        for record in plain.into_iter().flat_map(|set| set.records) {
             if record.offset >= position {
                 let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
                 shown.push(format!(
@@ -55,9 +68,9 @@ async fn table(connection: &mut TcpStream) -> String {
                     record.offset,
                     if record.value.is_some() { key } else { key.to_uppercase() }
                 ));
-                position = record.offset + 1;
             }
         }
+        position = header.next_offset();
     }
 }
 
@@ -129,5 +142,79 @@ async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
     until_table(&mut connection, "1a").await;
     put(&mut connection, now_ms, &"ab".repeat(100)).await;
     until_table(&mut connection, "200a 201b").await;
+    node.end().await;
+}
+
+const AT_ONCE: [&str; 3] =
+    ["log.cleanup.policy=compact,delete", "log.retention.ms=-1", "log.cleaner.delete.retention.ms=0"];
+
+/// Waits until no pass is due, and the state names a batch that stays whole.
+async fn until_kept(node: &Node, offset: i64) {
+    until("a state that names the batch", async || {
+        let mut describe = std::process::Command::new(env!("CARGO_BIN_EXE_helix-server"));
+        let output =
+            describe.args(["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        (text.contains("batch_kept") && text.contains(&format!("batch at offset {offset} "))).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_batch_that_cannot_be_read_stays_whole_with_all_later_tombstones() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    put(&mut connection, 1000, "axX").await;
+    // A pass reads its first record, and meets the limit at the second.
+    put_batch(&mut connection, expanding(&["a", "b"], 2000, 65, 0)).await;
+    put(&mut connection, 3000, "Bccd").await;
+    node.end().await;
+
+    for deletes in [false, true] {
+        let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+        until_kept(&node, 3).await;
+        until_table(&mut connection, "0a 3[2] 5B 7c 8d").await;
+        assert_eq!(list_offset(&mut connection, 1500).await.offset, 3);
+        if deletes {
+            assert_eq!(delete_records(&mut connection, 5).await, (0, 5));
+            until_table(&mut connection, "7c 8d").await;
+        }
+        node.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_would_grow_stays_whole_until_all_its_records_are_dead() {
+    let directory = tempfile::tempdir().unwrap();
+    // The noise repeats at a distance that only the producer's window covers.
+    let mut value = vec![0; 3 << 20];
+    rand::rngs::SmallRng::seed_from_u64(1).fill_bytes(&mut value[..600_000]);
+    let large = Record { value: Some(value.repeat(5).into()), ..record(0, 1000, Some("a")) };
+    let small = Record { value: Some(Bytes::new()), ..record(1, 1000, Some("b")) };
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[..2]).await;
+    put_batch(&mut connection, packed(&batch(&[large, small]))).await;
+    put(&mut connection, 2000, "Bcc").await;
+    until_kept(&node, 0).await;
+    node.end().await;
+
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    until_kept(&node, 0).await;
+    assert_eq!(table(&mut connection).await, "0[2] 2B 4c");
+    put(&mut connection, 3000, "a").await;
+    until_table(&mut connection, "4c 5a").await;
+    node.end().await;
+}
+
+#[tokio::test]
+async fn batches_that_take_several_steps_or_have_many_records_are_thinned() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    for key in ["a", "b", "c"] {
+        put_batch(&mut connection, expanding(&["x", "x", "x", "x", key], 1000, 7, 0)).await;
+    }
+    put(&mut connection, 2000, &"xy".repeat(9000)).await;
+    node.end().await;
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    until_table(&mut connection, "0[1] 5[1] 10[1] 18013x 18014y").await;
     node.end().await;
 }

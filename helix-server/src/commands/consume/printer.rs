@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 
-use bytes::Bytes;
+use serde::Serializer;
 
 use crate::client::topics::TopicPartition;
-use crate::commands::output::{Output, masked, warn};
+use crate::commands::output::{Escapes, Output, warn};
 use crate::commands::progress::Progress;
 use crate::commands::record_format::{Field, write_fields};
-use crate::partition::batch::codec::Record;
-use crate::partition::batch::export;
+use crate::partition::batch::export::{Exported, Lossy};
+use crate::partition::batch::stored::StoredRecord;
 use crate::schemas::{Registry, SchemaError, schema_id};
 
 /// Binary data can look like any number of schema ids.
@@ -34,59 +34,72 @@ impl<'a> Printer<'a> {
         Self { output, is_terminal, fields, null, registry, warned: BTreeSet::new(), progress }
     }
 
-    pub(super) async fn print(&mut self, partition: &TopicPartition, mut record: Record) -> io::Result<()> {
+    pub(super) async fn print(
+        &mut self,
+        partition: &TopicPartition,
+        record: StoredRecord<'_>,
+    ) -> io::Result<()> {
         self.progress.add(1);
         if self.output.is_json() {
-            let line = self.json(partition, &record).await;
-            return self.output.json_line(&line);
+            return self.print_json(partition, record).await;
         }
-        for (field, bytes) in [(Field::Key, &mut record.key), (Field::Value, &mut record.value)] {
-            if let Some(bytes) = bytes.as_mut().filter(|_| self.fields.contains(&field)) {
-                self.make_readable(bytes).await;
-            }
-        }
-        if !self.is_terminal {
-            return write_fields(self.output.writer(), self.fields, self.null, partition, &record);
-        }
-        let mut line = Vec::new();
-        write_fields(&mut line, self.fields, self.null, partition, &record)?;
-        self.output.writer().write_all(masked(&line).as_bytes())
+        let key = self.readable(Field::Key, record.key).await;
+        let value = self.readable(Field::Value, record.value).await;
+        let record = StoredRecord {
+            key: key.as_deref().or(record.key),
+            value: value.as_deref().or(record.value),
+            ..record
+        };
+        write_fields(&mut self.output.writer(Escapes::Text), self.fields, self.null, partition, &record)
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
-        self.output.writer().flush()
+        self.output.flush()
     }
 
     /// The export format, and what is known of schemas. That is appended as text, which keeps all digits.
-    async fn json(&mut self, (topic, index): &TopicPartition, record: &Record) -> String {
-        let mut line = export::to_json(topic, *index, record).to_string();
-        for (name, bytes) in [("key", &record.key), ("value", &record.value)] {
-            let Some((id, bytes)) = bytes.as_deref().and_then(|bytes| Some((schema_id(bytes)?, bytes)))
-            else {
-                continue;
-            };
-            line.pop();
-            line += &format!(r#","{name}_schema_id":{id}"#);
-            line += &match self.decode(id, bytes).await {
-                None => String::new(),
-                Some(Ok(json)) => format!(r#","{name}_decoded":{}"#, String::from_utf8_lossy(&json)),
-                Some(Err(error)) => {
-                    format!(r#","{name}_error":{}"#, serde_json::Value::from(error.to_string()))
-                }
-            };
-            line.push('}');
-        }
-        line
+    async fn print_json(
+        &mut self,
+        (topic, index): &TopicPartition,
+        record: StoredRecord<'_>,
+    ) -> io::Result<()> {
+        let StoredRecord { offset, timestamp_ms, key, value, .. } = record;
+        let of_key = self.schema_fields("key", key).await.unwrap_or_default();
+        let of_value = self.schema_fields("value", value).await.unwrap_or_default();
+        let exported = Exported {
+            topic,
+            partition: *index,
+            offset,
+            timestamp_ms,
+            key,
+            value,
+            headers: record.headers(),
+        };
+        let mut out = self.output.writer(Escapes::Json);
+        exported.add_to(&mut serde_json::Serializer::new(&mut out).serialize_map(None)?)?;
+        writeln!(out, "{of_key}{of_value}}}")
     }
 
-    /// Replaces bytes that have a schema with JSON. If that fails, a terminal gets the schema id in words.
-    async fn make_readable(&mut self, bytes: &mut Bytes) {
+    async fn schema_fields(&mut self, name: &str, bytes: Option<&[u8]>) -> Option<String> {
+        let id = schema_id(bytes?)?;
+        let outcome = match self.decode(id, bytes?).await {
+            None => String::new(),
+            Some(Ok(json)) => format!(r#","{name}_decoded":{}"#, Lossy(&json)),
+            Some(Err(error)) => format!(r#","{name}_error":{}"#, serde_json::Value::from(error.to_string())),
+        };
+        Some(format!(r#","{name}_schema_id":{id}{outcome}"#))
+    }
+
+    /// JSON in place of bytes that have a schema. If that fails, a terminal gets the schema id in words.
+    async fn readable(&mut self, field: Field, bytes: Option<&[u8]>) -> Option<Vec<u8>> {
         const FRAMING_BYTES: usize = 5;
-        let Some(id) = schema_id(bytes) else { return };
-        if let Some(Ok(json)) = self.decode(id, bytes).await {
-            *bytes = json.into();
-        } else if self.is_terminal {
-            *bytes = [format!("(schema {id}) ").as_bytes(), &bytes[FRAMING_BYTES..]].concat().into();
+        let bytes = bytes.filter(|_| self.fields.contains(&field))?;
+        let id = schema_id(bytes)?;
+        match self.decode(id, bytes).await {
+            Some(Ok(json)) => Some(json),
+            _ => self
+                .is_terminal
+                .then(|| [format!("(schema {id}) ").as_bytes(), &bytes[FRAMING_BYTES..]].concat()),
         }
     }
 

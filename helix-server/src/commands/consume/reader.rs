@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::printer::Printer;
 use crate::client::cluster::Cluster;
-use crate::client::consumer::Consumer;
+use crate::client::consumer::{Consumer, Polled};
 use crate::client::offsets::{Isolation, LATEST, Offsets};
 use crate::client::topics::TopicPartition;
 use crate::commands::failure::Failure;
 use crate::commands::output::warn;
 use crate::commands::position::{Position, limits};
 use crate::commands::time;
+use crate::partition::batch::{Allowance, BatchError, BatchHeader, Effort};
 
 /// How long a member without partitions waits before it asks its group again.
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
@@ -106,22 +107,40 @@ impl<'a> Reader<'a> {
     async fn print_polled(&mut self, cluster: &mut Cluster) -> Result<(), Failure> {
         let polled = self.consumer.poll(cluster).await?;
         let mut reached = self.consumer.positions().clone();
-        for (partition, records) in polled {
-            let end = self.ends.as_ref().and_then(|ends| ends.get(&partition)).copied().unwrap_or(i64::MAX);
-            for record in records {
-                let is_late = self.range.until_ms.is_some_and(|until_ms| record.timestamp_ms >= until_ms);
-                if self.left == 0 || record.offset >= end || is_late {
-                    self.consumer.leave(&partition);
-                    reached.insert(partition, record.offset);
-                    break;
-                }
-                self.printer.print(&partition, record).await?;
-                self.left -= 1;
+        for polled in polled {
+            if let Some(offset) = self.print_batches(&polled).await? {
+                self.consumer.leave(&polled.partition);
+                reached.insert(polled.partition, offset);
             }
         }
         self.printer.flush()?;
         self.printed.extend(reached);
         Ok(())
+    }
+
+    /// Returns the offset of the first record that is not wanted, if there is one.
+    async fn print_batches(&mut self, polled: &Polled) -> Result<Option<i64>, Failure> {
+        let (Polled { partition, from, batches }, allowance) = (polled, Allowance::new(Effort::Command));
+        let end = self.ends.as_ref().and_then(|ends| ends.get(partition)).copied().unwrap_or(i64::MAX);
+        for batch in batches {
+            if self.left == 0 || batch.header.base_offset >= end {
+                return Ok(Some(batch.header.base_offset.max(*from)));
+            }
+            let failed = |error| unreadable(partition, &batch.header, &error);
+            let mut records = batch.records(&allowance).map_err(failed)?;
+            while let Some(record) = records.next().map_err(failed)? {
+                if record.offset < *from {
+                    continue;
+                }
+                let is_late = self.range.until_ms.is_some_and(|until_ms| record.timestamp_ms >= until_ms);
+                if self.left == 0 || record.offset >= end || is_late {
+                    return Ok(Some(record.offset));
+                }
+                self.printer.print(partition, record).await?;
+                self.left -= 1;
+            }
+        }
+        Ok(None)
     }
 
     fn leave_ended(&mut self) {
@@ -131,4 +150,10 @@ impl<'a> Reader<'a> {
         let ended: Vec<TopicPartition> = ended.map(|(partition, _)| partition.clone()).collect();
         ended.iter().for_each(|partition| self.consumer.leave(partition));
     }
+}
+
+fn unreadable((topic, index): &TopicPartition, header: &BatchHeader, error: &BatchError) -> Failure {
+    let (first, next) = (header.base_offset, header.next_offset());
+    let hint = format!("to go on after it, use --partition {index} --from {next}");
+    Failure::new(format!("partition {index} of {topic} at offset {first}: {error}; {hint}"))
 }

@@ -6,8 +6,9 @@ use std::io;
 
 use bytes::{Buf, Bytes};
 
-use super::compression::{Encoder, decompress};
-use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES};
+use super::compression::Encoder;
+use super::stored::StoredRecords;
+use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES};
 use crate::config::StoredCompression;
 
 /// A record.
@@ -111,50 +112,6 @@ fn put_varint(out: &mut Vec<u8>, value: i64) {
     out.push(rest as u8);
 }
 
-/// What a fetch response holds from an offset on.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct ReadRecords {
-    /// The records, without the marks of transactions.
-    pub(crate) records: Vec<Record>,
-    /// The offset after the last whole batch, if there is one.
-    pub(crate) next_offset: Option<i64>,
-    /// Why batches could not be decoded. Their records are missing.
-    pub(crate) errors: Vec<BatchError>,
-}
-
-/// [`read_committed`] where nothing is aborted.
-#[cfg(test)]
-pub(crate) fn read_records(batches: Bytes, from: i64, limit_bytes: u64) -> ReadRecords {
-    read_committed(batches, from, limit_bytes, Vec::new())
-}
-
-/// Decodes whole batches, of which the last one may be cut off. Each may have `limit_bytes` without
-/// compression. A batch may begin before `from`. Leaves out the records of aborted transactions, each given by
-/// its first offset and its producer id.
-pub(crate) fn read_committed(
-    batches: Bytes,
-    from: i64,
-    limit_bytes: u64,
-    aborted: Vec<(i64, i64)>,
-) -> ReadRecords {
-    let mut read = ReadRecords::default();
-    for batch in committed_batches(batches, aborted) {
-        let records = batch.and_then(|FetchedBatch { header, bytes, is_aborted }| {
-            read.next_offset = Some(header.next_offset());
-            if is_aborted {
-                Ok(Vec::new())
-            } else {
-                decode_records(&header, &bytes[BATCH_HEADER_BYTES..], limit_bytes)
-            }
-        });
-        match records {
-            Ok(records) => read.records.extend(records.into_iter().filter(|record| record.offset >= from)),
-            Err(error) => read.errors.push(error),
-        }
-    }
-    read
-}
-
 /// A whole batch of a fetch response.
 pub(crate) struct FetchedBatch {
     pub(crate) header: BatchHeader,
@@ -163,7 +120,25 @@ pub(crate) struct FetchedBatch {
     pub(crate) is_aborted: bool,
 }
 
-/// Splits a fetch response as [`read_committed`] does, without decoding records.
+impl FetchedBatch {
+    /// Whether consumers get records of it.
+    pub(crate) fn has_records(&self) -> bool {
+        !self.is_aborted && !self.header.is_control() && self.header.record_count > 0
+    }
+
+    /// Its records, if the checksum is right.
+    pub(crate) fn records<'a>(&'a self, allowance: &'a Allowance) -> Result<StoredRecords<'a>, BatchError> {
+        let (stored, computed) =
+            (self.header.checksum, self.header.compute_checksum(&self.bytes[BATCH_HEADER_BYTES..]));
+        if stored != computed {
+            return Err(BatchError::Checksum { stored, computed });
+        }
+        StoredRecords::open(&self.bytes, allowance)
+    }
+}
+
+/// Splits a fetch response into whole batches; its last one may be cut off. Each aborted transaction is given by its
+/// first offset and its producer id.
 pub(crate) fn committed_batches(
     mut batches: Bytes,
     mut aborted: Vec<(i64, i64)>,
@@ -191,26 +166,6 @@ pub(crate) fn committed_batches(
         let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
         Some(Ok(FetchedBatch { header, bytes: batches.split_to(header.total_bytes()), is_aborted }))
     })
-}
-
-fn malformed(ordinal: i32, reason: &'static str) -> BatchError {
-    BatchError::Record { ordinal, reason }
-}
-
-fn decode_records(header: &BatchHeader, body: &[u8], limit_bytes: u64) -> Result<Vec<Record>, BatchError> {
-    if header.compute_checksum(body) != header.checksum {
-        return Err(malformed(0, "the checksum of its batch is wrong"));
-    }
-    let mut records = Vec::new();
-    if header.is_control() {
-        return Ok(records);
-    }
-    let mut rest = Bytes::from(decompress(header.compression()?, body, limit_bytes)?);
-    for ordinal in 0..header.record_count {
-        let record = take_field(&mut rest).and_then(|record| decode_record(header, record?));
-        records.push(record.ok_or_else(|| malformed(ordinal, "it can't be decoded"))?);
-    }
-    Ok(records)
 }
 
 /// The first record of an uncompressed batch.
@@ -262,8 +217,8 @@ fn take_varint(bytes: &mut Bytes) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::MAX_DECOMPRESSED_BYTES;
-    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, SnappyFraming};
+    use super::super::Effort;
+    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, read_records};
     use super::*;
 
     const SEQUENCE: Sequence = Sequence { producer_id: 7, producer_epoch: 1, base: 30 };
@@ -279,33 +234,32 @@ mod tests {
         Record { offset, timestamp_ms: 1000 - offset, key: key.map(bytes), value: value.map(bytes), headers }
     }
 
-    fn read(batches: impl Into<Bytes>, from: i64) -> ReadRecords {
-        read_records(batches.into(), from, MAX_DECOMPRESSED_BYTES)
+    fn split(batches: Vec<u8>) -> Vec<Result<FetchedBatch, BatchError>> {
+        committed_batches(batches.into(), Vec::new()).collect()
     }
 
     #[test]
     fn records_survive_a_round_trip() {
         let sent = [record(0, Some("k"), Some("v")), record(1, None, None), record(2, Some(""), Some(""))];
         let batch = encode(&sent, SEQUENCE, PLAIN);
-        let expected = ReadRecords { records: sent.to_vec(), next_offset: Some(3), errors: Vec::new() };
-        assert_eq!(read(batch.clone(), 0), expected);
-        assert_eq!(read(batch.clone(), 2).records, sent[2..]);
+        assert_eq!(read_records(&batch), sent);
         let two = [&batch[..], &batch[..batch.len() - 1]].concat();
-        assert_eq!(read(two, 0), expected, "a batch that is cut off is left out");
+        assert_eq!(split(two).len(), 1, "a batch that is cut off is left out");
     }
 
     #[test]
-    fn batches_that_cannot_be_decoded_are_left_out() {
+    fn damaged_batches_give_errors() {
         let batch = encode(&[record(0, Some("k"), Some("v"))], SEQUENCE, PLAIN);
         let mut damaged = batch.to_vec();
         *damaged.last_mut().unwrap() ^= 1;
-        let found = read([&damaged[..], &batch].concat(), 0);
-        assert_eq!((found.records.len(), found.next_offset, found.errors.len()), (1, Some(1), 1));
-        let compressed =
-            BatchBuilder::new().records(3).compression(Compression::Gzip, SnappyFraming::Raw).build();
-        assert_eq!(read_records(compressed, 0, 1).errors, [BatchError::DecompressedTooLarge { limit: 1 }]);
-        let found = read(vec![0xff; BATCH_HEADER_BYTES], 0);
-        assert_eq!((found.next_offset, found.errors.len()), (None, 1));
+        let all = split([&damaged[..], &batch, &[0xff; 2 * BATCH_HEADER_BYTES]].concat());
+        let allowance = Allowance::new(Effort::Command);
+        let opened: Vec<_> =
+            all.into_iter().map(|batch| batch.and_then(|it| it.records(&allowance).map(drop))).collect();
+        assert!(matches!(
+            opened[..],
+            [Err(BatchError::Checksum { .. }), Ok(()), Err(BatchError::Magic { .. })]
+        ));
     }
 
     #[test]
@@ -325,7 +279,7 @@ mod tests {
             let header = BatchHeader::parse(&batch).unwrap();
             assert_eq!(header.compression().unwrap(), expected);
             assert_eq!((header.producer_id, header.base_sequence, header.last_sequence()), (7, 30, 31));
-            assert_eq!(read(batch, 0).records, sent);
+            assert_eq!(read_records(&batch), sent);
         }
     }
 
@@ -334,7 +288,7 @@ mod tests {
         for (compression, framing) in ALL_COMPRESSIONS {
             let batch =
                 BatchBuilder::new().base_offset(5).records(3).compression(compression, framing).build();
-            let offsets: Vec<i64> = read(batch, 0).records.iter().map(|record| record.offset).collect();
+            let offsets: Vec<i64> = read_records(&batch).iter().map(|record| record.offset).collect();
             assert_eq!(offsets, [5, 6, 7], "{compression:?}");
         }
     }
@@ -354,10 +308,10 @@ mod tests {
         let marker = Bytes::from(abort.batch(0).chunks(4, 0).concat());
         let log = Bytes::from([data(0, 7), data(1, 7), data(2, 8), data(3, 7), marker, data(5, 7)].concat());
         let offsets = |aborted| {
-            let read = read_committed(log.clone(), 0, MAX_DECOMPRESSED_BYTES, aborted);
-            (read.records.iter().map(|record| record.offset).collect::<Vec<_>>(), read.next_offset)
+            let batches = committed_batches(log.clone(), aborted).flatten().filter(FetchedBatch::has_records);
+            batches.map(|batch| batch.header.base_offset).collect::<Vec<_>>()
         };
-        assert_eq!(offsets(vec![(1, 7)]), (vec![0, 2, 5], Some(6)));
-        assert_eq!(offsets(Vec::new()), (vec![0, 1, 2, 3, 5], Some(6)));
+        assert_eq!(offsets(vec![(1, 7)]), [0, 2, 5]);
+        assert_eq!(offsets(Vec::new()), [0, 1, 2, 3, 5]);
     }
 }

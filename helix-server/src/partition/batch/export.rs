@@ -1,33 +1,106 @@
 //! The export format: a JSON object for each record, from which every byte can be restored.
 
+use std::fmt::{self, Display};
+
 use base64::Engine;
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::codec::Record;
 
-/// A record with all its fields. Bytes that are not UTF-8 are in a second field, in Base64.
-pub(crate) fn to_json(topic: &str, partition: i32, record: &Record) -> Value {
-    let header =
-        |(name, value): &(String, Option<Bytes>)| with_bytes(json!({ "name": name }), "value", value);
-    let object = json!({
-        "topic": topic,
-        "partition": partition,
-        "offset": record.offset,
-        "timestamp_ms": record.timestamp_ms,
-        "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
-    });
-    with_bytes(with_bytes(object, "key", &record.key), "value", &record.value)
+type HeaderBytes<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// A record with all its fields. It is written as a stream, because JSON can be many times its size.
+pub(crate) struct Exported<'a, H> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp_ms: i64,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) headers: H,
 }
 
-fn with_bytes(mut object: Value, name: &str, bytes: &Option<Bytes>) -> Value {
-    object[name] = bytes.as_deref().map(String::from_utf8_lossy).into();
-    if let Some(bytes) = bytes.as_deref().filter(|bytes| str::from_utf8(bytes).is_err()) {
-        object[format!("{name}_base64")] = STANDARD.encode(bytes).into();
+impl<'a, H: Iterator<Item = HeaderBytes<'a>> + Clone> Exported<'a, H> {
+    pub(crate) fn add_to<M: SerializeMap>(&self, object: &mut M) -> Result<(), M::Error> {
+        object.serialize_entry("headers", &Headers(self.headers.clone()))?;
+        add_bytes(object, "key", self.key)?;
+        object.serialize_entry("offset", &self.offset)?;
+        object.serialize_entry("partition", &self.partition)?;
+        object.serialize_entry("timestamp_ms", &self.timestamp_ms)?;
+        object.serialize_entry("topic", self.topic)?;
+        add_bytes(object, "value", self.value)
     }
+}
+
+impl<'a, H: Iterator<Item = HeaderBytes<'a>> + Clone> Serialize for Exported<'a, H> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut object = out.serialize_map(None)?;
+        self.add_to(&mut object)?;
+        object.end()
+    }
+}
+
+/// [`Exported`] for a decoded record.
+pub(crate) fn to_json(topic: &str, partition: i32, record: &Record) -> Value {
+    let headers = record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()));
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let exported = Exported {
+        topic,
+        partition,
+        offset: record.offset,
+        timestamp_ms: record.timestamp_ms,
+        key,
+        value,
+        headers,
+    };
+    json!(exported)
+}
+
+/// Bytes that are not UTF-8 are also in a second field, in Base64.
+fn add_bytes<M: SerializeMap>(object: &mut M, name: &str, bytes: Option<&[u8]>) -> Result<(), M::Error> {
+    let Some(bytes) = bytes else { return object.serialize_entry(name, &()) };
+    if let Ok(text) = str::from_utf8(bytes) {
+        return object.serialize_entry(name, text);
+    }
+    object.serialize_entry(name, &format_args!("{}", Lossy(bytes)))?;
     object
+        .serialize_entry(&format!("{name}_base64"), &format_args!("{}", Base64Display::new(bytes, &STANDARD)))
+}
+
+struct Headers<H>(H);
+
+impl<'a, H: Iterator<Item = HeaderBytes<'a>> + Clone> Serialize for Headers<H> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(self.0.clone().map(ExportedHeader))
+    }
+}
+
+struct ExportedHeader<'a>(HeaderBytes<'a>);
+
+impl Serialize for ExportedHeader<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let (mut object, (name, value)) = (out.serialize_map(None)?, self.0);
+        object.serialize_entry("name", &format_args!("{}", Lossy(name)))?;
+        add_bytes(&mut object, "value", value)?;
+        object.end()
+    }
+}
+
+/// Shows bytes as [`String::from_utf8_lossy`] does, without a copy.
+pub(crate) struct Lossy<'a>(pub(crate) &'a [u8]);
+
+impl Display for Lossy<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.utf8_chunks().try_for_each(|chunk| {
+            out.write_str(chunk.valid())?;
+            if chunk.invalid().is_empty() { Ok(()) } else { out.write_str("\u{FFFD}") }
+        })
+    }
 }
 
 /// A line as it is read. Other fields are ignored.

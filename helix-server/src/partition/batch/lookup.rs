@@ -1,10 +1,15 @@
 //! Finds records of a stored batch by timestamp, in any compression.
 
+use std::cell::Cell;
+use std::cmp::Reverse;
+
 use bytes::Bytes;
 
 use super::stream::{RecordStream, StreamedRecord};
-use super::{BatchError, BatchHeader, Compression, NO_TIMESTAMP};
-use crate::partition::batch::MAX_DECOMPRESSED_BYTES;
+use super::{Allowance, BatchError, BatchHeader, Compression, Effort, NO_TIMESTAMP};
+
+/// After this many unpacked bytes, a look-up believes the headers that rule a batch out.
+const MAX_DOUBTING_BYTES: u64 = 32 << 20;
 
 /// A record's offset and timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,13 +38,22 @@ pub fn first_at_or_after(
     target_ms: i64,
     min_offset: i64,
 ) -> Result<Option<TimestampedOffset>, BatchError> {
+    first_record(batch, target_ms, min_offset, &Allowance::new(Effort::Full))
+}
+
+fn first_record(
+    batch: &[u8],
+    target_ms: i64,
+    min_offset: i64,
+    allowance: &Allowance,
+) -> Result<Option<TimestampedOffset>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let too_old = header.max_timestamp_ms < target_ms && has_reliable_max_timestamp(&header);
     if too_old || header.last_offset() < min_offset {
         return Ok(None);
     }
-    let mut records = RecordStream::open(&header, batch, MAX_DECOMPRESSED_BYTES)?;
-    while let Some(record) = records.next()? {
+    let mut records = RecordStream::open(batch, allowance)?;
+    while let Some(record) = records.next_in_order()? {
         if record.timestamp_ms >= target_ms && record.offset >= min_offset {
             return Ok(Some(record.into()));
         }
@@ -50,14 +64,22 @@ pub fn first_at_or_after(
 /// The first record of a stored batch that has the batch's largest timestamp; `None` if the batch has no
 /// records or no timestamps.
 pub fn record_of_max_timestamp(batch: &Bytes) -> Result<Option<TimestampedOffset>, BatchError> {
+    newest_record(batch, &Allowance::new(Effort::Full))
+}
+
+/// Like [`record_of_max_timestamp`].
+pub(crate) fn newest_record(
+    batch: &[u8],
+    allowance: &Allowance,
+) -> Result<Option<TimestampedOffset>, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let is_reliable = has_reliable_max_timestamp(&header);
     if is_reliable && header.max_timestamp_ms == NO_TIMESTAMP {
         return Ok(None);
     }
-    let mut records = RecordStream::open(&header, batch, MAX_DECOMPRESSED_BYTES)?;
+    let mut records = RecordStream::open(batch, allowance)?;
     let mut best: Option<TimestampedOffset> = None;
-    while let Some(record) = records.next()? {
+    while let Some(record) = records.next_in_order()? {
         if best.is_none_or(|best| best.timestamp_ms < record.timestamp_ms) {
             best = Some(record.into());
         }
@@ -68,12 +90,72 @@ pub fn record_of_max_timestamp(batch: &Bytes) -> Result<Option<TimestampedOffset
     Ok(best.filter(|best| best.timestamp_ms != NO_TIMESTAMP))
 }
 
+/// One look-up through many batches. The header speaks for a batch that can't be read, so that no consumer skips it.
+pub(crate) struct Lookup {
+    allowance: Allowance,
+    needs_more: Cell<bool>,
+}
+
+impl Lookup {
+    pub(crate) const fn new(effort: Effort) -> Self {
+        Self { allowance: Allowance::new(effort), needs_more: Cell::new(false) }
+    }
+
+    /// Whether more effort could give a more exact result.
+    pub(crate) fn needs_more(&self) -> bool {
+        self.needs_more.get()
+    }
+
+    /// Like [`first_at_or_after`].
+    pub(crate) fn first(&self, batch: &[u8], target_ms: i64, min_offset: i64) -> Option<TimestampedOffset> {
+        let header = BatchHeader::parse(batch).ok()?;
+        let found =
+            self.read(&header, target_ms, || first_record(batch, target_ms, min_offset, &self.allowance))?;
+        Some(TimestampedOffset { offset: found.offset.max(min_offset), ..found })
+    }
+
+    /// The first record with the largest timestamp of these batches.
+    pub(crate) fn newest(&self, batches: impl Iterator<Item = Bytes>) -> Option<TimestampedOffset> {
+        let mut batches: Vec<_> =
+            batches.filter_map(|it| Some((BatchHeader::parse(&it).ok()?, it))).collect();
+        batches.sort_by_key(|(header, _)| Reverse(header.max_timestamp_ms));
+        batches.iter().fold(None, |best: Option<TimestampedOffset>, (header, batch)| {
+            let Some(least_ms) = best.map_or(Some(0), |best| best.timestamp_ms.checked_add(1)) else {
+                return best;
+            };
+            let found = self.read(header, least_ms, || newest_record(batch, &self.allowance));
+            best.into_iter().chain(found).max_by_key(|it| (it.timestamp_ms, Reverse(it.offset)))
+        })
+    }
+
+    fn read(
+        &self,
+        header: &BatchHeader,
+        least_ms: i64,
+        read: impl FnOnce() -> Result<Option<TimestampedOffset>, BatchError>,
+    ) -> Option<TimestampedOffset> {
+        let is_promising = header.max_timestamp_ms >= least_ms;
+        if !is_promising && self.allowance.spent_bytes() > MAX_DOUBTING_BYTES {
+            return None;
+        }
+        read().unwrap_or_else(|error| {
+            if is_promising && matches!(error, BatchError::DecompressedTooLarge { .. }) {
+                self.needs_more.set(true);
+            }
+            is_promising.then_some(TimestampedOffset {
+                offset: header.base_offset,
+                timestamp_ms: header.max_timestamp_ms,
+            })
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, claiming_max_timestamp};
-    use super::{TimestampedOffset, first_at_or_after, record_of_max_timestamp};
+    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, SnappyFraming, claiming_max_timestamp};
+    use super::*;
 
     #[test]
     fn the_first_of_equal_timestamps_is_found() {
@@ -152,5 +234,34 @@ mod tests {
             let _ = first_at_or_after(&bytes, 0, 0);
             let _ = record_of_max_timestamp(&bytes);
         }
+    }
+
+    fn packed(value_bytes: usize) -> BatchBuilder {
+        let builder =
+            BatchBuilder::new().base_offset(10).timestamps_ms(&[50, 70]).record_value_bytes(value_bytes);
+        builder.compression(Compression::Zstd, SnappyFraming::Raw)
+    }
+
+    #[test]
+    fn a_look_up_never_skips_a_batch_that_it_cannot_read() {
+        let (large, malformed) = (packed(1 << 20).build(), packed(0).around(b"no records"));
+        for (batch, effort, offset, needs_more) in [
+            (&large, Effort::Quick, 10, true),
+            (&large, Effort::Full, 11, false),
+            (&malformed, Effort::Quick, 10, false),
+        ] {
+            let (lookup, found) = (Lookup::new(effort), Some(TimestampedOffset { offset, timestamp_ms: 70 }));
+            assert_eq!((lookup.first(batch, 71, 0), lookup.needs_more()), (None, false));
+            assert_eq!((lookup.first(batch, 60, 0), lookup.needs_more()), (found, needs_more));
+            assert_eq!(lookup.newest([batch.clone()].into_iter()), found);
+        }
+    }
+
+    #[test]
+    fn a_look_up_unpacks_few_of_many_batches() {
+        let (batches, lookup) = (vec![packed(1 << 20).build(); 200], Lookup::new(Effort::Full));
+        assert!(batches.iter().all(|batch| lookup.first(batch, 71, 0).is_none()));
+        assert_eq!(lookup.newest(batches.into_iter()).map(|found| found.offset), Some(11));
+        assert!(lookup.allowance.spent_bytes() < 40 << 20);
     }
 }

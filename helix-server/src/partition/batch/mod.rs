@@ -5,8 +5,10 @@
 //! request. Changing other header fields (`LogAppendTime`, a wrong maximum timestamp) copies the 61-byte
 //! header and nothing else.
 
+mod allowance;
 pub(crate) mod codec;
 mod compression;
+mod decompress;
 mod error;
 pub(crate) mod export;
 mod inspect;
@@ -15,6 +17,7 @@ mod marker;
 mod recompress;
 mod records;
 mod rules;
+pub(crate) mod stored;
 mod stream;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -24,11 +27,15 @@ mod varint;
 
 use bytes::Buf;
 
-pub use self::compression::MAX_DECOMPRESSED_BYTES;
+pub use self::allowance::MAX_DECOMPRESSED_BYTES;
+pub(crate) use self::allowance::{Allowance, Effort};
+pub(crate) use self::decompress::decompressor_bytes;
 pub use self::error::{BatchError, InvalidRecord, InvalidRecords, RecordFault};
+pub(crate) use self::lookup::{Lookup, newest_record};
 pub use self::lookup::{TimestampedOffset, first_at_or_after, record_of_max_timestamp};
 pub use self::marker::{Marker, Producer};
 pub use self::rules::ProduceRules;
+pub(crate) use self::validate::validate_with;
 pub use self::validate::{ValidBatch, validate_if_quick, validate_produce};
 use crate::config::StoredCompression;
 

@@ -1,123 +1,29 @@
 //! Recompresses the records of a batch, for topics whose `compression.type` is not the producer's.
 //!
-//! Records are processed one at a time and checked as strictly as uncompressed ones. Memory never holds all
-//! decompressed records, nor more compressed data than the largest batch.
-
-use std::io::{self, Read, Write};
+//! Memory holds no whole record, nor more compressed data than the largest batch.
 
 use bytes::Bytes;
 
-use super::inspect::Inspection;
-use super::{
-    BATCH_HEADER_BYTES, BatchError, BatchHeader, MAX_DECOMPRESSED_BYTES, ProduceRules, compression, records,
-};
-use crate::partition::batch::varint::read_varint;
+use super::compression::{Encoder, Limited};
+use super::stream::RecordStream;
+use super::{Allowance, BATCH_HEADER_BYTES, BatchError, ProduceRules};
 
-/// Returns the records of a batch in the compression of their topic, in at most `limit_bytes`, and their
-/// largest timestamp.
+/// The records of a checked batch in the compression of their topic.
 pub(super) fn recompress(
-    header: &BatchHeader,
     batch: &[u8],
     rules: &ProduceRules,
-    limit_bytes: usize,
-) -> Result<(Bytes, i64), BatchError> {
-    let failed = |error| failed_output(&error, limit_bytes);
-    let output = Limited { bytes: Vec::new(), limit_bytes };
-    let mut output = compression::Encoder::new(rules.compression, output).map_err(failed)?;
-    let max_timestamp_ms =
-        for_each_record(header, batch, rules, |record| output.write_all(record).map_err(failed))?;
-    Ok((output.finish().map_err(failed)?.bytes.into(), max_timestamp_ms))
-}
-
-/// Checks the records of a batch and calls `visit` for each. Returns their largest timestamp.
-fn for_each_record(
-    header: &BatchHeader,
-    batch: &[u8],
-    rules: &ProduceRules,
-    mut visit: impl FnMut(&[u8]) -> Result<(), BatchError>,
-) -> Result<i64, BatchError> {
-    let produced = batch.get(BATCH_HEADER_BYTES..).unwrap_or_default();
-    let mut input = compression::open(header.compression()?, produced, MAX_DECOMPRESSED_BYTES)?;
-    let mut inspection = Inspection::new(rules);
-    let mut record = Vec::new();
-    let mut left = MAX_DECOMPRESSED_BYTES;
-    for ordinal in 0..header.record_count {
-        read_record(&mut input, &mut record, left, ordinal)?;
-        left = left.saturating_sub(record.len() as u64);
-        let malformed = |reason| BatchError::Record { ordinal, reason };
-        let checked = records::check_one(&record, header.base_timestamp_ms, ordinal).map_err(malformed)?;
-        inspection.check(ordinal, checked.timestamp_ms, checked.has_key);
-        visit(&record)?;
+    allowance: &Allowance,
+) -> Result<Bytes, BatchError> {
+    let limit = rules.max_batch_bytes;
+    // Writing to memory fails only at the limit.
+    let failed = |_| BatchError::TooLarge { bytes: limit + 1, limit };
+    let output = Limited { bytes: Vec::new(), limit_bytes: limit.saturating_sub(BATCH_HEADER_BYTES) };
+    let mut output = Encoder::new(rules.compression, output).map_err(failed)?;
+    let mut records = RecordStream::open(batch, allowance)?;
+    while records.next()?.is_some() {
+        records.copy(|part| output.write_all(part).map_err(failed))?;
     }
-    if input.read(&mut [0]).map_err(|error| failed_input(&error))? > 0 {
-        let reason = "bytes follow the last record";
-        return Err(BatchError::Record { ordinal: header.record_count, reason });
-    }
-    inspection.finish()
-}
-
-/// Reads one record, including the length in front.
-pub(super) fn read_record(
-    input: &mut impl Read,
-    record: &mut Vec<u8>,
-    left_bytes: u64,
-    ordinal: i32,
-) -> Result<(), BatchError> {
-    record.clear();
-    let mut broken = None;
-    let length = read_varint(|| {
-        let mut byte = [0];
-        input.read_exact(&mut byte).map_err(|error| {
-            broken = Some(error);
-            "ends in the middle of a record"
-        })?;
-        record.push(byte[0]);
-        Ok::<u8, &'static str>(byte[0])
-    });
-    if let Some(error) = broken {
-        return Err(failed_input(&error));
-    }
-    let malformed = |reason| BatchError::Record { ordinal, reason };
-    let length = u64::try_from(length.map_err(malformed)?).map_err(|_| malformed("negative length"))?;
-    if length > left_bytes {
-        return Err(BatchError::DecompressedTooLarge { limit: MAX_DECOMPRESSED_BYTES });
-    }
-    // Memory is not reserved in advance, because the length may be wrong.
-    let read = input.take(length).read_to_end(record).map_err(|error| failed_input(&error))?;
-    if read as u64 == length { Ok(()) } else { Err(malformed("ends in the middle of a record")) }
-}
-
-fn failed_input(error: &io::Error) -> BatchError {
-    BatchError::Decompress { reason: error.to_string() }
-}
-
-/// Writing to memory fails only at the limit.
-fn failed_output(_: &io::Error, limit_bytes: usize) -> BatchError {
-    BatchError::TooLarge {
-        bytes: limit_bytes + BATCH_HEADER_BYTES + 1,
-        limit: limit_bytes + BATCH_HEADER_BYTES,
-    }
-}
-
-/// A buffer with a size limit.
-#[derive(Debug)]
-pub(super) struct Limited {
-    bytes: Vec<u8>,
-    limit_bytes: usize,
-}
-
-impl Write for Limited {
-    fn write(&mut self, more: &[u8]) -> io::Result<usize> {
-        if self.bytes.len() + more.len() > self.limit_bytes {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "the batch would be too large"));
-        }
-        self.bytes.extend_from_slice(more);
-        Ok(more.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    Ok(output.finish().map_err(failed)?.bytes.into())
 }
 
 #[cfg(test)]
@@ -125,7 +31,9 @@ mod tests {
     use super::super::testing::{
         ALL_COMPRESSIONS, BatchBuilder, SnappyFraming, lenient_rules as rules, with_checksum,
     };
-    use super::super::{validate_if_quick, validate_produce};
+    use super::super::{
+        BatchHeader, Effort, decompress, decompressor_bytes, validate_if_quick, validate_produce,
+    };
     use super::*;
     use crate::config::StoredCompression;
     use crate::partition::batch::Compression;
@@ -147,8 +55,9 @@ mod tests {
         let header = BatchHeader::parse(batch).expect("a header");
         let records = &batch[BATCH_HEADER_BYTES..header.total_bytes()];
         let mut out = Vec::new();
-        compression::open(header.compression().expect("known"), records, 1 << 30)
+        decompress::open(header.compression().expect("known"), records, Effort::Full)
             .expect("opens")
+            .0
             .read_to_end(&mut out)
             .expect("decompresses");
         out
@@ -226,10 +135,16 @@ mod tests {
         assert!(refusal(&with_count(1)).contains("bytes follow"));
         assert!(matches!(
             validate_produce(&with_count(3), &rules(StoredCompression::Gzip(1))),
-            Err(BatchError::Decompress { .. })
+            Err(BatchError::Record { ordinal: 2, .. })
         ));
         let mut batch = sent.to_vec();
         batch[BATCH_HEADER_BYTES] = 0x7f; // a record of -64 bytes
         assert!(refusal(&with_checksum(batch)).contains("negative length"));
+    }
+
+    #[test]
+    fn the_highest_level_of_zstd_has_a_small_window() {
+        let kept = stored(&BatchBuilder::new().build(), &rules(StoredCompression::Zstd(22)));
+        assert!(decompressor_bytes(&kept) < 3 << 20);
     }
 }

@@ -1,138 +1,133 @@
-//! Validates the records of an uncompressed batch without allocating, as strictly as Kafka does.
+//! The layout of a record. Checks it without allocating, as strictly as Kafka does.
 
-use super::inspect::Inspection;
-use super::{BatchError, BatchHeader, ProduceRules};
-use crate::partition::batch::varint::{read_varint, read_varlong};
+use super::varint::{read_varint, read_varlong};
 
-/// The size of the smallest record: attributes, two deltas, key and value length, header count.
-const RECORD_MIN_BYTES: usize = 6;
+pub(super) const PAST_END: &str = "a length reaches past the end";
 
-/// The properties of a valid record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Checked {
-    pub(super) timestamp_ms: i64,
-    pub(super) has_key: bool,
-}
+/// The bytes of one record: in memory, or as a decompressor yields them.
+pub(super) trait Source {
+    fn byte(&mut self) -> Result<u8, &'static str>;
 
-/// Checks all records after `header` and returns their largest timestamp.
-pub(super) fn check_records(
-    header: &BatchHeader,
-    records: &[u8],
-    rules: &ProduceRules,
-) -> Result<i64, BatchError> {
-    let mut rest = Cursor { rest: records };
-    let mut inspection = Inspection::new(rules);
-    for ordinal in 0..header.record_count {
-        let malformed = |reason| BatchError::Record { ordinal, reason };
-        let checked = check_record(&mut rest, header.base_timestamp_ms, ordinal).map_err(malformed)?;
-        inspection.check(ordinal, checked.timestamp_ms, checked.has_key);
-    }
-    if rest.rest.is_empty() {
-        inspection.finish()
-    } else {
-        Err(BatchError::Record { ordinal: header.record_count, reason: "bytes follow the last record" })
-    }
-}
+    /// Goes past some bytes, which `see` gets in parts.
+    fn pass(&mut self, bytes: usize, see: impl FnMut(&[u8])) -> Result<(), &'static str>;
 
-/// Checks one record, which starts with its length.
-pub(super) fn check_one(
-    record: &[u8],
-    base_timestamp_ms: i64,
-    ordinal: i32,
-) -> Result<Checked, &'static str> {
-    check_record(&mut Cursor { rest: record }, base_timestamp_ms, ordinal)
-}
+    fn is_at_end(&self) -> bool;
 
-fn check_record(
-    batch: &mut Cursor<'_>,
-    base_timestamp_ms: i64,
-    ordinal: i32,
-) -> Result<Checked, &'static str> {
-    let length = usize::try_from(batch.varint()?).map_err(|_| "negative length")?;
-    if length < RECORD_MIN_BYTES {
-        return Err("length too small for a record");
-    }
-    let mut record = Cursor { rest: batch.take(length)? };
-    record.take(1)?; // attributes: none are defined
-    let timestamp_ms =
-        base_timestamp_ms.checked_add(record.varlong()?).ok_or("timestamp delta overflows the timestamp")?;
-    if record.varint()? != ordinal {
-        return Err("offset delta is not the record's position in the batch");
-    }
-    let has_key = record.skip_nullable()?;
-    record.skip_nullable()?;
-    let headers = usize::try_from(record.varint()?).map_err(|_| "negative header count")?;
-    for _ in 0..headers {
-        let key = usize::try_from(record.varint()?).map_err(|_| "negative header key length")?;
-        record.take(key)?;
-        record.skip_nullable()?;
-    }
-    if record.rest.is_empty() {
-        Ok(Checked { timestamp_ms, has_key })
-    } else {
-        Err("length does not match the record's content")
-    }
-}
-
-/// The fields of a stored record that compaction and searches need.
-pub(super) struct Fields<'a> {
-    pub(super) timestamp_delta_ms: i64,
-    pub(super) offset_delta: i32,
-    pub(super) key: Option<&'a [u8]>,
-    pub(super) value: Option<&'a [u8]>,
-    /// The size of the record with the length in front.
-    pub(super) bytes: usize,
-}
-
-/// Reads the first of some records.
-pub(super) fn fields(records: &[u8]) -> Result<Fields<'_>, &'static str> {
-    let mut batch = Cursor { rest: records };
-    let mut record = Cursor { rest: batch.nullable()?.ok_or("negative length")? };
-    record.take(1)?; // attributes: none are defined
-    Ok(Fields {
-        timestamp_delta_ms: record.varlong()?,
-        offset_delta: record.varint()?,
-        key: record.nullable()?,
-        value: record.nullable()?,
-        bytes: records.len() - batch.rest.len(),
-    })
-}
-
-struct Cursor<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Cursor<'a> {
-    fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
-        let (taken, rest) = self.rest.split_at_checked(count).ok_or("a length reaches past the end")?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    /// Skips a nullable field. Returns whether it is present; it may be empty.
-    fn skip_nullable(&mut self) -> Result<bool, &'static str> {
-        Ok(self.nullable()?.is_some())
-    }
-
-    fn nullable(&mut self) -> Result<Option<&'a [u8]>, &'static str> {
-        match self.varint()? {
-            -1 => Ok(None),
-            length => self.take(usize::try_from(length).map_err(|_| "negative length")?).map(Some),
-        }
-    }
-
+    #[inline(always)]
     fn varint(&mut self) -> Result<i32, &'static str> {
         read_varint(|| self.byte())
     }
 
+    /// The length of a field; `None` if the field is null.
+    #[inline(always)]
+    fn length(&mut self) -> Result<Option<usize>, &'static str> {
+        match self.varint()? {
+            -1 => Ok(None),
+            length => usize::try_from(length).map(Some).map_err(|_| "negative length"),
+        }
+    }
+
+    /// Goes past a field. Returns whether it is present; it may be empty.
+    #[inline(always)]
+    fn field(&mut self, see: impl FnMut(&[u8])) -> Result<bool, &'static str> {
+        self.length()?.map_or(Ok(false), |bytes| self.pass(bytes, see).map(|()| true))
+    }
+}
+
+/// The fields before the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Front {
+    pub(super) timestamp_delta_ms: i64,
+    pub(super) offset_delta: i32,
+    /// The size of these fields.
+    pub(super) bytes: usize,
+    /// The size of the record with the length in front.
+    pub(super) record_bytes: usize,
+}
+
+impl Front {
+    #[inline(always)]
+    pub(super) fn read(record: &[u8]) -> Result<Self, &'static str> {
+        let mut cursor = Cursor { rest: record };
+        let length = cursor.length()?.ok_or("negative length")?;
+        let record_bytes = length + record.len() - cursor.rest.len();
+        cursor.byte()?; // attributes: none are defined
+        let (timestamp_delta_ms, offset_delta) = (cursor.varlong()?, cursor.varint()?);
+        let bytes = record.len() - cursor.rest.len();
+        if bytes > record_bytes {
+            return Err("length too small for a record");
+        }
+        Ok(Self { timestamp_delta_ms, offset_delta, bytes, record_bytes })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Content {
+    pub(super) has_key: bool,
+    pub(super) has_value: bool,
+}
+
+/// Checks a record from its key on. `key` gets the key, in parts.
+#[inline(always)]
+pub(super) fn check_content(
+    record: &mut impl Source,
+    key: impl FnMut(&[u8]),
+) -> Result<Content, &'static str> {
+    let content = Content { has_key: record.field(key)?, has_value: record.field(|_| ())? };
+    check_headers(record)?;
+    if record.is_at_end() { Ok(content) } else { Err("length does not match the record's content") }
+}
+
+#[inline(always)]
+pub(super) fn check_headers(record: &mut impl Source) -> Result<(), &'static str> {
+    for _ in 0..usize::try_from(record.varint()?).map_err(|_| "negative header count")? {
+        if !record.field(|_| ())? {
+            return Err("negative header key length");
+        }
+        record.field(|_| ())?;
+    }
+    Ok(())
+}
+
+#[derive(Clone)]
+pub(super) struct Cursor<'a> {
+    pub(super) rest: &'a [u8],
+}
+
+impl<'a> Cursor<'a> {
+    #[inline(always)]
+    fn take(&mut self, count: usize) -> Result<&'a [u8], &'static str> {
+        let (taken, rest) = self.rest.split_at_checked(count).ok_or(PAST_END)?;
+        self.rest = rest;
+        Ok(taken)
+    }
+
+    #[inline]
+    pub(super) fn nullable(&mut self) -> Result<Option<&'a [u8]>, &'static str> {
+        self.length()?.map(|bytes| self.take(bytes)).transpose()
+    }
+
+    #[inline(always)]
     fn varlong(&mut self) -> Result<i64, &'static str> {
         read_varlong(|| self.byte())
     }
+}
 
+impl Source for Cursor<'_> {
+    #[inline(always)]
     fn byte(&mut self) -> Result<u8, &'static str> {
         let (&first, rest) = self.rest.split_first().ok_or("ends in the middle of a record")?;
         self.rest = rest;
         Ok(first)
+    }
+
+    #[inline(always)]
+    fn pass(&mut self, bytes: usize, see: impl FnMut(&[u8])) -> Result<(), &'static str> {
+        self.take(bytes).map(see)
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.rest.is_empty()
     }
 }
 
@@ -140,24 +135,46 @@ impl<'a> Cursor<'a> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::testing::{BatchBuilder, lenient_rules, put_varlong};
-    use super::super::{BatchHeader, StoredCompression};
-    use super::{Cursor, check_records};
+    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, lenient_rules, put_varlong};
+    use super::super::{BatchError, ProduceRules, StoredCompression, validate_produce};
+    use super::{Cursor, Source};
+    use crate::config::TimestampRule;
+
+    /// Whether the records are accepted. All compressions and both types of timestamps must agree.
+    fn is_accepted(records: &[u8], count: usize) -> bool {
+        let usual = lenient_rules(StoredCompression::AsProduced);
+        let verdicts = ALL_COMPRESSIONS.map(|(compression, framing)| {
+            let batch = BatchBuilder::new().records(count).compression(compression, framing).around(records);
+            [usual, ProduceRules { timestamps: TimestampRule::LogAppendTime, ..usual }]
+                .map(|rules| matches!(validate_produce(&batch, &rules), Ok(_) | Err(BatchError::Invalid(_))))
+        });
+        assert_eq!(verdicts, [[verdicts[0][0]; 2]; 6]);
+        verdicts[0][0]
+    }
 
     #[test]
     fn truncated_records_are_malformed() {
-        let batch = BatchBuilder::new().records(3).build();
-        let header = BatchHeader::parse(&batch).expect("valid");
-        let records = &batch[61..];
-        check_records(&header, records, &lenient_rules(StoredCompression::AsProduced))
-            .expect("the whole is well formed");
-        for end in 0..records.len() {
-            check_records(&header, &records[..end], &lenient_rules(StoredCompression::AsProduced))
-                .expect_err("a cut is malformed");
+        let records = &BatchBuilder::new().records(3).build()[61..];
+        assert!(is_accepted(records, 3));
+        assert!((0..records.len()).all(|end| !is_accepted(&records[..end], 3)));
+        assert!(!is_accepted(&[records, &[0]].concat(), 3));
+    }
+
+    #[test]
+    fn wrong_offsets_and_lengths_are_refused_in_every_compression() {
+        // The larger record does not fit in the buffer of a stream.
+        for (value_bytes, length_bytes) in [(5, 1), (20_000, 3)] {
+            let record = &BatchBuilder::new().keyed().record_value_bytes(value_bytes).build()[61..];
+            assert!(is_accepted(record, 1));
+            assert!(!is_accepted(&record.repeat(3), 3), "three records share an offset");
+            let [offset, key, value] = [2, 3, 4].map(|at| length_bytes + at);
+            let [headers, header_key, header_value] = [4, 3, 1].map(|back| record.len() - back);
+            for at in [offset, key, value, headers, header_key, header_value] {
+                let mut wrong = record.to_vec();
+                wrong[at] ^= 0x30;
+                assert!(!is_accepted(&wrong, 1), "byte {at} of {}", record.len());
+            }
         }
-        let longer = [records, &[0]].concat();
-        check_records(&header, &longer, &lenient_rules(StoredCompression::AsProduced))
-            .expect_err("a byte too many is malformed");
     }
 
     proptest! {
@@ -179,10 +196,8 @@ mod tests {
         }
 
         #[test]
-        fn random_records_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..100), count in 1_i32..5) {
-            let batch = BatchBuilder::new().records(1).build();
-            let header = BatchHeader { record_count: count, ..BatchHeader::parse(&batch).expect("valid") };
-            let _ = check_records(&header, &bytes, &lenient_rules(StoredCompression::AsProduced));
+        fn random_records_get_one_verdict(bytes in prop::collection::vec(0_u8..16, 0..30), count in 1_usize..3) {
+            is_accepted(&bytes, count);
         }
     }
 }

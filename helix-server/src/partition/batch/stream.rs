@@ -1,185 +1,257 @@
-//! Streams the records of a batch in any compression: offset, timestamp, and whether there is a key. Skips
-//! keys and values.
+//! Streams the records of a batch in any compression, without holding a whole record.
 
-use std::io::{self, BufRead};
+use std::borrow::Cow;
+use std::io::{self, Read};
 
-use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, compression};
-use crate::partition::batch::varint::{read_varint, read_varlong};
+use super::allowance::Allowance;
+use super::records::{self, Content, Cursor, Front, Source};
+use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, decompress};
 
-/// The maximum size of the fields that are read: length, attributes, two deltas and the length of the key.
-const HEAD_BYTES: usize = 5 + 1 + 10 + 5 + 5;
+const BUFFER_BYTES: usize = 16 << 10;
+/// The maximum size of the fields before the key: length, attributes and two deltas.
+const FRONT_BYTES: usize = 5 + 1 + 10 + 5;
+const CUT: &str = "ends in the middle of a record";
 
-/// The fields that are read of a record.
+/// What the first bytes of a record tell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StreamedRecord {
     pub(super) offset: i64,
     pub(super) timestamp_ms: i64,
-    pub(super) has_key: bool,
+    pub(super) front: Front,
 }
 
-/// The records of one batch.
+/// The records of one batch. After [`Self::next`], the caller may check, copy or take the record, but only once.
 pub(super) struct RecordStream<'a> {
     header: BatchHeader,
     ordinal: i32,
-    input: Box<dyn BufRead + 'a>,
-    read_bytes: u64,
+    /// `None` at its end. Uncompressed records are the buffer.
+    input: Option<Box<dyn Read + 'a>>,
+    /// Why the input has ended early.
+    failure: Option<io::Error>,
+    buffer: Cow<'a, [u8]>,
+    /// The unread part of the buffer begins here ...
+    at: usize,
+    /// ... and ends here.
+    end: usize,
+    /// The unread bytes of the current record.
+    left_bytes: usize,
+    /// The size of the records up to and including the current one.
+    records_bytes: u64,
     limit_bytes: u64,
-}
-
-/// The fields before a record's key, and how many of their bytes the record's length includes.
-struct Head {
-    length: u64,
-    counted: u64,
-    timestamp_delta: i64,
-    offset_delta: i32,
-    has_key: bool,
-}
-
-/// Why reading failed.
-enum StreamError {
-    Io(io::Error),
-    Malformed(&'static str),
-    TooLarge,
-}
-
-impl From<&'static str> for StreamError {
-    fn from(reason: &'static str) -> Self {
-        Self::Malformed(reason)
-    }
-}
-
-impl Head {
-    fn read(mut next: impl FnMut() -> Result<u8, StreamError>) -> Result<Self, StreamError> {
-        let length = read_varint(&mut next)?;
-        let length = u64::try_from(length).map_err(|_| "negative length")?;
-        let mut counted = 0;
-        let mut next = || {
-            counted += 1;
-            next()
-        };
-        next()?; // attributes
-        let timestamp_delta = read_varlong(&mut next)?;
-        let offset_delta = read_varint(&mut next)?;
-        let has_key = read_varint(&mut next)? >= 0;
-        Ok(Self { length, counted, timestamp_delta, offset_delta, has_key })
-    }
+    last_delta: i32,
+    allowance: &'a Allowance,
 }
 
 impl<'a> RecordStream<'a> {
-    /// Starts at the first record. Decompresses at most `limit_bytes`.
-    pub(super) fn open(header: &BatchHeader, batch: &'a [u8], limit_bytes: u64) -> Result<Self, BatchError> {
+    pub(super) fn open(batch: &'a [u8], allowance: &'a Allowance) -> Result<Self, BatchError> {
+        let header = BatchHeader::parse(batch)?;
         let needed = header.total_bytes();
         let records = batch
             .get(BATCH_HEADER_BYTES..needed)
             .ok_or(BatchError::Truncated { needed, available: batch.len() })?;
-        let input = compression::open(header.compression()?, records, limit_bytes)?;
-        Ok(Self { header: *header, ordinal: 0, input, read_bytes: 0, limit_bytes })
+        let (input, limit_bytes, buffer, end) = match header.compression()? {
+            Compression::None => (None, u64::MAX, Cow::Borrowed(records), records.len()),
+            compression => {
+                let (input, limit_bytes) = decompress::open(compression, records, allowance.effort)?;
+                (Some(input), limit_bytes, Cow::Owned(vec![0; BUFFER_BYTES]), 0)
+            }
+        };
+        Ok(Self {
+            header,
+            ordinal: -1,
+            input,
+            failure: None,
+            buffer,
+            at: 0,
+            end,
+            left_bytes: 0,
+            records_bytes: 0,
+            limit_bytes,
+            last_delta: -1,
+            allowance,
+        })
     }
 
+    /// Goes to the start of the next record.
+    #[inline]
     pub(super) fn next(&mut self) -> Result<Option<StreamedRecord>, BatchError> {
+        self.pass(self.left_bytes, |_| ()).map_err(|reason| self.malformed(reason))?;
+        self.ordinal = self.ordinal.saturating_add(1);
         if self.ordinal >= self.header.record_count {
             return Ok(None);
         }
-        let record = self.read_record().map_err(|error| self.error(error))?;
-        self.ordinal += 1;
-        Ok(Some(record))
-    }
-
-    /// Checks that nothing follows the last record.
-    pub(super) fn expect_end(&mut self) -> Result<(), BatchError> {
-        match self.input.fill_buf().map(<[u8]>::len) {
-            Ok(0) => Ok(()),
-            Ok(_) => Err(self.error(StreamError::Malformed("bytes follow the last record"))),
-            Err(error) => Err(self.error(StreamError::Io(error))),
+        let front = Front::read(self.fill(FRONT_BYTES)).map_err(|reason| self.malformed(reason))?;
+        self.left_bytes = front.record_bytes;
+        self.records_bytes += front.record_bytes as u64;
+        if self.records_bytes > self.limit_bytes {
+            return Err(BatchError::DecompressedTooLarge { limit: self.limit_bytes });
         }
-    }
-
-    fn error(&self, error: StreamError) -> BatchError {
-        match error {
-            StreamError::Io(error) => BatchError::Decompress { reason: error.to_string() },
-            StreamError::Malformed(reason) => BatchError::Record { ordinal: self.ordinal, reason },
-            StreamError::TooLarge => BatchError::DecompressedTooLarge { limit: self.limit_bytes },
-        }
-    }
-
-    fn read_record(&mut self) -> Result<StreamedRecord, StreamError> {
-        let head = self.read_head()?;
-        self.skip(head.length.checked_sub(head.counted).ok_or("length too small for a record")?)?;
         let timestamp_ms = if self.header.has_log_append_time() {
             self.header.max_timestamp_ms
         } else {
-            self.header.base_timestamp_ms.saturating_add(head.timestamp_delta)
+            self.header.base_timestamp_ms.saturating_add(front.timestamp_delta_ms)
         };
-        let offset = self.header.base_offset.saturating_add(i64::from(head.offset_delta));
-        Ok(StreamedRecord { offset, timestamp_ms, has_key: head.has_key })
+        let offset = self.header.base_offset.saturating_add(i64::from(front.offset_delta));
+        Ok(Some(StreamedRecord { offset, timestamp_ms, front }))
     }
 
-    /// Reads the fields before the key. They are nearly always buffered; this avoids reading the decompressor
-    /// byte by byte.
-    fn read_head(&mut self) -> Result<Head, StreamError> {
-        let buffered = self.input.fill_buf().map_err(StreamError::Io)?;
-        if buffered.len() < HEAD_BYTES {
-            return Head::read(|| self.byte());
+    /// Like [`Self::next`], for readers that need rising offsets within the bounds of the batch.
+    #[inline]
+    pub(super) fn next_in_order(&mut self) -> Result<Option<StreamedRecord>, BatchError> {
+        let Some(record) = self.next()? else { return Ok(None) };
+        let delta = record.front.offset_delta;
+        if delta <= self.last_delta || delta > self.header.last_offset_delta || record.offset == i64::MAX {
+            return Err(self.malformed("its offset is out of order"));
         }
-        let mut taken = 0;
-        let head = Head::read(|| {
-            taken += 1;
-            buffered.get(taken - 1).copied().ok_or(StreamError::Malformed("ends in the middle of a record"))
-        })?;
-        self.input.consume(taken);
-        self.count(taken as u64)?;
-        Ok(head)
+        self.last_delta = delta;
+        Ok(Some(record))
     }
 
-    fn byte(&mut self) -> Result<u8, StreamError> {
-        let mut byte = [0];
-        self.input.read_exact(&mut byte).map_err(StreamError::Io)?;
-        self.count(1)?;
-        Ok(byte[0])
+    /// Checks all lengths in the record. `key` gets its key, in parts.
+    #[inline]
+    pub(super) fn check(&mut self, front: Front, key: impl FnMut(&[u8])) -> Result<Content, BatchError> {
+        let checked = if self.is_buffered() {
+            records::check_content(&mut Cursor { rest: &self.consume(self.left_bytes)[front.bytes..] }, key)
+        } else {
+            self.consume(front.bytes);
+            records::check_content(self, key)
+        };
+        checked.map_err(|reason| self.malformed(reason))
     }
 
-    fn skip(&mut self, bytes: u64) -> Result<(), StreamError> {
-        self.count(bytes)?;
-        let mut left = bytes;
-        while left > 0 {
-            let buffered = self.input.fill_buf().map_err(StreamError::Io)?.len();
-            if buffered == 0 {
-                return Err("ends in the middle of a record".into());
+    /// Hands over all of the record, in parts.
+    pub(super) fn copy(
+        &mut self,
+        mut write: impl FnMut(&[u8]) -> Result<(), BatchError>,
+    ) -> Result<(), BatchError> {
+        while self.left_bytes > 0 {
+            match self.fill(1).len().min(self.left_bytes) {
+                0 => return Err(self.malformed(CUT)),
+                bytes => write(self.consume(bytes))?,
             }
-            let taken = usize::try_from(left).map_or(buffered, |left| left.min(buffered));
-            self.input.consume(taken);
-            left -= taken as u64;
         }
         Ok(())
     }
 
-    fn count(&mut self, bytes: u64) -> Result<(), StreamError> {
-        self.read_bytes += bytes;
-        if self.read_bytes > self.limit_bytes { Err(StreamError::TooLarge) } else { Ok(()) }
+    /// All of the record. If it is not in memory yet, `spare` grows to hold it.
+    #[inline]
+    pub(super) fn take<'b>(&'b mut self, spare: &'b mut Vec<u8>) -> Result<&'b [u8], BatchError> {
+        if self.is_buffered() {
+            return Ok(self.consume(self.left_bytes));
+        }
+        if self.input.is_none() {
+            return Err(self.malformed(CUT));
+        }
+        spare.clear();
+        spare.reserve_exact(self.left_bytes);
+        self.copy(|part| {
+            spare.extend_from_slice(part);
+            Ok(())
+        })?;
+        Ok(spare)
+    }
+
+    /// Checks that nothing follows the last record.
+    pub(super) fn expect_end(&mut self) -> Result<(), BatchError> {
+        let is_end = self.fill(1).is_empty() && self.failure.is_none();
+        if is_end { Ok(()) } else { Err(self.malformed("bytes follow the last record")) }
+    }
+
+    pub(super) const fn is_compressed(&self) -> bool {
+        matches!(self.buffer, Cow::Owned(_))
+    }
+
+    /// The position of the current record in the batch.
+    pub(super) const fn ordinal(&self) -> i32 {
+        self.ordinal
+    }
+
+    #[cold]
+    pub(super) fn malformed(&self, reason: &'static str) -> BatchError {
+        self.failure.as_ref().map_or(BatchError::Record { ordinal: self.ordinal, reason }, decompress::failed)
+    }
+
+    const fn is_buffered(&self) -> bool {
+        self.left_bytes <= self.end - self.at
+    }
+
+    #[inline]
+    fn consume(&mut self, bytes: usize) -> &[u8] {
+        self.at += bytes;
+        self.left_bytes -= bytes;
+        &self.buffer[self.at - bytes..self.at]
+    }
+
+    /// The unread bytes. They are fewer than `least` only at the end of the input.
+    #[inline]
+    fn fill(&mut self, least: usize) -> &[u8] {
+        if self.end - self.at < least {
+            self.refill(least);
+        }
+        &self.buffer[self.at..self.end]
+    }
+
+    #[cold]
+    fn refill(&mut self, least: usize) {
+        let Cow::Owned(buffer) = &mut self.buffer else { return };
+        buffer.copy_within(self.at..self.end, 0);
+        (self.at, self.end) = (0, self.end - self.at);
+        while self.end < least
+            && let Some(input) = &mut self.input
+        {
+            match input.read(&mut buffer[self.end..]) {
+                Ok(bytes @ 1..) => {
+                    self.end += bytes;
+                    self.allowance.spend(bytes);
+                }
+                ended => (self.input, self.failure) = (None, ended.err()),
+            }
+        }
+    }
+}
+
+impl Source for RecordStream<'_> {
+    #[inline]
+    fn byte(&mut self) -> Result<u8, &'static str> {
+        if self.left_bytes == 0 || self.fill(1).is_empty() { Err(CUT) } else { Ok(self.consume(1)[0]) }
+    }
+
+    #[inline]
+    fn pass(&mut self, bytes: usize, mut see: impl FnMut(&[u8])) -> Result<(), &'static str> {
+        let left_after = self.left_bytes.checked_sub(bytes).ok_or(records::PAST_END)?;
+        while self.left_bytes > left_after {
+            match self.fill(1).len().min(self.left_bytes - left_after) {
+                0 => return Err(CUT),
+                bytes => see(self.consume(bytes)),
+            }
+        }
+        Ok(())
+    }
+
+    fn is_at_end(&self) -> bool {
+        self.left_bytes == 0
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::Effort;
     use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder};
     use super::*;
 
     #[test]
     fn decompression_stops_at_the_limit() {
-        for (compression, framing) in ALL_COMPRESSIONS {
-            let batch = BatchBuilder::new()
-                .record_value_bytes(20_000)
-                .timestamps_ms(&[1, 2])
-                .compression(compression, framing)
-                .build();
-            let header = BatchHeader::parse(&batch).expect("valid");
-            let read_all = |limit_bytes| {
-                let mut records = RecordStream::open(&header, &batch, limit_bytes)?;
+        for (compression, framing) in ALL_COMPRESSIONS.into_iter().skip(1) {
+            let read_all = |count| {
+                let batch = BatchBuilder::new().record_value_bytes(50_000).records(count);
+                let (batch, allowance) =
+                    (batch.compression(compression, framing).build(), Allowance::new(Effort::Quick));
+                let mut records = RecordStream::open(&batch, &allowance)?;
                 while records.next()?.is_some() {}
-                records.expect_end()
+                records.expect_end().map(|()| allowance.spent_bytes() / 1000)
             };
-            read_all(50_000).expect("small enough");
-            read_all(30_000).expect_err("too large to be read");
+            assert_eq!(read_all(2), Ok(100));
+            assert_eq!(read_all(3), Err(BatchError::DecompressedTooLarge { limit: 128 << 10 }));
         }
     }
 }

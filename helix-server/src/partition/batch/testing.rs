@@ -111,7 +111,12 @@ impl BatchBuilder {
                 (self.keyed, self.value_bytes),
             );
         }
-        let records = compress(&records, self.compression);
+        self.around(&records)
+    }
+
+    /// The batch with these bytes in place of its records.
+    pub(crate) fn around(&self, records: &[u8]) -> Bytes {
+        let (records, base_timestamp_ms) = (compress(records, self.compression), self.timestamps_ms[0]);
         let (producer_id, producer_epoch, base_sequence) = self.producer;
         let id = match self.compression.0 {
             Compression::None => 0,
@@ -139,6 +144,17 @@ impl BatchBuilder {
         batch.extend_from_slice(&records);
         with_checksum(batch)
     }
+}
+
+/// The records of a batch whose checksum is correct.
+pub(crate) fn read_records(batch: &[u8]) -> Vec<super::codec::Record> {
+    let (header, mut records) = (BatchHeader::parse(batch).expect("a header"), Vec::new());
+    assert_eq!(header.compute_checksum(&batch[BATCH_HEADER_BYTES..]), header.checksum);
+    let read = super::stored::for_each_record::<super::BatchError>(batch, |record| {
+        records.push(record.decode(&header).expect("a record"));
+        Ok(())
+    });
+    read.map(|()| records).expect("a sound batch")
 }
 
 /// Rules that accept nearly everything.

@@ -1,109 +1,89 @@
 //! Removes records from a stored batch. Pure.
 //!
 //! The batch keeps its base offset, last offset, leader epoch, producer and compression, so removed records leave
-//! gaps. Memory holds one decompressed record at a time.
+//! gaps. Memory holds no whole record.
 
-use std::io;
+use std::hash::Hasher;
 
 use bytes::Bytes;
 
-use super::compression::{self, Encoder};
-use super::recompress::read_record;
+use super::compression::{Encoder, Limited};
+pub use super::stored::{StoredRecord, for_each_record};
+pub(crate) use super::stored::{Visited, for_each_within};
+use super::stream::RecordStream;
 use super::{
-    BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES, MAX_DECOMPRESSED_BYTES,
-    TRANSACTIONAL_BIT, codec, records,
+    Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, Effort, LENGTH_OVERHEAD_BYTES,
+    TRANSACTIONAL_BIT,
 };
 use crate::config::StoredCompression;
 
-/// A record of a stored batch.
-#[derive(Debug, Clone, Copy)]
-pub struct StoredRecord<'a> {
-    /// Its offset.
-    pub offset: i64,
-    /// Its key.
-    pub key: Option<&'a [u8]>,
-    /// It has no value, so it deletes its key.
-    pub is_tombstone: bool,
-    pub(crate) value: Option<&'a [u8]>,
-    pub(crate) timestamp_ms: i64,
-    /// All of it, with the length in front.
-    pub(crate) encoded: &'a [u8],
+/// The producer may have compressed far better. A thinned batch may have twice the size, and this much more.
+const MAX_GROWTH_BYTES: usize = 1 << 20;
+
+/// What compaction needs of a record.
+pub(crate) struct KeyedRecord<H> {
+    pub(crate) offset: i64,
+    /// The hasher after it has seen the key.
+    pub(crate) key: Option<H>,
+    pub(crate) is_tombstone: bool,
 }
 
-impl StoredRecord<'_> {
-    /// A copy with all fields; `None` if its headers are malformed.
-    pub(crate) fn decode(&self, header: &BatchHeader) -> Option<codec::Record> {
-        codec::first_record(header, Bytes::copy_from_slice(self.encoded))
-    }
-}
-
-/// Calls `visit` for each record of a batch.
-///
-/// # Errors
-/// If `visit` fails, or the batch is malformed; offsets that do not rise are, too.
-pub fn for_each_record<E: From<BatchError>>(
+/// Checks each record of a batch, hashes its key, and calls `visit`.
+pub(crate) fn for_each_key<H: Hasher + Clone, E: From<BatchError>>(
     batch: &[u8],
-    mut visit: impl FnMut(StoredRecord<'_>) -> Result<(), E>,
+    allowance: &Allowance,
+    hasher: &H,
+    mut visit: impl FnMut(KeyedRecord<H>) -> Result<(), E>,
 ) -> Result<(), E> {
-    let header = BatchHeader::parse(batch)?;
-    let mut plain = &batch[BATCH_HEADER_BYTES..];
-    let mut compressed = match header.compression()? {
-        Compression::None => None,
-        compression => Some(compression::open(compression, plain, MAX_DECOMPRESSED_BYTES)?),
-    };
-    let (mut buffer, mut left_bytes, mut last_delta) = (Vec::new(), MAX_DECOMPRESSED_BYTES, -1);
-    for ordinal in 0..header.record_count {
-        let rest = match &mut compressed {
-            Some(input) => read_record(input, &mut buffer, left_bytes, ordinal).map(|()| &buffer[..])?,
-            None => plain,
-        };
-        let malformed = |reason| BatchError::Record { ordinal, reason };
-        let fields = records::fields(rest).map_err(malformed)?;
-        let is_in_order = last_delta < fields.offset_delta && fields.offset_delta <= header.last_offset_delta;
-        let offset = header.base_offset.checked_add(i64::from(fields.offset_delta)).filter(|_| is_in_order);
-        let offset = offset.ok_or_else(|| malformed("its offset is out of order"))?;
-        last_delta = fields.offset_delta;
-        left_bytes = left_bytes.saturating_sub(fields.bytes as u64);
-        plain = plain.get(fields.bytes..).unwrap_or_default();
-        visit(StoredRecord {
-            offset,
-            key: fields.key,
-            is_tombstone: fields.value.is_none(),
-            value: fields.value,
-            timestamp_ms: header.base_timestamp_ms.saturating_add(fields.timestamp_delta_ms),
-            encoded: &rest[..fields.bytes],
+    let mut records = RecordStream::open(batch, allowance)?;
+    while let Some(record) = records.next_in_order()? {
+        let mut key = hasher.clone();
+        let content = records.check(record.front, |part| key.write(part))?;
+        visit(KeyedRecord {
+            offset: record.offset,
+            key: content.has_key.then_some(key),
+            is_tombstone: !content.has_value,
         })?;
     }
-    Ok(())
+    Ok(records.expect_end()?)
 }
 
 /// The batch with only the records at these rising offsets.
 ///
 /// # Errors
-/// If the batch is malformed, or lacks one of them.
+/// If the batch is malformed, lacks one of them, or would grow far beyond its size.
 pub fn thin(batch: &[u8], kept: &[i64]) -> Result<Bytes, BatchError> {
+    thin_to(batch, kept.iter().copied(), &Allowance::new(Effort::Full))
+}
+
+/// Like [`thin`].
+pub(crate) fn thin_to(
+    batch: &[u8],
+    kept: impl Iterator<Item = i64>,
+    allowance: &Allowance,
+) -> Result<Bytes, BatchError> {
     let mut header = BatchHeader::parse(batch)?;
-    let failed = |error: io::Error| BatchError::Decompress { reason: error.to_string() };
-    let compression = at_usual_level(header.compression()?);
-    let mut output = Encoder::new(compression, vec![0; BATCH_HEADER_BYTES]).map_err(failed)?;
+    let limit = 2 * batch.len() + MAX_GROWTH_BYTES;
+    // Writing to memory fails only at the limit.
+    let failed = |_| BatchError::TooLarge { bytes: limit + 1, limit };
+    let output = Limited { bytes: vec![0; BATCH_HEADER_BYTES], limit_bytes: limit };
+    let mut output = Encoder::new(at_usual_level(header.compression()?), output).map_err(failed)?;
+    let (mut records, mut kept) = (RecordStream::open(batch, allowance)?, kept.peekable());
     let (mut count, mut max_timestamp_ms) = (0, i64::MIN);
-    for_each_record(batch, |record| {
-        if kept.get(count) != Some(&record.offset) {
-            return Ok(());
+    while let Some(record) = records.next_in_order()? {
+        if kept.next_if_eq(&record.offset).is_some() {
+            count += 1;
+            max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
+            records.copy(|part| output.write_all(part).map_err(failed))?;
         }
-        count += 1;
-        max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
-        output.write_all(record.encoded).map_err(failed)
-    })?;
-    if count == 0 || count < kept.len() {
-        return Err(BatchError::Record { ordinal: count as i32, reason: "it is missing" });
     }
-    let mut thinned = output.finish().map_err(failed)?;
+    if count == 0 || kept.peek().is_some() {
+        return Err(BatchError::Record { ordinal: count, reason: "it is missing" });
+    }
+    let mut thinned = output.finish().map_err(failed)?.bytes;
     header.length = (thinned.len() - LENGTH_OVERHEAD_BYTES) as i32;
-    header.record_count = count as i32;
-    if !header.has_log_append_time() {
-        header.max_timestamp_ms = max_timestamp_ms;
-    }
+    header.record_count = count;
+    header.max_timestamp_ms = max_timestamp_ms;
     header.checksum = header.compute_checksum(&thinned[BATCH_HEADER_BYTES..]);
     thinned[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode());
     Ok(thinned.into())
@@ -138,8 +118,7 @@ const fn at_usual_level(compression: Compression) -> StoredCompression {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::codec::read_records;
-    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder};
+    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, read_records};
     use super::*;
 
     proptest! {
@@ -152,7 +131,7 @@ mod tests {
             let times: Vec<i64> = records.iter().map(|(time_ms, _)| *time_ms).collect();
             let builder = BatchBuilder::new().base_offset(100).producer(7, 1, 5).keyed().timestamps_ms(&times);
             let batch = builder.compression(compression, framing).build();
-            let mut expected = read_records(batch.clone(), 0, 1 << 20).records;
+            let mut expected = read_records(&batch);
             expected.retain(|record| records[record.offset as usize - 100].1);
             let kept: Vec<i64> = expected.iter().map(|record| record.offset).collect();
             let Some(max_timestamp_ms) = expected.iter().map(|record| record.timestamp_ms).max() else {
@@ -160,13 +139,13 @@ mod tests {
                 return Ok(());
             };
             let thinned = thin(&batch, &kept).unwrap();
-            prop_assert_eq!(&read_records(thinned.clone(), 0, 1 << 20).records, &expected);
+            prop_assert_eq!(&read_records(&thinned), &expected);
             let (before, after) = (BatchHeader::parse(&batch).unwrap(), BatchHeader::parse(&thinned).unwrap());
             let BatchHeader { length, checksum, .. } = after;
             let record_count = kept.len() as i32;
             prop_assert_eq!(after, BatchHeader { length, checksum, record_count, max_timestamp_ms, ..before });
             let again = thin(&thinned, &kept[..1]).unwrap();
-            prop_assert_eq!(&read_records(again, 0, 1 << 20).records[..], &expected[..1]);
+            prop_assert_eq!(&read_records(&again)[..], &expected[..1]);
         }
 
         #[test]
@@ -184,5 +163,23 @@ mod tests {
         let batch = BatchBuilder::new().timestamps_ms(&[50, 70]).stored_log_append_time(900).build();
         assert_eq!(BatchHeader::parse(&thin(&batch, &[0]).unwrap()).unwrap().max_timestamp_ms, 900);
         assert!(thin(&batch, &[0, 2]).is_err(), "there is no such record");
+    }
+
+    #[test]
+    fn a_key_has_one_hash_wherever_a_buffer_ends() {
+        use super::super::codec::{Record, Sequence, encode};
+        let key: Bytes = (0..30_001).map(|number| number as u8).collect();
+        let records = vec![Record { key: Some(key.clone()), ..Record::default() }; 3];
+        let hasher = siphasher::sip128::SipHasher13::new();
+        let mut hashes = Vec::new();
+        for compression in [StoredCompression::Uncompressed, StoredCompression::Snappy] {
+            let batch = encode(&records, Sequence::NONE, compression);
+            for_each_key::<_, BatchError>(&batch, &Allowance::new(Effort::Full), &hasher, |record| {
+                hashes.push(siphasher::sip128::Hasher128::finish128(&record.key.unwrap()).as_u64());
+                Ok(())
+            })
+            .unwrap();
+        }
+        assert_eq!(hashes, [hasher.hash(&key).as_u64(); 6]);
     }
 }

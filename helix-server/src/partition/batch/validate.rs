@@ -2,13 +2,11 @@
 
 use bytes::Bytes;
 
-use super::inspect::check_compressed;
+use super::inspect::check_records;
 use super::recompress::recompress;
-use super::records::check_records;
 use super::{
-    BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CHECKSUM_FROM, Compression,
-    LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, MAX_DECOMPRESSED_BYTES, Producer, TRANSACTIONAL_BIT,
-    patch_prefix,
+    Allowance, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CHECKSUM_FROM, Compression,
+    Effort, LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, Producer, TRANSACTIONAL_BIT, patch_prefix,
 };
 use crate::config::TimestampRule;
 use crate::partition::batch::ProduceRules;
@@ -87,34 +85,46 @@ impl ValidBatch {
     }
 }
 
-/// Compressed batches up to this size are validated on the calling thread, if they decompress to no more than
-/// [`QUICK_DECOMPRESSED_BYTES`].
+/// Compressed batches up to this size are validated on the calling thread, if [`Effort::Quick`] suffices.
 const QUICK_COMPRESSED_BYTES: usize = 32 << 10;
-const QUICK_DECOMPRESSED_BYTES: u64 = 128 << 10;
 
 /// Validates the records of one partition of a Produce request, in the same order as Kafka. This can take
 /// long if the records are compressed or have to be recompressed.
 pub fn validate_produce(records: &Bytes, rules: &ProduceRules) -> Result<ValidBatch, BatchError> {
-    validate(records, rules, MAX_DECOMPRESSED_BYTES)
+    let is_unpacked_again = rules.keyed || is_recompressed(records, rules);
+    validate(records, rules, if is_unpacked_again { Effort::Full } else { Effort::Check })
 }
 
 /// Like [`validate_produce`], for threads that must not block. Returns `None` if validation would take long.
 pub fn validate_if_quick(records: &Bytes, rules: &ProduceRules) -> Option<Result<ValidBatch, BatchError>> {
-    let produced = BatchHeader::parse(records).and_then(|header| header.compression());
-    let produced = produced.unwrap_or(Compression::None);
-    if produced.stored_as(rules.compression) != produced
-        || (produced != Compression::None && records.len() > QUICK_COMPRESSED_BYTES)
-    {
-        return None;
-    }
-    match validate(records, rules, QUICK_DECOMPRESSED_BYTES) {
-        // The batch may exceed the limit; some decompressors then report only a general error.
-        Err(BatchError::DecompressedTooLarge { .. } | BatchError::Decompress { .. }) => None,
-        decided => Some(decided),
+    let is_large = compression_of(records) != Compression::None && records.len() > QUICK_COMPRESSED_BYTES;
+    if is_large || is_recompressed(records, rules) {
+        None
+    } else {
+        validate_with(records, rules, Effort::Quick)
     }
 }
 
-fn validate(records: &Bytes, rules: &ProduceRules, limit_bytes: u64) -> Result<ValidBatch, BatchError> {
+/// Like [`validate_produce`]. Returns `None` if the batch needs more effort.
+pub(crate) fn validate_with(
+    records: &Bytes,
+    rules: &ProduceRules,
+    effort: Effort,
+) -> Option<Result<ValidBatch, BatchError>> {
+    Some(validate(records, rules, effort))
+        .filter(|it| !matches!(it, Err(BatchError::DecompressedTooLarge { .. })))
+}
+
+fn compression_of(records: &[u8]) -> Compression {
+    BatchHeader::parse(records).and_then(|header| header.compression()).unwrap_or(Compression::None)
+}
+
+fn is_recompressed(records: &[u8], rules: &ProduceRules) -> bool {
+    let produced = compression_of(records);
+    produced.stored_as(rules.compression) != produced
+}
+
+fn validate(records: &Bytes, rules: &ProduceRules, effort: Effort) -> Result<ValidBatch, BatchError> {
     let header = check_framing(records)?;
     if header.base_offset != 0 {
         return Err(BatchError::BaseOffset { base_offset: header.base_offset });
@@ -131,20 +141,16 @@ fn validate(records: &Bytes, rules: &ProduceRules, limit_bytes: u64) -> Result<V
     if compression == Compression::Zstd && rules.produce_version < 7 {
         return Err(BatchError::ZstdTooOld);
     }
+    let allowance = Allowance::new(effort);
+    let stored = stored_header(&header, check_records(&header, records, rules, &allowance)?, rules);
     if compression.stored_as(rules.compression) != compression {
-        return recompressed(&header, records, rules);
+        return recompressed(&stored, recompress(records, rules, &allowance)?, rules);
     }
-    let body = &records[BATCH_HEADER_BYTES..];
-    let max_timestamp_ms = match compression {
-        Compression::None => check_records(&header, body, rules)?,
-        _ => check_compressed(&header, records, rules, limit_bytes)?,
-    };
-    let stored = stored_header(&header, max_timestamp_ms, rules);
     check_segment(&stored, rules)?;
     Ok(if stored == header {
         ValidBatch::new(header, records.slice(BATCH_PREFIX_BYTES..), false)
     } else {
-        let checksum = stored.compute_checksum(body);
+        let checksum = stored.compute_checksum(&records[BATCH_HEADER_BYTES..]);
         let header = BatchHeader { checksum, ..stored };
         ValidBatch::new(header, records.slice(BATCH_HEADER_BYTES..), true)
     })
@@ -156,23 +162,15 @@ fn check_segment(stored: &BatchHeader, rules: &ProduceRules) -> Result<(), Batch
     if fits { Ok(()) } else { Err(BatchError::LargerThanSegment { bytes, limit: rules.segment_bytes }) }
 }
 
-fn recompressed(
-    header: &BatchHeader,
-    records: &Bytes,
-    rules: &ProduceRules,
-) -> Result<ValidBatch, BatchError> {
-    let limit_bytes = rules.max_batch_bytes.saturating_sub(BATCH_HEADER_BYTES);
-    let (tail, max_timestamp_ms) = recompress(header, records, rules, limit_bytes)?;
+fn recompressed(header: &BatchHeader, tail: Bytes, rules: &ProduceRules) -> Result<ValidBatch, BatchError> {
     let target = header.compression()?.stored_as(rules.compression);
     let header = BatchHeader {
         length: (BATCH_HEADER_BYTES - LENGTH_OVERHEAD_BYTES + tail.len()) as i32,
         attributes: header.attributes_with(target),
         ..*header
     };
-    let stored = stored_header(&header, max_timestamp_ms, rules);
-    check_segment(&stored, rules)?;
-    let checksum = stored.compute_checksum(&tail);
-    Ok(ValidBatch::new(BatchHeader { checksum, ..stored }, tail, true))
+    check_segment(&header, rules)?;
+    Ok(ValidBatch::of_broker(header, tail))
 }
 
 fn check_framing(records: &Bytes) -> Result<BatchHeader, BatchError> {
@@ -469,5 +467,20 @@ mod tests {
                 let _ = validate_produce(&with_checksum(bytes), &rules());
             }
         }
+    }
+
+    #[test]
+    fn a_batch_above_the_limit_of_readers_is_checked_to_its_end() {
+        let large = |count| {
+            let record = good().records(1).keyed().record_value_bytes(129 << 20).build();
+            let builder =
+                good().timestamps_ms(&vec![NOW_MS; count]).compression(Compression::Zstd, SnappyFraming::Raw);
+            builder.around(&record[61..])
+        };
+        let sound = large(1);
+        validate_produce(&sound, &rules()).expect("consumers can read it");
+        let compacted = validate_produce(&sound, &ProduceRules { keyed: true, ..rules() });
+        assert_eq!(compacted, Err(BatchError::DecompressedTooLarge { limit: 128 << 20 }));
+        assert_eq!(refusal(&large(2)), ResponseError::InvalidRecord);
     }
 }

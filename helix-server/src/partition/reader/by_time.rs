@@ -1,10 +1,10 @@
 //! Finds offsets by timestamp: the index first, then the records of the entries that it names.
 
-use helix_wal::{GroupId, LogIndex, Offset, ReadError, ReadLimit, Wal};
+use helix_wal::{GroupId, LogIndex, Offset, Payload, ReadError, ReadLimit, Wal};
 
 use super::head::{in_piece, with_head};
 use crate::entry::ToWal;
-use crate::partition::batch::{self, TimestampedOffset};
+use crate::partition::batch::{Lookup, TimestampedOffset};
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 
@@ -12,10 +12,11 @@ use crate::partition::view::PartitionView;
 pub(crate) fn first_at_or_after(
     wal: &Wal,
     view: &PartitionView,
+    lookup: &Lookup,
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
     let (group, log_start, high_watermark) = (view.group.to_wal(), view.log_start(), view.high_watermark());
-    let since = Since { wal, group, target_ms, log_start, high_watermark };
+    let since = Since { wal, lookup, group, target_ms, log_start, high_watermark };
     with_head(view, |head| {
         for piece in head.pieces_from(log_start) {
             if let Some(found) = in_piece(wal, view, piece, |group| Since { group, ..since }.find_indexed())?
@@ -40,6 +41,7 @@ pub(crate) fn written_ms(wal: &Wal, view: &PartitionView, offset: i64) -> Option
 #[derive(Clone, Copy)]
 struct Since<'a> {
     wal: &'a Wal,
+    lookup: &'a Lookup,
     group: GroupId,
     target_ms: i64,
     log_start: i64,
@@ -67,7 +69,9 @@ impl Since<'_> {
     }
 
     fn search_entry(self, index: LogIndex) -> Result<Search, ReadError> {
-        let first_match = |bytes: &_| batch::first_at_or_after(bytes, self.target_ms, self.log_start);
+        let first_match = |entry: &_| {
+            slices::batches(entry).find_map(|batch| self.lookup.first(&batch, self.target_ms, self.log_start))
+        };
         search(self.wal, self.group, index, self.high_watermark, first_match)
     }
 
@@ -110,33 +114,31 @@ impl Since<'_> {
 pub(crate) fn of_max_timestamp(
     wal: &Wal,
     view: &PartitionView,
+    lookup: &Lookup,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
     let high_watermark = view.high_watermark();
     with_head(view, |head| {
         let mut found = Vec::new();
         for piece in head.pieces_from(view.log_start()) {
-            found.extend(in_piece(wal, view, piece, |piece| newest_of(wal, piece, high_watermark))?);
+            found.extend(in_piece(wal, view, piece, |piece| newest_of(wal, lookup, piece, high_watermark))?);
         }
-        found.extend(newest_of(wal, view.group.to_wal(), high_watermark)?);
+        found.extend(newest_of(wal, lookup, view.group.to_wal(), high_watermark)?);
         Ok(found.into_iter().max_by_key(|found| (found.timestamp_ms, -found.offset)))
     })
 }
 
-fn newest_of(wal: &Wal, group: GroupId, high_watermark: i64) -> Result<Option<TimestampedOffset>, ReadError> {
+fn newest_of(
+    wal: &Wal,
+    lookup: &Lookup,
+    group: GroupId,
+    high_watermark: i64,
+) -> Result<Option<TimestampedOffset>, ReadError> {
     let end = Offset(high_watermark as u64);
     while let Some(index) = wal.index_of_max_timestamp(group, end)? {
-        let mut best: Option<TimestampedOffset> = None;
-        let searched = search(wal, group, index, high_watermark, |bytes| {
-            let found = batch::record_of_max_timestamp(bytes)?;
-            if let Some(found) = found
-                && best.is_none_or(|b| b.timestamp_ms < found.timestamp_ms)
-            {
-                best = Some(found);
-            }
-            Ok(None)
-        })?;
-        if !matches!(searched, Search::Removed) {
-            return Ok(best);
+        match search(wal, group, index, high_watermark, |entry| lookup.newest(slices::batches(entry)))? {
+            Search::Found(found) => return Ok(Some(found)),
+            Search::Nothing | Search::Uncommitted => break,
+            Search::Removed => {}
         }
     }
     Ok(None)
@@ -152,13 +154,13 @@ enum Search {
     Removed,
 }
 
-/// Searches the batches of one entry until `find` returns a record. Skips batches that cannot be decoded.
+/// Searches the batches of one entry.
 fn search(
     wal: &Wal,
     group: GroupId,
     index: LogIndex,
     high_watermark: i64,
-    mut find: impl FnMut(&bytes::Bytes) -> Result<Option<TimestampedOffset>, batch::BatchError>,
+    find: impl Fn(&Payload) -> Option<TimestampedOffset>,
 ) -> Result<Search, ReadError> {
     let one = ReadLimit { max_bytes: 1, max_records: 1 };
     let read = match wal.read(group, index, one) {
@@ -169,10 +171,8 @@ fn search(
         if stored.record.base_offset.0 >= high_watermark as u64 {
             return Ok(Search::Uncommitted);
         }
-        for bytes in slices::batches(&stored.record.payload) {
-            if let Ok(Some(found)) = find(&bytes) {
-                return Ok(Search::Found(found));
-            }
+        if let Some(found) = find(&stored.record.payload) {
+            return Ok(Search::Found(found));
         }
     }
     Ok(Search::Nothing)
@@ -183,11 +183,11 @@ mod tests {
     use std::sync::{Arc, mpsc};
 
     use helix_wal::disk::RealDisk;
-    use helix_wal::{Durability, Payload, Record, RecordKind, Term, WalOptions};
+    use helix_wal::{Durability, Record, RecordKind, Term, WalOptions};
 
     use super::*;
-    use crate::partition::batch::Compression;
     use crate::partition::batch::testing::{BatchBuilder, SnappyFraming, claiming_max_timestamp};
+    use crate::partition::batch::{Compression, Effort};
 
     const GROUP: GroupId = GroupId(7);
     const ENTRIES: u64 = 40;
@@ -233,6 +233,7 @@ mod tests {
                 let time_ms = offset * 500;
                 let search = Since {
                     wal: &wal,
+                    lookup: &Lookup::new(Effort::Full),
                     group: GROUP,
                     target_ms: time_ms - 100,
                     log_start,

@@ -5,7 +5,7 @@ use helix_wal::Wal;
 use crate::entry::ToWal;
 use crate::levels::Level;
 use crate::ops::compaction_report::CompactionReport;
-use crate::partition::compaction_status::{Activity, CompactionStatus};
+use crate::partition::compaction_status::{Activity, CompactionStatus, KeptBatch};
 use crate::partition::head::Head;
 use crate::partition::view::PartitionView;
 
@@ -53,7 +53,16 @@ pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<Co
         Activity::Failed(reason) => ("failed", reason.clone()),
         _ => {
             let (state, reason) = state(view, &status, dirt, level);
-            (state, reason.to_owned())
+            match status.kept_from(view.log_start()) {
+                None => (state, reason.to_owned()),
+                Some((KeptBatch { offsets, reason: why }, _)) => {
+                    let kept = format!(
+                        "the batch at offset {} stays whole, and so do all tombstones after it: {why}",
+                        offsets.start
+                    );
+                    if state == "clean" { ("batch_kept", kept) } else { (state, format!("{reason}; {kept}")) }
+                }
+            }
         }
     };
     Some(CompactionReport {

@@ -49,9 +49,13 @@ pub(super) fn plan(
     let (rules, first_dirty) = (config.compaction, dirt.start);
     let expired_end =
         if now.is_source { 0 } else { head.progress.expired_end(now.now_ms, allowed.delete_retention_ms) };
+    let kept = view.compaction_status().kept_from(start);
+    let (expired_end, first_tombstone) = match kept {
+        Some((batch, first_tombstone)) => (expired_end.min(batch.offsets.start), first_tombstone),
+        None => (expired_end, head.progress.first_tombstone),
+    };
     // The last record of a head always stays.
-    let has_expired =
-        head.progress.first_tombstone.is_some_and(|first| first < expired_end.min(head.end - 1));
+    let has_expired = first_tombstone.is_some_and(|first| first < expired_end.min(head.end - 1));
     let is_unfinished = head.end > start && head.progress.clean_end() < head.end;
     let is_overdue = || {
         let written_ms = (rules.max_lag_ms < i64::MAX).then(|| by_time::written_ms(wal, view, first_dirty));

@@ -15,7 +15,7 @@ pub(super) enum CompactionError {
     Read(#[from] ReadError),
     #[error(transparent)]
     Write(#[from] ImportError),
-    #[error("a batch cannot be decoded; delete the records up to it: {0}")]
+    #[error("the header of a batch is damaged: {0}")]
     Batch(#[from] BatchError),
     #[error("no reachable replica has the records")]
     NoSource,

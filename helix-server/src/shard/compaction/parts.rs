@@ -14,6 +14,9 @@ use crate::shard::Shards;
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, NewHead};
 
+/// A step ends with the batch that takes it beyond this many unpacked bytes.
+pub(super) const STEP_UNPACKED_BYTES: u64 = 64 << 20;
+
 /// Work that is done in steps, so that it can pause and stop.
 pub(super) trait Steps: Send + 'static {
     type Result: Send + 'static;

@@ -11,7 +11,7 @@ use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
 use super::select::Selection;
 use super::sweep::{Sweep, Swept};
-use crate::partition::head::HeadChange;
+use crate::partition::head::{HeadChange, LOOK_AGAIN};
 use crate::shard::mailbox::{HeadCause, NewHead};
 
 /// After a step, the pass leaves cores and disk to clients for as long as the step took, but no longer than this.
@@ -43,7 +43,7 @@ pub(super) async fn run(
             progress.stamp = parts.env.random_u64();
         }
         if is_last {
-            progress.first_tombstone = first_tombstone;
+            progress.first_tombstone = if sweep.kept().is_some() { LOOK_AGAIN } else { first_tombstone };
         }
         let change =
             HeadChange { version, from: range.start, to: range.end, pieces, progress: progress.clone() };
@@ -55,6 +55,7 @@ pub(super) async fn run(
         wait_for_space(parts).await;
     }
     let mut status = plan.view.compaction_status();
+    status.kept = sweep.kept().map(|batch| (batch.clone(), first_tombstone));
     status.last_pass_ms = Some(parts.env.unix_ms());
     status.freed_bytes += bytes_before.saturating_sub(plan.view.head().bytes());
     status.keyless_records += keyless_records;

@@ -5,19 +5,22 @@
 
 use helix_raft::planted;
 use helix_wal::Wal;
-use siphasher::sip128::SipHasher13;
+use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::due::PassPlan;
 use super::error::CompactionError;
-use super::parts::{CompactionParts, Steps};
+use super::parts::{CompactionParts, STEP_UNPACKED_BYTES, Steps};
 use super::sorter::{Sorted, Sorter};
-use crate::partition::batch::BatchHeader;
-use crate::partition::batch::thin::{StoredRecord, for_each_record};
+use crate::partition::batch::thin::{KeyedRecord, for_each_key};
+use crate::partition::batch::{Allowance, BatchError, BatchHeader, Effort};
+use crate::partition::compaction_status::KeptBatch;
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
 /// A record takes three numbers among the keys, and one among the survivors.
 const RECORD_BYTES: usize = 4 * size_of::<u64>();
+/// A batch with more records is read twice, so that they need not wait in memory for its end.
+const MAX_WAITING_RECORDS: i32 = 16 << 10;
 
 /// How many records a piece has, and how many of them survive.
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,7 +31,10 @@ pub(super) struct Count {
 
 /// The records that survive a pass.
 pub(super) struct Survivors {
+    /// Each offset, doubled. A batch that can't be read has only its last offset, plus 1.
     pub(super) offsets: Sorted<1>,
+    /// The first of the batches that stay whole.
+    pub(super) kept: Option<KeptBatch>,
     /// For each piece of the head, and then for the log.
     pub(super) counts: Vec<Count>,
     pub(super) first_tombstone: Option<i64>,
@@ -52,6 +58,7 @@ pub(super) struct Selection {
     keys: Sorter<3>,
     newest: Option<Sorted<3>>,
     survivors: Sorter<1>,
+    kept: Option<KeptBatch>,
     counts: Vec<Count>,
     first_tombstone: Option<i64>,
     gone: i64,
@@ -71,6 +78,7 @@ impl Selection {
             position: plan.start,
             keys: Sorter::new(&parts.wal, capacity),
             newest: None,
+            kept: None,
             survivors: Sorter::new(&parts.wal, capacity),
             counts: vec![Count::default(); plan.head.pieces.len() + 1],
             first_tombstone: None,
@@ -90,20 +98,31 @@ impl Selection {
             records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
         let piece = head.piece_at(self.position);
         let is_log = piece == head.pieces.len();
+        let allowance = Allowance::new(Effort::Full);
         for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
+            let header = BatchHeader::parse(&batch)?;
+            if header.next_offset() <= self.position {
+                continue;
+            }
+            if allowance.spent_bytes() > STEP_UNPACKED_BYTES {
+                self.position = header.base_offset;
+                return Ok(());
+            }
             self.read_bytes += batch.len() as u64;
             self.log_bytes += if is_log { batch.len() as u64 } else { 0 };
-            self.note_batch(piece, &batch)?;
+            self.note_batch(piece, &header, &batch, &allowance)?;
         }
         self.position = next;
         Ok(())
     }
 
-    fn note_batch(&mut self, piece: usize, batch: &[u8]) -> Result<(), CompactionError> {
-        let header = BatchHeader::parse(batch)?;
-        if header.next_offset() <= self.plan.start {
-            return Ok(());
-        }
+    fn note_batch(
+        &mut self,
+        piece: usize,
+        header: &BatchHeader,
+        batch: &[u8],
+        allowance: &Allowance,
+    ) -> Result<(), CompactionError> {
         if header.is_control() {
             self.counts[piece].records += 1;
             return if self.is_last(header.base_offset) {
@@ -113,18 +132,43 @@ impl Selection {
             };
         }
         let is_aborted =
-            self.plan.view.transactions().is_aborted(&header).ok_or(CompactionError::Overtaken)?;
-        if is_aborted { Ok(()) } else { for_each_record(batch, |record| self.note(piece, record)) }
+            self.plan.view.transactions().is_aborted(header).ok_or(CompactionError::Overtaken)?;
+        if is_aborted {
+            return Ok(());
+        }
+        // Consumers may get no record of a malformed batch, so none of them replaces an older value.
+        let (hasher, may_wait, mut waiting) =
+            (self.hasher, header.record_count <= MAX_WAITING_RECORDS, Vec::new());
+        let checked = for_each_key(batch, allowance, &hasher, |record| {
+            waiting.extend(may_wait.then_some(record));
+            Ok::<(), BatchError>(())
+        });
+        match checked {
+            Ok(()) if may_wait => waiting.iter().try_for_each(|record| self.note(piece, record)),
+            Ok(()) => for_each_key(batch, allowance, &hasher, |record| self.note(piece, &record)),
+            Err(error) => self.keep_whole(piece, KeptBatch::new(header, &error)),
+        }
     }
 
-    fn note(&mut self, piece: usize, record: StoredRecord<'_>) -> Result<(), CompactionError> {
+    fn keep_whole(&mut self, piece: usize, batch: KeptBatch) -> Result<(), CompactionError> {
+        self.counts[piece].records += 1;
+        self.counts[piece].survivors += 1;
+        self.survivors.push([(batch.offsets.end - 1) as u64 * 2 + 1])?;
+        if !planted("kept-batch-revives") {
+            self.plan.expired_end = self.plan.expired_end.min(batch.offsets.start);
+        }
+        self.kept.get_or_insert(batch);
+        Ok(())
+    }
+
+    fn note(&mut self, piece: usize, record: &KeyedRecord<SipHasher13>) -> Result<(), CompactionError> {
         if record.offset < self.plan.start {
             return Ok(());
         }
         self.counts[piece].records += 1;
         match record.key {
             Some(key) => {
-                let (high, low) = self.hasher.hash(key).as_u64();
+                let (high, low) = key.finish128().as_u64();
                 Ok(self.keys.push([high, low, record.offset as u64 * 2 + u64::from(record.is_tombstone)])?)
             }
             None if self.is_last(record.offset) => self.judge(record.offset, false),
@@ -152,7 +196,7 @@ impl Selection {
             self.first_tombstone = Some(self.first_tombstone.map_or(offset, |first| first.min(offset)));
         }
         self.counts[self.plan.head.piece_at(offset)].survivors += 1;
-        Ok(self.survivors.push([offset as u64])?)
+        Ok(self.survivors.push([offset as u64 * 2])?)
     }
 }
 
@@ -171,6 +215,7 @@ impl Steps for Selection {
                 let (offsets, counts) = (self.survivors.finish()?, std::mem::take(&mut self.counts));
                 return Ok(Some(Survivors {
                     offsets,
+                    kept: self.kept.take(),
                     counts,
                     first_tombstone,
                     gone,

@@ -10,12 +10,13 @@ use helix_wal::{Record, Wal};
 
 use super::due::PassPlan;
 use super::error::CompactionError;
-use super::parts::{CompactionParts, Steps};
+use super::parts::{CompactionParts, STEP_UNPACKED_BYTES, Steps};
 use super::piece_writer::PieceWriter;
 use super::select::{Count, Survivors};
-use crate::partition::batch::thin::thin;
-use crate::partition::batch::{BatchHeader, Compression, record_of_max_timestamp};
-use crate::partition::head::Piece;
+use crate::partition::batch::thin::thin_to;
+use crate::partition::batch::{Allowance, BatchHeader, Compression, Effort, newest_record};
+use crate::partition::compaction_status::KeptBatch;
+use crate::partition::head::{LOOK_AGAIN, Piece};
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
@@ -25,6 +26,26 @@ pub(super) struct Swept {
     pub(super) pieces: Vec<Piece>,
     /// The pass ends with it.
     pub(super) is_last: bool,
+}
+
+/// The positions of the survivors in a batch, a bit for each. A compressed batch can have millions.
+#[derive(Default)]
+struct Positions {
+    words: Vec<u64>,
+    count: usize,
+}
+
+impl Positions {
+    /// Adds one after all others.
+    fn push(&mut self, position: usize) {
+        self.words.resize(position / 64 + 1, 0);
+        self.words[position / 64] |= 1 << (position % 64);
+        self.count += 1;
+    }
+
+    fn iter(&self) -> impl Iterator<Item = usize> {
+        (0..64 * self.words.len()).filter(|position| self.words[position / 64] >> (position % 64) & 1 == 1)
+    }
 }
 
 /// A sweep in progress.
@@ -55,6 +76,11 @@ impl Sweep {
             is_in_piece: false,
             moved_bytes: 0,
         }
+    }
+
+    /// The first of the batches that stay whole.
+    pub(super) const fn kept(&self) -> Option<&KeptBatch> {
+        self.survivors.kept.as_ref()
     }
 
     fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<Swept>, CompactionError> {
@@ -98,7 +124,7 @@ impl Sweep {
     }
 
     fn next_survivor(&self, end: i64) -> Option<i64> {
-        self.survivors.offsets.peek().map(|[offset]| offset as i64).filter(|offset| *offset < end)
+        self.survivors.offsets.peek().map(|[survivor]| (survivor / 2) as i64).filter(|offset| *offset < end)
     }
 
     fn skip_below(&mut self, end: i64) -> Result<(), CompactionError> {
@@ -108,42 +134,69 @@ impl Sweep {
         Ok(())
     }
 
-    /// Copies the survivors of some pages or entries, from this one on. Returns the offset after them.
-    fn copy_from(&mut self, offset: i64) -> Result<i64, CompactionError> {
+    /// Copies the survivors of some pages or entries, from this one on. Returns the offset after them, unless
+    /// they take more than one step.
+    fn copy_from(&mut self, offset: i64) -> Result<Option<i64>, CompactionError> {
         let PassPlan { view, head, end, .. } = &self.plan;
         let wanted = Wanted { group: view.group, offset, end: *end, max_bytes: self.step_bytes };
         let (entries, next) =
             records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
+        let allowance = Allowance::new(Effort::Full);
         for entry in &entries {
-            slices::batches(&entry.payload).try_for_each(|batch| self.copy(entry, batch))?;
+            for batch in slices::batches(&entry.payload) {
+                if allowance.spent_bytes() > STEP_UNPACKED_BYTES && self.next_survivor(next).is_some() {
+                    return Ok(None);
+                }
+                self.copy(entry, batch, &allowance)?;
+            }
         }
         // A survivor that is not there any more would be lost silently.
-        if self.next_survivor(next).is_some() { Err(CompactionError::Overtaken) } else { Ok(next) }
+        if self.next_survivor(next).is_some() { Err(CompactionError::Overtaken) } else { Ok(Some(next)) }
     }
 
-    fn copy(&mut self, entry: &Record, batch: Bytes) -> Result<(), CompactionError> {
+    fn copy(&mut self, entry: &Record, batch: Bytes, allowance: &Allowance) -> Result<(), CompactionError> {
         self.moved_bytes += batch.len() as u64;
         let header = BatchHeader::parse(&batch)?;
-        let mut kept = Vec::new();
+        let (mut kept, mut is_unreadable) = (Positions::default(), false);
         while let Some(offset) = self.next_survivor(header.next_offset()) {
-            kept.push(offset);
-            self.survivors.offsets.next()?;
+            let position =
+                usize::try_from(offset - header.base_offset).map_err(|_| CompactionError::Overtaken)?;
+            is_unreadable = self.survivors.offsets.next()?.is_some_and(|[survivor]| survivor % 2 == 1);
+            // Such a batch may claim any number of records.
+            kept.push(if is_unreadable { 0 } else { position });
         }
-        if kept.is_empty() {
+        if kept.count == 0 {
             return Ok(());
         }
-        let is_whole = kept.len() == header.record_count as usize;
-        let batch = if is_whole { batch } else { thin(&batch, &kept)? };
+        let is_whole = is_unreadable || kept.count == header.record_count as usize;
+        let offsets = kept.iter().map(|position| header.base_offset + position as i64);
+        let batch = match (!is_whole).then(|| thin_to(&batch, offsets, allowance)).transpose() {
+            Ok(thinned) => thinned.unwrap_or(batch),
+            Err(error) => self.keep_whole(KeptBatch::new(&header, &error)).map(|()| batch)?,
+        };
         // The first releases stored the largest timestamp that the producer claimed for compressed records.
         let is_doubtful = is_whole
+            && !is_unreadable
             && header.base_offset >= self.plan.head.end
             && header.compression()? != Compression::None;
         let newest_ms = match is_doubtful {
-            true => record_of_max_timestamp(&batch)?.map_or(-1, |newest| newest.timestamp_ms),
+            true => newest_record(&batch, allowance)?.map_or(-1, |newest| newest.timestamp_ms),
             false => BatchHeader::parse(&batch)?.max_timestamp_ms,
         };
         self.moved_bytes += batch.len() as u64;
         self.writer.add(&batch, if newest_ms >= 0 { newest_ms } else { entry.written_ms() })
+    }
+
+    /// A batch keeps its dead records. If the pass would remove their tombstones, it has to begin again.
+    fn keep_whole(&mut self, batch: KeptBatch) -> Result<(), CompactionError> {
+        if self.survivors.gone > batch.offsets.start {
+            self.plan.view.compaction_status().kept = Some((batch, LOOK_AGAIN));
+            return Err(CompactionError::Overtaken);
+        }
+        if self.kept().is_none_or(|first| first.offsets.start > batch.offsets.start) {
+            self.survivors.kept = Some(batch);
+        }
+        Ok(())
     }
 }
 
@@ -161,7 +214,8 @@ impl Steps for Sweep {
             self.range.end = self.plan.end;
             return self.cut(true);
         };
-        self.range.end = self.copy_from(offset)?;
+        let Some(next) = self.copy_from(offset)? else { return Ok(None) };
+        self.range.end = next;
         if self.writer.bytes() >= self.piece_bytes { self.cut(false) } else { Ok(None) }
     }
 

@@ -9,7 +9,8 @@ use helix_server::partition::batch::{
 };
 
 use super::batches::{self, NOW_MS};
-use crate::support::allocations::within;
+use super::cost::at_most;
+use crate::support::records::expanding;
 use crate::target::Target;
 
 pub(crate) const TARGET: Target = Target { name: "record_batches", run, seeds };
@@ -26,7 +27,9 @@ const KAFKA_DEFAULT: TimestampRule =
 const BASE_OFFSET: i64 = 1_000_000;
 const LEADER_EPOCH: i32 = 7;
 /// Bytes of the decompressors' buffers, and of the largest LZ4 blocks.
-const DECOMPRESSOR_BYTES: usize = 24 << 20;
+const DECOMPRESSOR_BYTES: usize = 20 << 20;
+/// The time for unpacking a batch up to its limit, and for compressing it.
+const UNPACKING_MS: u64 = 5000;
 
 fn run(input: &[u8]) {
     let Some((flags, batch)) = input.split_first() else { return };
@@ -77,8 +80,8 @@ fn with_rules(
             || produced == Ok(Compression::None)
                 && Compression::None.stored_as(compression) == Compression::None;
         // For uncompressed records, only the invalid ones are remembered.
-        let most = if is_plain { 2 << 20 } else { 2 * DECOMPRESSOR_BYTES + (64 << 20) };
-        match within(most, || validate_produce(batch, &rules)) {
+        let (bytes, cpu_ms) = if is_plain { (2 << 20, 100) } else { (DECOMPRESSOR_BYTES, UNPACKING_MS) };
+        match at_most(bytes, cpu_ms, || validate_produce(batch, &rules)) {
             Ok(valid) => store(batch, &valid),
             Err(error) => assert_ne!(error.code(), 0),
         }
@@ -102,14 +105,17 @@ fn store(sent: &Bytes, valid: &ValidBatch) {
     assert_eq!(header.checksum, crc32c::crc32c(&stored[21..]));
     assert_eq!(header.next_offset() - BASE_OFFSET, i64::from(header.record_count));
     search(&stored);
-    if header.compression() == Ok(Compression::None) {
+    let read = thin::for_each_record::<BatchError>(&stored, |_| Ok(()));
+    if !matches!(read, Err(BatchError::DecompressedTooLarge { .. })) {
+        read.expect("a valid batch has sound records");
         readable(&stored, &header);
     }
 }
 
-/// Reads the records of a valid uncompressed batch.
+/// Reads the records of a valid batch.
 fn readable(stored: &Bytes, header: &BatchHeader) {
     let newest = record_of_max_timestamp(stored).expect("valid records can be read");
+    let newest = newest.filter(|newest| newest.timestamp_ms > NO_TIMESTAMP);
     // As in Kafka, the maximum is -1 if no record has a timestamp or if all are older than that. A search
     // then finds none of them.
     assert_eq!(newest.is_none(), header.max_timestamp_ms == NO_TIMESTAMP);
@@ -122,7 +128,7 @@ fn readable(stored: &Bytes, header: &BatchHeader) {
 }
 
 fn search(batch: &Bytes) {
-    within(2 * DECOMPRESSOR_BYTES + 64 * batch.len(), || {
+    at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || {
         let _ = record_of_max_timestamp(batch);
         let _ = first_at_or_after(batch, NOW_MS + 1, 0);
     });
@@ -140,7 +146,7 @@ fn compact(batch: &Bytes) {
         read.map(|()| offsets)
     };
     let kept: Vec<i64> = offsets(batch).unwrap_or_default().into_iter().step_by(2).collect();
-    if let Ok(thinned) = thin::thin(batch, &kept) {
+    if let Ok(thinned) = at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || thin::thin(batch, &kept)) {
         assert_eq!(offsets(&thinned), Ok(kept));
     }
 }
@@ -163,6 +169,6 @@ fn seeds() -> Vec<Vec<u8>> {
     let marker = [&[0][..], &marker.batch(NOW_MS).chunks(0, 0).concat()].concat();
     (0..32)
         .flat_map(|flags| batches.iter().map(move |batch| [&[flags][..], batch].concat()))
-        .chain([marker])
+        .chain([marker, [&[0][..], &expanding(&["larger than the limit"], NOW_MS, 24, 0)].concat()])
         .collect()
 }

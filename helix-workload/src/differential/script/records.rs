@@ -4,11 +4,13 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
 /// The positions of a batch's fields.
+const LENGTH_AT: usize = 8;
 const MAGIC_AT: usize = 16;
 const CHECKSUM_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const COUNT_AT: usize = 57;
+const RECORDS_AT: usize = 61;
 
 /// A record batch that can be modified.
 #[derive(Debug, Clone)]
@@ -74,6 +76,21 @@ impl Batch {
     pub(super) fn ends_at(mut self, delta: i32) -> Self {
         self.bytes[LAST_OFFSET_DELTA_AT..LAST_OFFSET_DELTA_AT + 4].copy_from_slice(&delta.to_be_bytes());
         self.checked()
+    }
+
+    /// Sets a byte of the first record and updates the checksum.
+    pub(super) fn record_byte(mut self, at: usize, byte: u8) -> Self {
+        self.bytes[RECORDS_AT + at] = byte;
+        self.checked()
+    }
+
+    /// Makes a few records a snappy block with a single literal.
+    pub(super) fn snappy(mut self) -> Self {
+        const LITERAL_WITH_LENGTH: u8 = 60 << 2;
+        let bytes = i8::try_from(self.bytes.len() - RECORDS_AT).expect("a length of one byte").unsigned_abs();
+        self.bytes.splice(RECORDS_AT..RECORDS_AT, [bytes, LITERAL_WITH_LENGTH, bytes - 1]);
+        self.bytes[LENGTH_AT + 3] += 3;
+        self.attributes(0x02)
     }
 
     pub(super) fn magic(mut self, magic: u8) -> Self {
