@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::request::Outcome;
 use super::response_budget::ResponseBudget;
 use crate::broker::Broker;
 use crate::budget::Permit;
@@ -103,5 +104,10 @@ impl Context {
     /// read those requests.
     pub(super) fn release_request(&mut self) {
         self.request_permits.clear();
+    }
+
+    /// Passes the memory of the request and of the response's parts on to the encoded response.
+    pub(super) fn finish(self, outcome: Outcome) -> Outcome {
+        outcome.holding(self.response_budget.into_permit()).charged(self.request_permits)
     }
 }

@@ -22,7 +22,7 @@ use super::rights::Rights;
 use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together};
 use crate::broker::fetch_sessions::{PartitionSummary, RequestedPartition, TopicKey};
 use crate::broker::{Broker, Budgets};
-use crate::budget::Permit;
+use crate::budget::{Pause, Permit};
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
@@ -41,6 +41,10 @@ const BATCH_BYTES: usize = 1 << 20;
 const MAX_QUEUED: Duration = Duration::from_secs(10);
 /// How long a fetch waits for leaderships to be confirmed. Clients ask again for the rest.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a large request may wait for data while others wait for its memory.
+const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
+/// The most unknown or forbidden partitions in a session. Each is in every response, however small the request.
+const MAX_UNKNOWN_IN_SESSION: usize = 1000;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 
@@ -83,25 +87,39 @@ impl FetchOptions {
 pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     let started = decode(&request).map(|decoded| {
         let (reply, version) = (Reply::to(&request), request.version);
-        let Request { session, reading, pace, .. } = request;
+        let Request { session, reading, pace, permits, .. } = request;
         let outcome: PendingOutcome = Box::pin(async move {
-            let answer = fetch(&services.broker, &session, decoded, version, reading, &pace).await;
+            let interrupted = interrupted(reading, permits.first());
+            let answer = fetch(&services.broker, &session, decoded, version, interrupted, &pace).await;
             let (chunks, permit) = answer.encode(version);
-            reply.chunks(chunks, permit)
+            reply.chunks(chunks, permit).charged(permits)
         });
         outcome
     });
     Box::pin(std::future::ready(started))
 }
 
-/// Handles a request. Waits for data at most as long as the client allows, and only while `reading` has a
-/// sender.
+/// Returns when the connection has stopped reading, or other requests need the memory of this one.
+async fn interrupted(mut reading: watch::Receiver<()>, memory: Option<&Permit>) {
+    let needed = async {
+        let Some(memory) = memory else { return std::future::pending().await };
+        tokio::time::sleep(MIN_LARGE_WAIT).await;
+        Pause::release_requested(&mut [memory.budget().pause()]).await;
+    };
+    tokio::select! {
+        biased;
+        _ = reading.changed() => {} // no value is ever sent: the sender is gone
+        () = needed => {}
+    }
+}
+
+/// Handles a request. Waits for data at most as long as the client allows, and only until it is `interrupted`.
 async fn fetch(
     broker: &Arc<Broker>,
     session: &Arc<Session>,
     request: FetchRequest,
     version: i16,
-    reading: watch::Receiver<()>,
+    interrupted: impl Future<Output = ()>,
     pace: &ReadingPace,
 ) -> FetchReply {
     let mut options = FetchOptions::of(&request, version, &broker.config(), pace);
@@ -112,12 +130,15 @@ async fn fetch(
     let SessionPart { claim, requested, forgotten } = SessionPart::of(request, version);
     let sessions = broker.fetch_sessions();
     let name_of = |topic_id| fetch_plan::name_of(broker, topic_id);
-    let context =
+    let mut context =
         match sessions.begin(&session.principal, claim, requested, &forgotten, &name_of, Instant::now()) {
             Ok(context) => context,
             Err(error) => return FetchReply::failed(error.code(), 0),
         };
     let mut planned = fetch_plan::resolve(broker, &context.partitions, Rights::of(broker, session).as_ref());
+    if planned.iter().filter(|one| !one.exists()).count() > MAX_UNKNOWN_IN_SESSION {
+        sessions.end(&mut context);
+    }
     confirm_ends(broker, &mut planned).await;
     let begun = Instant::now();
     for one in &planned {
@@ -126,7 +147,7 @@ async fn fetch(
         }
     }
     let mut idle = Duration::ZERO;
-    let (partitions, permit) = wait_and_read(broker, &planned, &options, reading, &mut idle).await;
+    let (partitions, permit) = wait_and_read(broker, &planned, &options, interrupted, &mut idle).await;
     broker.metrics().fetch_processed(begun.elapsed().saturating_sub(idle));
     for (view, partition) in planned.iter().map(|planned| &planned.view).zip(&partitions) {
         if let Ok(view) = view {
@@ -173,14 +194,14 @@ fn by_topic(partitions: impl Iterator<Item = (RequestedPartition, FetchedPartiti
     let mut last: Option<TopicKey> = None;
     for (requested, partition) in partitions {
         let topic = requested.key.topic;
-        if last.as_ref() != Some(&topic) {
+        if !last.as_ref().is_some_and(|last| last.is_same(&topic)) {
             let (name, topic_id) = match &topic {
                 TopicKey::Name(name) => (name.clone(), Uuid::nil()),
                 TopicKey::Id(topic_id) => (TopicName::default(), *topic_id),
             };
             topics.push(FetchedTopic { name, topic_id, partitions: Vec::new() });
-            last = Some(topic);
         }
+        last = Some(topic);
         if let Some(topic) = topics.last_mut() {
             topic.partitions.push(partition);
         }
@@ -194,10 +215,11 @@ async fn wait_and_read(
     broker: &Broker,
     planned: &[PlannedPartition],
     options: &FetchOptions,
-    mut reading: watch::Receiver<()>,
+    interrupted: impl Future<Output = ()>,
     idle: &mut Duration,
 ) -> (Vec<FetchedPartition>, Option<Permit>) {
     let deadline = Instant::now() + options.max_wait;
+    let mut interrupted = std::pin::pin!(interrupted);
     let notify = Arc::new(Notify::new());
     let _watches: Vec<WatchGuard> = views(planned).map(|view| view.watch(&notify)).collect();
     // Partitions that do not exist never get data. As in Kafka, they do not end the wait for the others
@@ -220,7 +242,7 @@ async fn wait_and_read(
                 biased;
                 () = notify.notified() => Instant::now() >= deadline,
                 () = tokio::time::sleep_until(deadline) => true,
-                _ = reading.changed() => true, // no value is ever sent: the sender is gone
+                () = &mut interrupted => true,
             };
             if is_over || baseline.may_have_grown_by(missing_bytes, planned) {
                 break is_over;

@@ -87,7 +87,7 @@ pub(super) fn resolve(
     for requested in partitions {
         let topic = &requested.key.topic;
         let may_read = match last {
-            Some((same, may_read)) if same == topic => may_read,
+            Some((same, may_read)) if same.is_same(topic) => may_read,
             _ => rights.is_none_or(|rights| may_read(rights, &image, requested)),
         };
         last = Some((topic, may_read));

@@ -63,6 +63,16 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Charges the whole response to a large request until it has been sent: to its own permit if it has one,
+    /// else to that of the request.
+    pub(super) fn charged(mut self, mut of_request: Vec<Permit>) -> Self {
+        if let (Self::Response(Response { chunks, permit }), Some(of_request)) = (&mut self, of_request.pop())
+        {
+            permit.get_or_insert(of_request).resize(chunks.iter().map(Bytes::len).sum());
+        }
+        self
+    }
+
     /// Attaches a permit that is held until the response has been sent.
     pub(super) fn holding(self, permit: Option<Permit>) -> Self {
         match self {

@@ -21,7 +21,7 @@ pub(super) async fn handle(context: &mut Context, request: SyncGroupRequest) -> 
     }
     let assignments = request
         .assignments
-        .into_iter()
+        .iter()
         .map(|assigned| (assigned.member_id.to_string(), Bytes::copy_from_slice(&assigned.assignment)));
     let call = SyncGroup {
         group: request.group_id.to_string(),
@@ -33,6 +33,7 @@ pub(super) async fn handle(context: &mut Context, request: SyncGroupRequest) -> 
         assignments: assignments.collect(),
     };
     // The call has copied everything.
+    drop(request);
     context.release_request();
     let group = call.group.clone();
     match context.groups().call(&group, |reply| GroupCall::Sync(call, reply)).await {

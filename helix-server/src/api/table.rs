@@ -70,6 +70,7 @@ macro_rules! started {
         let started = decode(&$request).map(|$decoded| {
             let reply = Reply::to(&$request);
             let Request { session, version, permits, .. } = $request;
+            #[allow(unused_mut, reason = "some handlers don't use it")]
             let mut $context = Context::new($services, session, version, permits);
             let outcome: PendingOutcome = Box::pin(async move {
                 let mut $decoded = $decoded;
@@ -77,8 +78,7 @@ macro_rules! started {
                     Checked::Refused(refused) => refused,
                     Checked::Allowed(amendment) => amended($response, amendment),
                 };
-                $context.release_request();
-                reply.whole(&response).holding($context.response_budget.into_permit())
+                $context.finish(reply.whole(&response))
             });
             outcome
         });

@@ -56,6 +56,13 @@ pub(super) enum Arrived {
 }
 
 impl Arrived {
+    pub(super) fn bytes<'a, R: AsyncRead + Unpin>(&'a self, reader: &'a FrameReader<R>) -> &'a [u8] {
+        match self {
+            Self::Buffered(bytes) => &reader.buffered()[..*bytes],
+            Self::Large(body, _) => body,
+        }
+    }
+
     /// Takes the body out of the reader, after memory has been reserved for it.
     pub(super) fn take<R: AsyncRead + Unpin>(self, reader: &mut FrameReader<R>) -> Bytes {
         match self {

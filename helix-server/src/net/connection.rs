@@ -4,6 +4,9 @@
 //! The length that a request announces reserves nothing: memory is reserved as the bytes arrive (`body`). If
 //! there is no memory for a produce request, the connection stops reading, so that TCP slows the client down.
 //! If that takes too long, it skips the body and refuses the request with a code that every client retries.
+//!
+//! Other requests count with what they decode to. Small ones share an allowance of their connection. A large one
+//! takes memory of the node, but only once those before it are answered: they may wait for a long time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -32,7 +36,7 @@ use crate::api::{
     table,
 };
 use crate::broker::{Broker, Budgets};
-use crate::budget::Permit;
+use crate::budget::{Budget, Permit};
 use crate::security::listener::ListenerSecurity;
 use crate::security::quota::QuotaKey;
 use crate::security::users::Users;
@@ -42,6 +46,8 @@ use crate::wire::reader::{BUFFER_BYTES, FrameReader};
 
 /// How many requests of one connection may wait for their responses.
 const MAX_PIPELINED: usize = 1024;
+/// The memory that each connection has for unanswered requests other than Produce.
+const ALLOWANCE_BYTES: usize = BUFFER_BYTES;
 /// How long the connection may stop reading before a produce body. Clients send heartbeats on the same
 /// connection.
 const MAX_HOLD: Duration = Duration::from_secs(5);
@@ -181,6 +187,7 @@ async fn exchange(
         services,
         reader: FrameReader::new(incoming),
         responses,
+        allowance: Budget::new(ALLOWANCE_BYTES),
         session: Arc::new(session),
         authentication,
         security,
@@ -213,6 +220,8 @@ struct Admitted {
     body: Bytes,
     /// Permits for its memory.
     permits: Vec<Permit>,
+    /// Its share of the connection's allowance.
+    share: Option<Permit>,
     /// Until when the request may still block the connection.
     hold_until: Instant,
 }
@@ -225,6 +234,7 @@ pub(super) struct Connection<R> {
     pub(super) services: Arc<Services>,
     reader: FrameReader<R>,
     responses: mpsc::Sender<PendingOutcome>,
+    allowance: Budget,
     /// The client, with the client id of its last request.
     pub(super) session: Arc<Session>,
     pub(super) security: Arc<ListenerSecurity>,
@@ -402,7 +412,11 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // A small request before a login has no permit, so it must not wait in the queue of responses.
             return Ok(ready(measured.outcome(pending).await));
         }
-        Ok(measured.outcome(pending))
+        let pending = measured.outcome(pending);
+        Ok(match admitted.share {
+            Some(share) => pending.inspect(|_| drop(share)).boxed(),
+            None => pending,
+        })
     }
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
@@ -436,15 +450,42 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         // Strangers can send slowly on purpose, so they hold no memory that users wait for.
         let is_stranger = !self.authentication.is_complete(Instant::now());
         let arrivals = if is_stranger { &budgets.login_arrivals } else { &budgets.other_arrivals };
+        if body_bytes > BUFFER_BYTES {
+            // Until its turn, the body stays in the socket.
+            drop(self.take_allowance(ALLOWANCE_BYTES).await?);
+        }
         let arrived = body::arrive(&mut self.reader, body_bytes, arrivals, &mut hold).await?;
         let arrived = arrived.ok_or(ConnectionError::NoMemory { api: head.api_key, bytes: frame_bytes })?;
+        // A malformed request is refused when it starts.
+        let checked =
+            table::check(head.api_key, head.api_version, arrived.bytes(&self.reader), &api::DECODE_LIMITS);
+        let bytes = frame_bytes + checked.map_or(0, |report| report.decoded_bytes);
+        let mut share = self.take_allowance(bytes).await?;
         let permits = match is_stranger {
-            false => vec![budgets.other_requests.acquire(frame_bytes).await],
+            false if bytes > ALLOWANCE_BYTES => {
+                // Small requests may follow, so that the connection goes on reading and notices its end.
+                if let Some(share) = &mut share {
+                    share.resize(ALLOWANCE_BYTES / 2);
+                }
+                vec![budgets.other_requests.acquire(bytes).await]
+            }
             true if body_bytes > BUFFER_BYTES => vec![budgets.login_requests.acquire(frame_bytes).await],
-            true => Vec::new(),
+            _ => Vec::new(),
         };
         let body = arrived.take(&mut self.reader);
-        Ok(Admitted { body, permits, hold_until: Instant::now() })
+        Ok(Admitted { body, permits, share, hold_until: Instant::now() })
+    }
+
+    /// Waits until earlier requests leave room for this one. `None` if the node stops: then it is the last one.
+    async fn take_allowance(&mut self, bytes: usize) -> io::Result<Option<Permit>> {
+        let idle_limit = self.broker().config().connections_max_idle();
+        let share = tokio::select! {
+            biased;
+            share = tokio::time::timeout(idle_limit, self.allowance.acquire(bytes)) => Some(share?),
+            _ = self.stop.wait_for(|stop| *stop) => None,
+        };
+        self.reader.expect_more();
+        Ok(share)
     }
 
     /// Reads the body of a produce request, or refuses the request if there is no memory for it in time.
@@ -469,7 +510,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         if let Some(arrived) = arrived {
             if let Some(permits) = reserve_produce(budgets, frame_bytes, &mut hold).await {
                 let body = arrived.take(&mut self.reader);
-                return Ok(Ok(Admitted { body, permits, hold_until: hold.until() }));
+                return Ok(Ok(Admitted { body, permits, share: None, hold_until: hold.until() }));
             }
             arrived.put_back(&mut self.reader);
         }

@@ -34,13 +34,13 @@ const FETCH_VERSION: i16 = 11;
 const JOIN_VERSION: i16 = 3;
 const GROUP: GroupId = GroupId(StrBytes::from_static_str("group"));
 
-/// A fetch of an empty partition that is never satisfied.
-fn endless_fetch() -> Vec<u8> {
+/// A fetch that is never satisfied. It names an empty partition so many times.
+fn endless_fetch(mentions: usize) -> Vec<u8> {
     let partition =
         FetchPartition::default().with_partition(0).with_fetch_offset(0).with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default()
         .with_topic(TopicName(StrBytes::from_static_str(TOPIC)))
-        .with_partitions(vec![partition]);
+        .with_partitions(vec![partition; mentions]);
     let request = FetchRequest::default()
         .with_max_wait_ms(ENDLESS_MS)
         .with_min_bytes(1)
@@ -52,7 +52,7 @@ fn endless_fetch() -> Vec<u8> {
 
 /// Sends a fetch that waits for records, and returns once it has arrived.
 async fn wait_in_fetch(node: &Node, connection: &mut TcpStream) {
-    connection.write_all(&endless_fetch()).await.unwrap();
+    connection.write_all(&endless_fetch(1)).await.unwrap();
     until("the fetch to arrive", async || {
         node.metric("helix_requests_total{api=\"Fetch\"}").await.filter(|count| *count >= 1.0)
     })
@@ -85,6 +85,51 @@ async fn a_fetch_ends_with_its_connection() {
         node.metric("helix_connections").await.filter(|open| *open == 0.0)
     })
     .await;
+    node.end().await;
+}
+
+/// Returns once requests hold more than this much of the node's memory.
+async fn requests_hold(node: &Node, bytes: usize) {
+    until("the memory of requests", async || {
+        node.metric("helix_budget_used{budget=\"requests\"}").await.filter(|used| *used > bytes as f64)
+    })
+    .await;
+}
+
+/// Describes a group so many times. Each takes 7 bytes, and hundreds in memory.
+async fn describe_many(connection: &mut TcpStream, mentions: usize) {
+    let request = DescribeGroupsRequest::default().with_groups(vec![GROUP; mentions]);
+    let described: DescribeGroupsResponse =
+        within("the response", call(connection, ApiKey::DescribeGroups, 0, &request)).await;
+    assert_eq!(described.groups.len(), mentions);
+}
+
+#[tokio::test]
+async fn a_large_fetch_counts_as_decoded_and_gives_way_to_large_requests() {
+    let node = Node::alone(&["helix.request.max.pending.bytes=1048576"]);
+    let (mut connection, mut other) = (node.connect_to(TOPIC).await, node.connect().await);
+    let fetch = endless_fetch(20_000);
+    connection.write_all(&fetch).await.unwrap();
+    requests_hold(&node, 2 * fetch.len()).await;
+    describe_many(&mut other, 1).await;
+    requests_hold(&node, 2 * fetch.len()).await;
+    describe_many(&mut other, 1000).await;
+    within("the fetch", response(&mut connection)).await.unwrap();
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_large_request_behind_a_waiting_one_takes_no_memory_from_others() {
+    let node = Node::alone(&["helix.request.max.pending.bytes=1048576"]);
+    let mut connection = node.connect_to(TOPIC).await;
+    let large = encoded(&DescribeGroupsRequest::default().with_groups(vec![GROUP; 1000]), 0);
+    connection
+        .write_all(&[endless_fetch(1), framed(ApiKey::DescribeGroups, 0, &large)].concat())
+        .await
+        .unwrap();
+    wait_in_fetch(&node, &mut connection).await;
+    describe_many(&mut node.connect().await, 10_000).await;
+    assert_eq!(node.metric("helix_requests_total{api=\"DescribeGroups\"}").await, Some(1.0));
     node.end().await;
 }
 

@@ -69,6 +69,13 @@ pub enum TopicKey {
     Id(Uuid),
 }
 
+impl TopicKey {
+    /// Like `==`, but doesn't read a long name again for each of the partitions that share it.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        is_same_copy(self, other) || self == other
+    }
+}
+
 /// How a request names a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PartitionKey {
@@ -241,6 +248,14 @@ impl FetchSessions {
         Ok(FetchContext { partitions, owner: owner.clone(), kind })
     }
 
+    /// Ends the session of a request, or keeps it from getting one. Its response has all partitions.
+    pub(crate) fn end(&self, context: &mut FetchContext) {
+        if let ContextKind::Incremental { session, .. } = &context.kind {
+            self.cache.lock().remove(session.id);
+        }
+        context.kind = ContextKind::Sessionless;
+    }
+
     /// Selects the partitions for the response. `answered` has one summary for each partition of the context.
     /// `random` chooses the id of a new session.
     ///
@@ -354,7 +369,11 @@ fn distinct(asked: Vec<RequestedPartition>) -> Vec<RequestedPartition> {
     for one in asked {
         let key = (topics.number(&one.key.topic), one.key.partition);
         match places.get(&key) {
-            Some(&place) => out[place] = one,
+            // It keeps the copy of the name that its neighbours have.
+            Some(&place) => {
+                let first: &mut RequestedPartition = &mut out[place];
+                *first = RequestedPartition { key: first.key.clone(), ..one };
+            }
             None => {
                 places.insert(key, out.len());
                 out.push(one);
