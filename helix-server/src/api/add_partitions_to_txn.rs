@@ -25,17 +25,27 @@ pub(super) async fn handle(
 ) -> Option<AddPartitionsToTxnResponse> {
     let image = context.broker().image();
     let Some(members) = members(&image, &request) else {
-        return Some(response(&request, |topic, number| not_added(&image, topic, number)));
+        return Some(not_added(&image, &request, |_| true));
     };
     let producer =
         Producer { id: request.v3_and_below_producer_id.0, epoch: request.v3_and_below_producer_epoch };
     let code = add(context, &request.v3_and_below_transactional_id, producer, members).await?;
-    Some(response(&request, |_, _| code))
+    Some(response(&request, |_| move |_| code))
 }
 
-/// The error code of a partition in a request that is refused as a whole.
-pub(super) fn not_added(image: &ClusterImage, topic: &str, partition: i32) -> i16 {
-    member(image, topic, partition).err().unwrap_or(ResponseError::OperationNotAttempted).code()
+/// The response to a request that is refused as a whole.
+pub(super) fn not_added(
+    image: &ClusterImage,
+    request: &AddPartitionsToTxnRequest,
+    may_write: impl Fn(&str) -> bool,
+) -> AddPartitionsToTxnResponse {
+    response(request, |topic| {
+        let may_write = may_write(topic);
+        move |number| match may_write {
+            true => member(image, topic, number).err().unwrap_or(ResponseError::OperationNotAttempted).code(),
+            false => ResponseError::TopicAuthorizationFailed.code(),
+        }
+    })
 }
 
 /// The partitions, each once; `None` if one of them can't be added.
@@ -75,15 +85,16 @@ pub(super) async fn add(
     }
 }
 
-/// The response with this error code for each topic and partition.
-pub(super) fn response(
-    request: &AddPartitionsToTxnRequest,
-    code: impl Fn(&str, i32) -> i16,
+/// The response with these error codes. `of_topic` is called once for all partitions of a topic.
+pub(super) fn response<'a, F: Fn(i32) -> i16>(
+    request: &'a AddPartitionsToTxnRequest,
+    of_topic: impl Fn(&'a str) -> F,
 ) -> AddPartitionsToTxnResponse {
     let topics = request.v3_and_below_topics.iter().map(|topic| {
+        let code = of_topic(&topic.name);
         let partitions = topic.partitions.iter().map(|number| {
             let result = AddPartitionsToTxnPartitionResult::default().with_partition_index(*number);
-            result.with_partition_error_code(code(&topic.name, *number))
+            result.with_partition_error_code(code(*number))
         });
         AddPartitionsToTxnTopicResult::default()
             .with_name(topic.name.clone())

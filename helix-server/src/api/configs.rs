@@ -33,6 +33,8 @@ pub(super) const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS,
 /// The most changes of one resource in a request. There are fewer configurations than this, and the limit
 /// bounds the work of suggesting a correct name for each wrong one.
 const MAX_CHANGES: usize = 1000;
+/// The longest value, as in Kafka. A list takes many times its length while it is read.
+const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 /// How long a change may take; the requests have no timeout.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -192,6 +194,27 @@ fn check(
     resolve(broker, &image, &subject, &requested, replace).map(MetadataCommand::AlterConfigs)
 }
 
+/// Refuses a new value that is too long.
+pub(super) fn check_length(name: &str, value: &str) -> Result<(), ApiError> {
+    if value.len() <= MAX_VALUE_BYTES {
+        return Ok(());
+    }
+    let message =
+        format!("the value of {name:.100} has {} bytes: shorten it to {MAX_VALUE_BYTES}", value.len());
+    Err(ApiError::new(ResponseError::InvalidConfig, message))
+}
+
+/// The configurations after a change, unless it makes a list too long.
+fn changed(change: &ConfigChange, before: &Overrides) -> Result<Overrides, ApiError> {
+    let after = change.apply_to(before);
+    for (name, value) in &after {
+        if value.len() > before.get(name).map_or(0, String::len) {
+            check_length(name, value)?;
+        }
+    }
+    Ok(after)
+}
+
 fn check_shape(requested: &[RequestedChange]) -> Result<(), ApiError> {
     if requested.len() > MAX_CHANGES {
         return Err(invalid_request(format!(
@@ -201,6 +224,9 @@ fn check_shape(requested: &[RequestedChange]) -> Result<(), ApiError> {
     }
     if occurrences(requested.iter().map(|one| &one.name)).into_iter().any(Occurrence::is_duplicated) {
         return Err(invalid_request("Error due to duplicate config keys"));
+    }
+    for one in requested {
+        check_length(&one.name, one.value.as_deref().unwrap_or_default())?;
     }
     let null = |one: &&RequestedChange| one.value.is_none() && one.operation != Operation::Delete;
     let nulls: Vec<&str> = requested.iter().filter(null).map(|one| one.name.as_str()).collect();
@@ -232,11 +258,11 @@ fn resolve(
     match subject {
         Subject::Topic(topic) => check_topic(&change, &topic.configs)?,
         Subject::Broker => {
-            let here = change.apply_to(altered.here);
+            let here = changed(&change, altered.here)?;
             check_broker(broker, Altered { here: &here, ..altered }, &change)?;
         }
         Subject::Brokers => {
-            let everywhere = change.apply_to(altered.everywhere);
+            let everywhere = changed(&change, altered.everywhere)?;
             // The result must not depend on the node that handles the request, so this node's own values do
             // not count.
             let here = Overrides::new();
@@ -309,7 +335,7 @@ fn no_list(subject: &Subject, requested: &RequestedChange) -> ApiError {
 /// Checks the values that the topic would have now. Another client may change the same list concurrently;
 /// each client's change is checked on its own.
 fn check_topic(change: &ConfigChange, before: &Overrides) -> Result<(), ApiError> {
-    let after = change.apply_to(before);
+    let after = changed(change, before)?;
     for name in change.values.keys() {
         if let Some(value) = after.get(name) {
             topic::check(name, value)

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use super::context::Context;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
-use super::mutation_quota::MutationQuota;
+use super::mutation_quota::{MutationQuota, limit_new_partitions};
 use super::submit_valid::submit_valid;
 use crate::broker::controller::SubmitError;
 use crate::broker::topics::NewPartitions;
@@ -34,17 +34,18 @@ pub(super) async fn handle(
     // A topic that the request names more than once gets one error.
     let requested =
         request.topics.iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
-    let (topics, resolved): (Vec<_>, Vec<_>) = requested
+    let (topics, mut resolved): (Vec<_>, Vec<_>) = requested
         .map(|(topic, occurrence)| match occurrence {
             Occurrence::Unique => (topic, resolve(&image, topic)),
             _ => (topic, Err(duplicate_topic())),
         })
         .unzip();
+    let added = |change: &NewPartitions| usize::try_from(change.added()).unwrap_or(0);
+    limit_new_partitions(&mut resolved, added);
     let mut quota = MutationQuota::of(context, STRICT_QUOTA_FROM);
     let admit = |change| match request.validate_only {
         true => change,
-        false => quota
-            .admit(context, change, |change: &NewPartitions| usize::try_from(change.added()).unwrap_or(0)),
+        false => quota.admit(context, change, added),
     };
     let resolved: Vec<_> = resolved.into_iter().map(admit).collect();
     let grow = async |changes| {

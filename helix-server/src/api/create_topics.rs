@@ -10,10 +10,11 @@ use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, Cr
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use super::configs::check_length;
 use super::context::Context;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
-use super::mutation_quota::MutationQuota;
+use super::mutation_quota::{MutationQuota, limit_new_partitions};
 use super::names;
 use super::response_budget::{ResponseBudget, part_bytes};
 use super::submit_valid::submit_valid;
@@ -47,6 +48,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
         topics.push(topic);
         tokio::task::consume_budget().await;
     }
+    limit_new_partitions(&mut resolved, partitions);
     let mut quota = MutationQuota::of(context, STRICT_QUOTA_FROM);
     if !request.validate_only {
         let admit = |topic| quota.admit(context, topic, partitions);
@@ -118,6 +120,7 @@ fn resolve(
             let reason = format!("{} has no value; leave it out to take the default", config.name.as_str());
             return Err(ApiError::new(ResponseError::InvalidConfig, reason));
         };
+        check_length(&config.name, value)?;
         topic::check(&config.name, value)
             .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
         configs.insert(config.name.to_string(), value.trim().to_owned());

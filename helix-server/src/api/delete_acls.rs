@@ -1,5 +1,8 @@
 //! DeleteAcls (key 31): removes the ACLs that filters select.
 
+use std::collections::BTreeSet;
+
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -8,22 +11,56 @@ use super::acl_codec::AclFilter;
 use super::context::Context;
 use super::create_acls::CHANGE_TIMEOUT;
 use super::errors::{self, ApiError};
+use super::response_budget::RESPONSE_TOO_LARGE;
 use crate::controller::access::AclChange;
 use crate::controller::commands::MetadataCommand;
-use crate::security::acl::Acl;
+use crate::security::acl::{Acl, AclTable};
+
+/// The most memory for ACLs that a response repeats, because several filters select them. It is no part of a
+/// shared budget, so that no client can keep an administrator from taking its rights away.
+const MAX_REPEATED_BYTES: usize = 8 << 20;
+
+/// What the filters of a request have selected so far.
+#[derive(Default)]
+struct Selection<'a> {
+    acls: BTreeSet<&'a Acl>,
+    repeated_bytes: usize,
+}
+
+impl<'a> Selection<'a> {
+    fn add(&mut self, filter: &AclFilter, all: &'a AclTable) -> Result<Vec<Acl>, ApiError> {
+        if self.repeated_bytes > MAX_REPEATED_BYTES {
+            return Err(ApiError::new(ResponseError::InvalidRequest, RESPONSE_TOO_LARGE));
+        }
+        let mut selected = Vec::new();
+        for acl in all.iter().filter(|acl| filter.selects(acl)) {
+            if !self.acls.insert(acl) {
+                self.repeated_bytes += size_of::<DeleteAclsMatchingAcl>()
+                    + acl.name.len()
+                    + acl.principal.len()
+                    + acl.host.len();
+            }
+            selected.push(acl.clone());
+        }
+        Ok(selected)
+    }
+}
 
 pub(super) async fn handle(context: &mut Context, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let broker = context.broker();
     let image = broker.image();
-    let select = |filter| {
-        if !broker.config().authorizer.is_on() {
-            return Err(errors::no_authorizer());
-        }
-        let filter = AclFilter::of_delete(filter)?;
-        Ok(image.access().acls.iter().filter(|acl| filter.selects(acl)).cloned().collect())
-    };
-    let mut results: Vec<Result<Vec<Acl>, ApiError>> = request.filters.iter().map(select).collect();
-    let removed: Vec<Acl> = results.iter().flatten().flatten().cloned().collect();
+    let (mut selection, mut results) = (Selection::default(), Vec::new());
+    for filter in &request.filters {
+        results.push(match broker.config().authorizer.is_on() {
+            true => {
+                AclFilter::of_delete(filter).and_then(|filter| selection.add(&filter, &image.access().acls))
+            }
+            false => Err(errors::no_authorizer()),
+        });
+        // Each filter is compared with all ACLs.
+        tokio::task::yield_now().await;
+    }
+    let removed: Vec<Acl> = selection.acls.into_iter().cloned().collect();
     if !removed.is_empty() {
         let command = MetadataCommand::AlterAcls(AclChange { removed, added: Vec::new() });
         if let Err(error) = broker.controller().submit(command, CHANGE_TIMEOUT).await {

@@ -24,18 +24,19 @@ pub(super) async fn handle(context: &mut Context, request: DeleteGroupsRequest) 
     // A group that the request names more than once gets one result.
     let requested =
         request.groups_names.iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
-    let deletions: Vec<_> = requested.map(|(id, _)| delete(groups, id, limit)).collect();
-    let results = stream::iter(deletions).buffered(MAX_DELETIONS).collect().await;
+    let ids: Vec<GroupId> = requested.map(|(id, _)| id.clone()).collect();
+    let results =
+        stream::iter(ids).map(|id| delete(groups, id, limit)).buffered(MAX_DELETIONS).collect().await;
     DeleteGroupsResponse::default().with_results(results)
 }
 
-async fn delete(groups: &GroupCoordinators, id: &GroupId, limit: Duration) -> DeletableGroupResult {
-    let pending = groups.call(id, |reply| GroupCall::Delete(id.to_string(), reply));
+async fn delete(groups: &GroupCoordinators, id: GroupId, limit: Duration) -> DeletableGroupResult {
+    let pending = groups.call(&id, |reply| GroupCall::Delete(id.to_string(), reply));
     let answer = tokio::time::timeout(limit, pending).await.unwrap_or(Err(CoordinatorError::NotAvailable));
     let code = match answer {
         Ok(Ok(())) => errors::NONE,
         Ok(Err(error)) => ResponseError::from(&error).code(),
         Err(error) => ResponseError::from(error).code(),
     };
-    DeletableGroupResult::default().with_group_id(id.clone()).with_error_code(code)
+    DeletableGroupResult::default().with_group_id(id).with_error_code(code)
 }

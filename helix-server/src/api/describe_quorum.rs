@@ -46,8 +46,12 @@ fn asks_for_metadata(topics: &[RequestedTopic]) -> bool {
 }
 
 fn unknown(topic: RequestedTopic, version: i16) -> TopicData {
-    let partitions = topic.partitions.iter().map(|partition| {
+    let partitions = topic.partitions.iter().enumerate().map(|(place, partition)| {
         let number = PartitionData::default().with_partition_index(partition.partition_index);
+        // The reason is twenty times as long as a partition in the request, so a topic gives it once.
+        if place > 0 {
+            return number.with_error_code(ResponseError::UnknownTopicOrPartition.code());
+        }
         let reason = format!(
             "only partition 0 of {METADATA_TOPIC} has a quorum, and it must be the only one in the request"
         );

@@ -9,6 +9,9 @@ use crate::config::describe::ConfigEntry;
 use crate::config::{describe, group};
 use crate::controller::group_configs::GroupConfigChange;
 
+/// The most memory for the configurations of all groups, which every node holds.
+const MAX_MIB: usize = 8;
+
 pub(super) fn entries(broker: &Broker, id: &str) -> Result<Vec<ConfigEntry>, ApiError> {
     check_id(id)?;
     let image = broker.image();
@@ -35,7 +38,12 @@ pub(super) fn change(
         Ok((name, value))
     };
     let values = requested.into_iter().map(checked).collect::<Result<_, _>>()?;
-    Ok(GroupConfigChange { group: id.to_owned(), replace, values })
+    let change = GroupConfigChange { group: id.to_owned(), replace, values };
+    if !broker.image().group_configs().has_room_for(&change, MAX_MIB << 20) {
+        let message = format!("the configurations of all groups may take {MAX_MIB} MiB: delete unused ones");
+        return Err(ApiError::new(ResponseError::PolicyViolation, message));
+    }
+    Ok(change)
 }
 
 fn check_id(id: &str) -> Result<(), ApiError> {

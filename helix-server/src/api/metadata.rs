@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::context::Context;
 use super::duplicates::{Occurrence, occurrences};
+use super::mutation_quota::MAX_NEW_PARTITIONS;
 use super::{names, operations, partition_state};
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
@@ -157,7 +158,9 @@ async fn create_missing(
     let image = broker.image();
     let names = requested.iter().filter_map(|topic| topic.name.as_ref());
     let missing = |name: &&TopicName| image.topic_named(name).is_none() && names::check(name).is_ok();
-    let missing: Vec<&TopicName> = names.filter(missing).collect();
+    // The others stay unknown until the client asks again.
+    let most = MAX_NEW_PARTITIONS.div_ceil(broker.partitions_or_default(-1).max(1) as usize);
+    let missing: Vec<&TopicName> = names.filter(missing).take(most).collect();
     if missing.is_empty() {
         return HashMap::new();
     }

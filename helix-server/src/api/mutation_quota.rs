@@ -6,7 +6,30 @@ use kafka_protocol::ResponseError;
 
 use super::context::Context;
 use super::errors::ApiError;
+use crate::controller::commands::MAX_TOPIC_PARTITIONS;
 use crate::security::quota::QuotaKey;
+
+/// The most partitions that one request creates. Each replica takes several kilobytes.
+pub(super) const MAX_NEW_PARTITIONS: usize = 20_000;
+
+/// Refuses the changes of a request that exceed [`MAX_NEW_PARTITIONS`].
+pub(super) fn limit_new_partitions<T>(changes: &mut [Result<T, ApiError>], partitions: impl Fn(&T) -> usize) {
+    let mut total = 0;
+    for change in changes {
+        // A topic that is too large by itself gets another error.
+        let Some(count) =
+            change.as_ref().ok().map(&partitions).filter(|count| *count <= MAX_TOPIC_PARTITIONS as usize)
+        else {
+            continue;
+        };
+        total += count;
+        if total > MAX_NEW_PARTITIONS {
+            let message =
+                format!("a request may create {MAX_NEW_PARTITIONS} partitions: send the rest in another");
+            *change = Err(ApiError::new(ResponseError::PolicyViolation, message));
+        }
+    }
+}
 
 /// The quota of a client during one request.
 pub(super) struct MutationQuota {

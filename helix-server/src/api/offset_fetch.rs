@@ -45,12 +45,13 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
         return single(charged(response_budget, found).await, topics.unwrap_or_default(), version);
     }
     let mut answered = Vec::with_capacity(request.groups.len());
-    let mut requested = request.groups.into_iter();
+    let mut requested = request.groups.into_iter().peekable();
     loop {
         // Concurrently, because groups of the same coordinator share the round that confirms its leadership.
         let full = response_budget.is_full();
-        let some = requested
-            .by_ref()
+        // Offsets are charged after they have been copied, so a round copies no group twice.
+        let mut ids = BTreeSet::new();
+        let some = std::iter::from_fn(|| requested.next_if(|group| ids.insert(group.group_id.clone())))
             .take(MAX_FETCHES)
             .map(|group| fetch_one_of_many(groups, group, requires_stable, full));
         let found = join_all(some).await;

@@ -68,9 +68,10 @@ fn raised(broker: &Broker, update: &FeatureUpdateKey) -> Result<(String, Level),
         };
     }
     let Some(range) = broker.supported_levels().of(feature) else {
+        // The response repeats the message for each feature, so the name is cut short.
         let known: Vec<&str> = broker.supported_levels().iter().map(|(name, _)| name).collect();
         return Err(invalid(format!(
-            "there is no feature '{feature}'; this broker knows {}",
+            "there is no feature '{feature:.50}'; this broker knows {}",
             known.join(", ")
         )));
     };

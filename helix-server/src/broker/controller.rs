@@ -96,10 +96,13 @@ impl Controller {
         commands: impl IntoIterator<Item = MetadataCommand>,
         deadline: Instant,
     ) -> Vec<Result<CommandOutcome, SubmitError>> {
-        let submitted = commands.into_iter().map(|command| self.submit_until(command, deadline));
-        // Collected first, because a closure in the stream would have to work for every lifetime.
-        let submitted: Vec<_> = submitted.collect();
-        stream::iter(submitted).buffered(MAX_SUBMITTED).collect().await
+        // Collected first, because the caller's closures in the stream would have to work for every lifetime.
+        let commands = Vec::from_iter(commands);
+        stream::iter(commands)
+            .map(|command| self.submit_until(command, deadline))
+            .buffered(MAX_SUBMITTED)
+            .collect()
+            .await
     }
 
     /// Like [`Self::submit`], with a deadline.

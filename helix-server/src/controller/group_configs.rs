@@ -41,6 +41,14 @@ impl GroupConfigs {
         self.0.keys()
     }
 
+    /// Whether a change needs no more memory, or stays within the limit.
+    pub(crate) fn has_room_for(&self, change: &GroupConfigChange, max_bytes: usize) -> bool {
+        let (group, before) = (&change.group, self.of(&change.group));
+        let growth = bytes(group, &change.apply_to(before)).saturating_sub(bytes(group, before));
+        growth == 0
+            || growth + self.0.iter().map(|(group, values)| bytes(group, values)).sum::<usize>() <= max_bytes
+    }
+
     pub(super) fn alter(&mut self, change: GroupConfigChange) {
         let after = change.apply_to(self.of(&change.group));
         let all = Arc::make_mut(&mut self.0);
@@ -50,4 +58,11 @@ impl GroupConfigs {
             all.insert(change.group, after)
         };
     }
+}
+
+/// The approximate memory of one group's configurations.
+fn bytes(group: &str, values: &BTreeMap<String, String>) -> usize {
+    const MAP_BYTES: usize = 600;
+    let texts: usize = values.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if values.is_empty() { 0 } else { MAP_BYTES + group.len() + texts }
 }

@@ -224,7 +224,7 @@ pub enum Verdict {
     NoAcl,
 }
 
-/// ACLs by name of their resource.
+/// ACLs by name of their resource. Each list is sorted by principal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct OfKind {
     literal: HashMap<String, Vec<Acl>>,
@@ -235,11 +235,11 @@ struct OfKind {
 
 impl OfKind {
     /// All ACLs for a resource. Looks up one name and one prefix of each length, however many ACLs there are.
-    fn matching<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Acl> {
+    fn matching<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Vec<Acl>> {
         let literal = [name, ANY].into_iter().filter_map(|name| self.literal.get(name));
         let lengths = self.prefix_bytes.range(..=name.len()).map(|(bytes, _)| *bytes);
         let prefixed = lengths.filter_map(|bytes| self.prefixed.get(name.get(..bytes)?));
-        literal.chain(prefixed).flatten()
+        literal.chain(prefixed)
     }
 
     fn insert(&mut self, acl: &Acl) {
@@ -253,6 +253,14 @@ impl OfKind {
         }
         named.push(acl.clone());
     }
+}
+
+/// Those of a sorted list that name this user, or all users. A resource such as `*` may have thousands of others.
+fn of_user<'a>(sorted: &'a [Acl], user: &'a Principal) -> impl Iterator<Item = &'a Acl> {
+    user.spellings().chain([ANY_USER]).flat_map(|user| {
+        let first = sorted.partition_point(|acl| acl.principal.as_str() < user);
+        sorted[first..].iter().take_while(move |acl| acl.principal == user)
+    })
 }
 
 /// All ACLs of a cluster.
@@ -287,7 +295,9 @@ impl AclTable {
     #[must_use]
     pub fn changed(&self, removed: &[Acl], added: &[Acl]) -> Self {
         let mut all = self.all.clone();
-        all.retain(|acl| !removed.contains(acl));
+        for acl in removed {
+            all.remove(acl);
+        }
         all.extend(added.iter().cloned());
         all.into()
     }
@@ -297,12 +307,15 @@ impl AclTable {
     pub fn judge(&self, request: &AccessRequest<'_>) -> Verdict {
         let Some(of_kind) = self.by_kind.get(&request.kind) else { return Verdict::NoAcl };
         let mut verdict = Verdict::NoAcl;
-        for acl in of_kind.matching(request.name) {
-            match acl.permission {
-                Permission::Deny if acl.is_about(request) => return Verdict::Denied,
-                Permission::Allow if acl.is_about(request) => verdict = Verdict::Allowed,
-                _ if verdict == Verdict::NoAcl => verdict = Verdict::Denied,
-                _ => {}
+        for acls in of_kind.matching(request.name) {
+            if verdict == Verdict::NoAcl {
+                verdict = Verdict::Denied;
+            }
+            for acl in of_user(acls, request.principal).filter(|acl| acl.is_about(request)) {
+                match acl.permission {
+                    Permission::Deny => return Verdict::Denied,
+                    Permission::Allow => verdict = Verdict::Allowed,
+                }
             }
         }
         verdict

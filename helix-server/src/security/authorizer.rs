@@ -55,6 +55,8 @@ const MAX_MISSING: usize = 10_000;
 /// The same for rights that no command grants, and the characters of their names.
 const MAX_LEFT_OUT: usize = 100;
 const MAX_SHOWN: usize = 100;
+/// The most characters of a name in the log.
+const MAX_LOGGED: usize = 1024;
 
 /// Logs denials: the first in a while, with the number of those that are left out. Remembers which rights
 /// were missing.
@@ -81,7 +83,7 @@ impl DenialLog {
         self.remember(request, obstacle);
         let Some(suppressed) = self.limit.admit() else { return };
         let (user, host) = (request.principal.name(), request.host);
-        let (operation, resource) = (request.operation.word(), request.name);
+        let (operation, resource) = (request.operation.word(), format!("{:.MAX_LOGGED$}", request.name));
         let what = match decision {
             Decision::Denied => "denied",
             _ => "helix.authorizer.mode=enforce would deny this",

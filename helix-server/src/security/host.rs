@@ -4,10 +4,16 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 /// Stands for every address.
 pub const ANY_HOST: &str = "*";
+/// Far more than any address with the name of its interface.
+const MAX_ADDRESS_BYTES: usize = 512;
 
 /// The address that a text spells. Reads Java's spelling of IPv6 too, which may end with `%INTERFACE`.
 #[must_use]
 pub fn address(text: &str) -> Option<IpAddr> {
+    // A filter with a long host is compared with every ACL.
+    if text.len() > MAX_ADDRESS_BYTES {
+        return None;
+    }
     let is_interface = |name: &str| {
         !name.is_empty() && name.chars().all(|one| one.is_ascii_alphanumeric() || "._-".contains(one))
     };

@@ -10,6 +10,9 @@ use super::principal::Principal;
 use super::scram::{ClientFirst, ScramExchange, ScramHash};
 use super::users::Users;
 
+/// The longest first message of SCRAM. A connection keeps several copies of it before anything is proved.
+const MAX_SCRAM_FIRST_BYTES: usize = 16 << 10;
+
 /// How a client logs in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mechanism {
@@ -109,6 +112,9 @@ impl Login {
         match (std::mem::replace(&mut self.step, Step::Ended), self.mechanism) {
             (Step::First, Mechanism::Plain) => plain(message, users),
             (Step::First, Mechanism::OauthBearer) => Err(failed(None, &"tokens are checked elsewhere")),
+            (Step::First, Mechanism::Scram(_)) if message.len() > MAX_SCRAM_FIRST_BYTES => {
+                Err(failed(None, &"the first SCRAM message exceeds 16 KiB: use a shorter name"))
+            }
             (Step::First, Mechanism::Scram(hash)) => {
                 let first = ClientFirst::read(message).map_err(|error| failed(None, &error))?;
                 let (step, answer) = challenge(first, hash, users);

@@ -198,3 +198,12 @@ fn a_password_that_changes_during_a_login_does_not_complete_it() {
     };
     assert_eq!([&before, &[(place, "two")].into(), &Passwords::new()].map(succeeds), [true, false, false]);
 }
+
+#[test]
+fn a_long_first_message_is_not_kept() {
+    let begin = |bytes: usize| {
+        let message = format!("{:x<bytes$}", "n,,n=alice,r=");
+        Login::new(Mechanism::Scram(ScramHash::Sha256)).take(message.as_bytes(), &Users::default()).is_ok()
+    };
+    assert!(begin(MAX_SCRAM_FIRST_BYTES) && !begin(MAX_SCRAM_FIRST_BYTES + 1));
+}

@@ -4,7 +4,7 @@
 //! once, as in Kafka; below zero it has to wait.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::hash::BuildHasher;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -47,7 +47,8 @@ pub struct QuotaMeters {
 
 #[derive(Debug, Default)]
 struct Meters {
-    by_sharers: HashMap<Arc<Sharers>, Meter>,
+    /// By a hash with a secret key, because each request can bring a new client id of 32 KiB.
+    by_sharers: HashMap<u64, Meter>,
     purge_at: usize,
 }
 
@@ -74,7 +75,8 @@ impl QuotaMeters {
             meters.purge_at = 2 * meters.by_sharers.len();
         }
         let new = Meter { credit: MAX_CREDIT_S * rate, rate, at: now };
-        let meter = meters.by_sharers.entry(Arc::new(sharers)).or_insert(new);
+        let hash = meters.by_sharers.hasher().hash_one(sharers);
+        let meter = meters.by_sharers.entry(hash).or_insert(new);
         let credit = meter.credit(now).min(new.credit) - amount.max(0.0);
         *meter = Meter { credit: credit.max(-max_debt), ..new };
         *meter

@@ -9,6 +9,7 @@ mod support;
 
 mod certificates;
 mod console;
+mod large_requests;
 mod logins;
 mod patterns;
 mod properties;

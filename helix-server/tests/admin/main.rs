@@ -6,6 +6,7 @@ mod answers;
 mod cluster;
 mod configs;
 mod features;
+mod limits;
 mod many;
 mod moves;
 mod nothing;

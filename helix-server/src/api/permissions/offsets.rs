@@ -136,12 +136,13 @@ impl OffsetFetchChecks for OffsetFetchRequest {
     fn check_groups(&mut self, rights: &Rights) -> Checked<OffsetFetchResponse> {
         let denied = take(&mut self.groups, |group| rights.group(Operation::Describe, &group.group_id));
         let mut denied_topics = Vec::new();
-        for group in &mut self.groups {
+        // The response has the groups in the same order.
+        for (place, group) in self.groups.iter_mut().enumerate() {
             let topics = group
                 .topics
                 .iter_mut()
                 .flat_map(|topics| take(topics, |topic| rights.topic(Operation::Describe, &topic.name)));
-            denied_topics.extend(topics.map(|topic| (group.group_id.clone(), topic)));
+            denied_topics.extend(topics.map(|topic| (place, topic)));
         }
         let all: BTreeSet<GroupId> = self
             .groups
@@ -154,7 +155,7 @@ impl OffsetFetchChecks for OffsetFetchRequest {
             for group in response.groups.iter_mut().filter(|group| all.contains(&group.group_id)) {
                 group.topics.retain(|one| rights.sees(Operation::Describe, ResourceKind::Topic, &one.name));
             }
-            for (id, topic) in denied_topics {
+            for (place, topic) in denied_topics {
                 let partitions = topic.partition_indexes.iter().map(|number| {
                     OffsetFetchResponsePartitions::default()
                         .with_partition_index(*number)
@@ -165,7 +166,7 @@ impl OffsetFetchChecks for OffsetFetchRequest {
                 let topic = OffsetFetchResponseTopics::default()
                     .with_partitions(partitions.collect())
                     .with_name(topic.name);
-                if let Some(group) = response.groups.iter_mut().find(|group| group.group_id == id) {
+                if let Some(group) = response.groups.get_mut(place) {
                     group.topics.push(topic);
                 }
             }

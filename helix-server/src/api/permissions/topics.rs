@@ -73,7 +73,8 @@ impl Restricted for MetadataRequest {
         let missing: Vec<TopicName> = missing.into_iter().filter_map(|topic| topic.name).collect();
         let rights = rights.clone();
         Checked::amended(move |response: &mut Self::Response| {
-            response.topics.retain(|topic| topic.name.as_ref().is_none_or(|name| !missing.contains(name)));
+            let taken: BTreeSet<&TopicName> = missing.iter().collect();
+            response.topics.retain(|topic| topic.name.as_ref().is_none_or(|name| !taken.contains(name)));
             let describes = |name: &TopicName| {
                 if all {
                     rights.sees(Operation::Describe, ResourceKind::Topic, name)

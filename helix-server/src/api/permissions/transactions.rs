@@ -34,17 +34,16 @@ impl Restricted for AddPartitionsToTxnRequest {
 
     fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
         if !may_write(rights, &self.v3_and_below_transactional_id) {
-            return Checked::Refused(add_partitions_to_txn::response(self, |_, _| {
-                TransactionalIdAuthorizationFailed.code()
+            return Checked::Refused(add_partitions_to_txn::response(self, |_| {
+                |_| TransactionalIdAuthorizationFailed.code()
             }));
         }
         let is_allowed =
             self.v3_and_below_topics.iter().all(|topic| rights.topic(Operation::Write, &topic.name));
-        let code = |topic: &str, number| match rights.sees(Operation::Write, ResourceKind::Topic, topic) {
-            true => add_partitions_to_txn::not_added(&rights.image, topic, number),
-            false => TopicAuthorizationFailed.code(),
-        };
-        Checked::refused_unless(is_allowed, || add_partitions_to_txn::response(self, code))
+        let may_write = |topic: &str| rights.sees(Operation::Write, ResourceKind::Topic, topic);
+        Checked::refused_unless(is_allowed, || {
+            add_partitions_to_txn::not_added(&rights.image, self, may_write)
+        })
     }
 }
 
