@@ -106,6 +106,11 @@ impl Budget {
         granted.await.expect("a queued request is only removed by granting it, or after its receiver is gone")
     }
 
+    /// Takes `amount` even beyond the limit, for memory that is in use already.
+    pub(crate) fn overdraw(&self, amount: usize) -> Permit {
+        self.inner.grant(&mut self.inner.usage.lock(), amount)
+    }
+
     /// Registers the caller as a holder that makes no progress.
     pub fn pause(&self) -> Pause {
         let (sender, requested) = oneshot::channel();

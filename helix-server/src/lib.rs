@@ -44,3 +44,5 @@ pub mod wire;
 pub use console::search_record;
 #[doc(hidden)]
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};
+#[doc(hidden)]
+pub use pattern::match_pattern;

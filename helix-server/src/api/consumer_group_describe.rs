@@ -82,7 +82,7 @@ fn shape_member(
         .with_client_id(subscription.client_id.into())
         .with_client_host(subscription.client_host.into())
         .with_subscribed_topic_names(
-            subscription.topics.into_iter().map(|name| TopicName(name.into())).collect(),
+            subscription.topics.iter().map(|name| TopicName(name.clone().into())).collect(),
         )
         .with_subscribed_topic_regex(Some(
             subscription.pattern.map(|pattern| pattern.text).unwrap_or_default().into(),

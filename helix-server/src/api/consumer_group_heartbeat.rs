@@ -1,5 +1,7 @@
 //! ConsumerGroupHeartbeat (key 68, KIP-848): a member joins, leaves, and learns its partitions.
 
+use std::sync::Arc;
+
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -10,9 +12,11 @@ use super::errors::ApiError;
 use super::rights::Rights;
 use crate::config::assignment::Assignor;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::groups::consumer::call::{Beat, ConsumerHeartbeat, JOINS, PAUSES, Sight};
-use crate::coordinator::groups::consumer::member::{Pattern, by_topic};
-use crate::pattern;
+use crate::coordinator::groups::consumer::call::{
+    Beat, ConsumerHeartbeat, JOINS, Matched, Matching, PAUSES, Sight,
+};
+use crate::coordinator::groups::consumer::member::{MAX_LISTED, Pattern, by_topic};
+use crate::pattern::{Alphabet, Expression};
 use crate::security::acl::{Operation, ResourceKind};
 
 /// First version whose clients choose their own member id (KIP-1082).
@@ -40,8 +44,9 @@ async fn beat(
         return Err(ApiError::new(ResponseError::UnsupportedVersion, reason));
     }
     check(&request, context).map_err(|reason| ApiError::new(ResponseError::InvalidRequest, reason))?;
-    let call = call(request, context)?;
+    let mut call = call(request, context)?;
     context.release_request();
+    call.matched = match_new_pattern(&call, context).await?.map(Box::new);
     let (group, member) = (call.group.clone(), call.member.clone());
     let answer = context.groups().call(&group, |reply| GroupCall::ConsumerHeartbeat(call, reply)).await;
     let beat = answer.map_err(|error| ApiError::new(error.into(), error.to_string()))?;
@@ -52,6 +57,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, context: &Context) -> Result<(
     let (joins, optional) = (request.member_epoch == JOINS, [&request.instance_id, &request.rack_id]);
     let texts = optional.into_iter().chain([&request.subscribed_topic_regex]).flatten().map(StrBytes::as_str);
     let mut texts = texts.chain([request.group_id.as_str(), &request.member_id, &context.session.client_id]);
+    let owned: usize = request.topic_partitions.iter().flatten().map(|it| it.partitions.len()).sum();
     let faults = [
         (
             request.member_id.is_empty() && (!joins || context.version >= OWN_ID_FROM),
@@ -76,6 +82,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, context: &Context) -> Result<(
             request.member_epoch == PAUSES && request.instance_id.is_none(),
             "only a static member can leave and keep its place",
         ),
+        (owned > MAX_LISTED, "a member can have at most 500,000 partitions"),
         (request.member_epoch < PAUSES, "the member's epoch must be at least -2"),
     ];
     faults.into_iter().find(|(is_faulty, _)| *is_faulty).map_or(Ok(()), |(_, reason)| Err(reason))
@@ -103,9 +110,12 @@ fn call(request: ConsumerGroupHeartbeatRequest, context: &Context) -> Result<Con
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|ms| *ms >= 0),
         topics: request
             .subscribed_topic_names
-            .map(|names| names.iter().map(|name| name.to_string()).collect()),
+            .map(|names| Arc::new(names.iter().map(|name| name.to_string()).collect())),
         assignor: request.server_assignor.map(|name| assignor(&name, context)).transpose()?,
-        pattern: request.subscribed_topic_regex.map(|text| pattern(&text, context)).transpose()?,
+        pattern: request
+            .subscribed_topic_regex
+            .map(|text| Pattern { text: text.to_string(), principal: context.session.principal.to_string() }),
+        matched: None,
         owned,
         sight: sight(context),
     })
@@ -121,10 +131,26 @@ fn assignor(name: &str, context: &Context) -> Result<Assignor, ApiError> {
     })
 }
 
-fn pattern(text: &str, context: &Context) -> Result<Pattern, ApiError> {
-    pattern::compile(text)
-        .map_err(|error| ApiError::new(ResponseError::InvalidRegularExpression, error.to_string()))?;
-    Ok(Pattern { text: text.to_owned(), principal: context.session.principal.to_string() })
+/// Compiles and matches a pattern that the group does not have yet.
+async fn match_new_pattern(call: &ConsumerHeartbeat, context: &Context) -> Result<Option<Matched>, ApiError> {
+    let Some(pattern) = call.pattern.clone().filter(|it| !it.text.is_empty() && call.epoch >= JOINS) else {
+        return Ok(None);
+    };
+    let group = call.group.clone();
+    let is_known = context
+        .groups()
+        .call(&group, |reply| GroupCall::HasPattern(group.clone(), pattern.clone(), reply))
+        .await;
+    if is_known.map_err(|error| ApiError::new(error.into(), error.to_string()))? {
+        return Ok(None);
+    }
+    let expression = Arc::new(Expression::new(&pattern.text, Alphabet::Ascii));
+    let matching =
+        Matching { group, pattern, expression, sight: call.sight.clone(), image: context.broker().image() };
+    match context.services.matcher.topics(matching, call.bytes()).await {
+        Matched { topics: Err(error), .. } => Err(ApiError::new(error.into(), error.to_string())),
+        matched => Ok(Some(matched)),
+    }
 }
 
 fn sight(context: &Context) -> Sight {
@@ -133,7 +159,7 @@ fn sight(context: &Context) -> Sight {
     let sees = move |topic: &str| {
         rights.as_ref().is_none_or(|it| it.sees(Operation::Describe, ResourceKind::Topic, topic))
     };
-    Sight { metadata_index, sees: Box::new(sees) }
+    Sight { metadata_index, sees: Arc::new(sees) }
 }
 
 fn shape(beat: Beat, member: String) -> ConsumerGroupHeartbeatResponse {

@@ -9,6 +9,7 @@ use super::response_budget::ResponseBudget;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
+use crate::coordinator::matcher::Matcher;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
 use crate::security::principal::Principal;
@@ -21,6 +22,7 @@ pub struct Services {
     pub broker: Arc<Broker>,
     pub(crate) groups: Arc<GroupCoordinators>,
     pub(crate) transactions: Arc<TransactionCoordinators>,
+    pub(crate) matcher: Arc<Matcher>,
     /// The users of the users file.
     pub(crate) users: Arc<UserDirectory>,
     pub(crate) salt_secret: SaltSecret,

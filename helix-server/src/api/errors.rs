@@ -10,6 +10,7 @@ use crate::coordinator::transactions::call::TransactionError;
 use crate::partition::append_request::AppendError;
 use crate::partition::log_start_request::DeleteRecordsError;
 use crate::partition::transactions::TransactionRefusal;
+use crate::pattern::PatternError;
 
 /// Kafka's code for success.
 pub(crate) const NONE: i16 = 0;
@@ -121,6 +122,17 @@ pub(super) fn of_transaction(error: TransactionError, knows_fenced: bool) -> Opt
     })
 }
 
+impl From<PatternError> for ResponseError {
+    fn from(error: PatternError) -> Self {
+        // Clients repeat the request on the first code, and give up on the second.
+        if error == PatternError::Busy {
+            Self::CoordinatorLoadInProgress
+        } else {
+            Self::InvalidRegularExpression
+        }
+    }
+}
+
 impl From<&GroupError> for ResponseError {
     fn from(error: &GroupError) -> Self {
         match error {
@@ -135,7 +147,9 @@ impl From<&GroupError> for ResponseError {
             }
             GroupError::MemberIdRequired => Self::MemberIdRequired,
             GroupError::FencedInstanceId => Self::FencedInstanceId,
-            GroupError::GroupMaxSizeReached => Self::GroupMaxSizeReached,
+            GroupError::GroupMaxSizeReached | GroupError::NoRoom { is_final: true, .. } => {
+                Self::GroupMaxSizeReached
+            }
             GroupError::NonEmptyGroup => Self::NonEmptyGroup,
             GroupError::GroupIdNotFound | GroupError::ClassicGroup | GroupError::NotConverted(_) => {
                 Self::GroupIdNotFound
@@ -151,7 +165,9 @@ impl From<&GroupError> for ResponseError {
             // As in Kafka since 4.0. Older versions return INVALID_COMMIT_OFFSET_SIZE.
             GroupError::TooLarge(_) => Self::UnknownServerError,
             // Nothing was stored. On this code, clients look up the coordinator and retry.
-            GroupError::NotStored(_) | GroupError::OutdatedConnection => Self::CoordinatorNotAvailable,
+            GroupError::NotStored(_)
+            | GroupError::OutdatedConnection
+            | GroupError::NoRoom { is_final: false, .. } => Self::CoordinatorNotAvailable,
         }
     }
 }

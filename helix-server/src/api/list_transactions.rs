@@ -1,6 +1,7 @@
 //! ListTransactions (key 66, KIP-664): the transactional ids that this node coordinates.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
@@ -10,9 +11,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
+use super::rights::Rights;
 use crate::coordinator::transactions::call::{Filter, Listed, TransactionCall};
 use crate::coordinator::transactions::state::Phase;
-use crate::pattern;
+use crate::pattern::{Alphabet, Expression, PatternError, Search};
+use crate::security::acl::{Operation, ResourceKind};
 
 /// Kafka's states that no transaction has here.
 const OTHER_STATES: [&str; 2] = ["PrepareEpochFence", "Dead"];
@@ -21,17 +24,29 @@ pub(super) async fn handle(
     context: &mut Context,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let Ok(filter) = filter(&request, context.broker().env().unix_ms()) else {
-        return ListTransactionsResponse::default()
-            .with_error_code(ResponseError::InvalidRegularExpression.code());
-    };
-    let response =
-        ListTransactionsResponse::default().with_unknown_state_filters(unknown_states(request.state_filters));
+    let filter = filter(&request, context.broker().env().unix_ms());
+    let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
+    let expression = pattern.map(|text| Arc::new(Expression::new(text, Alphabet::Unicode)));
+    let unknown = unknown_states(&request.state_filters);
+    let unknown_bytes = unknown.iter().map(|state| size_of::<StrBytes>() + state.len()).sum();
+    let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
     let listed =
         match context.transactions().call_all(|reply| TransactionCall::List(filter.clone(), reply)).await {
             Ok(listed) => listed.concat(),
             Err(error) => return response.with_error_code(ResponseError::from(error).code()),
         };
+    let listed = match expression {
+        None => listed,
+        Some(expression) => {
+            // Other requests need the memory while this one waits for its turn.
+            drop((request, filter));
+            context.release_request();
+            match matching(context, expression, listed, unknown_bytes).await {
+                Ok(listed) => listed,
+                Err(error) => return response.with_error_code(ResponseError::from(error).code()),
+            }
+        }
+    };
     // Each id is held twice: as a value and encoded.
     let bytes = listed.iter().map(|one| 2 * (size_of::<TransactionState>() + one.id.len())).sum();
     let states = async { listed.iter().map(shape).collect() };
@@ -41,25 +56,48 @@ pub(super) async fn handle(
     }
 }
 
-fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Result<Filter, regex::Error> {
+/// The ids that the client may see, and that match. A client that may see none gets nothing compiled.
+async fn matching(
+    context: &Context,
+    expression: Arc<Expression>,
+    listed: Vec<Listed>,
+    other_bytes: usize,
+) -> Result<Vec<Listed>, PatternError> {
+    let (rights, kind) =
+        (Rights::of(&context.services.broker, &context.session), ResourceKind::TransactionalId);
+    if rights.as_ref().is_some_and(|rights| !rights.sees_any(kind)) {
+        return Ok(Vec::new());
+    }
+    let (user, held_bytes) = (context.session.principal.to_string(), other_bytes + size_of_val(&listed[..]));
+    let select = move |search: &mut Search<'_>| {
+        let sees = |id: &str| rights.as_ref().is_none_or(|it| it.sees(Operation::Describe, kind, id));
+        let mut selected = Vec::new();
+        for one in &listed {
+            selected.extend(search.selects(&one.id, sees)?.then(|| one.clone()));
+        }
+        Ok(selected)
+    };
+    context.services.matcher.run(&user, held_bytes, expression, select).await
+}
+
+fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Filter {
     let is_named = |name: &str| request.state_filters.iter().any(|state| state.as_str() == name);
     let phases = Phase::ALL.into_iter().filter(|(_, name)| is_named(name)).map(|(phase, _)| phase);
     let producer_ids: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
-    let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    Ok(Filter {
-        pattern: pattern.map(pattern::compile).transpose()?,
+    Filter {
         phases: (!request.state_filters.is_empty()).then(|| phases.collect()),
         producer_ids: (!producer_ids.is_empty()).then(|| producer_ids.into_iter().collect()),
         started_before_ms: (request.duration_filter >= 0)
             .then(|| now_ms.saturating_sub(request.duration_filter)),
-    })
+    }
 }
 
 /// The response names them, so that a typing error does not look like an empty list.
-fn unknown_states(states: Vec<StrBytes>) -> Vec<StrBytes> {
+fn unknown_states(states: &[StrBytes]) -> Vec<StrBytes> {
     let is_known =
         |state: &str| Phase::ALL.iter().any(|(_, name)| *name == state) || OTHER_STATES.contains(&state);
-    Vec::from_iter(states.into_iter().filter(|state| !is_known(state)).collect::<BTreeSet<_>>())
+    let unknown: BTreeSet<_> = states.iter().filter(|state| !is_known(state)).collect();
+    unknown.into_iter().map(|state| state.to_string().into()).collect()
 }
 
 fn shape(listed: &Listed) -> TransactionState {
@@ -75,7 +113,7 @@ mod tests {
 
     #[test]
     fn unknown_states_are_returned_once() {
-        let states = ["Ongoing", "ongoing", "ongoing", "Dead"].map(StrBytes::from_static_str).to_vec();
-        assert_eq!(unknown_states(states), ["ongoing"].map(StrBytes::from_static_str));
+        let states = ["Ongoing", "ongoing", "ongoing", "Dead"].map(StrBytes::from_static_str);
+        assert_eq!(unknown_states(&states), ["ongoing"].map(StrBytes::from_static_str));
     }
 }

@@ -91,6 +91,7 @@ async fn commit(
     let answer = tokio::time::timeout(limit, pending).await.unwrap_or(Err(CoordinatorError::NotAvailable))?;
     let code = |error: &GroupError| match error {
         GroupError::GroupIdNotFound if version < NOT_FOUND_FROM => ResponseError::IllegalGeneration.code(),
+        GroupError::NoRoom { is_final: true, .. } => ResponseError::InvalidCommitOffsetSize.code(),
         error => ResponseError::from(error).code(),
     };
     Ok(answer.into_iter().map(|(key, error)| (key, error.as_ref().map_or(errors::NONE, code))).collect())

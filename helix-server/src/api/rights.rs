@@ -56,6 +56,12 @@ impl Rights {
         authorizer::decide(&self.config, &self.image.access().acls, &request) != Decision::Denied
     }
 
+    /// Whether the client may describe any resource of this kind.
+    pub(super) fn sees_any(&self, kind: ResourceKind) -> bool {
+        let request = self.request(Operation::Describe, kind, "");
+        authorizer::decide_any(&self.config, &self.image.access().acls, &request) != Decision::Denied
+    }
+
     /// Whether the client has a right of which there is an alternative.
     fn has(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let request = self.request(operation, kind, name);

@@ -35,6 +35,7 @@ mod registry_url;
 mod resolve;
 mod security;
 mod settings;
+pub(crate) mod state_limits;
 mod suggest;
 pub mod topic;
 mod topic_defaults;

@@ -95,7 +95,7 @@ macro_rules! properties {
     ($(
         $(#[doc = $doc:literal])+
         $name:literal => $field:ident: $type:ty = $default:expr, $unit:literal, $range:expr $(, $dynamic:ident)?;
-    )+) => {
+    )+ limits { $($(#[doc = $limit_doc:literal])+ $limit:literal;)+ }) => {
         /// The behaviour of a node. Each field is the property of the same name.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct BrokerConfig {
@@ -129,6 +129,23 @@ macro_rules! properties {
                     Ok(())
                 },
                 show: |config| config.$field.show(),
+            },)+
+            $(Property {
+                name: $limit,
+                doc: concat!($($limit_doc),+),
+                type_name: <Option<usize> as Value>::TYPE,
+                unit: "bytes",
+                range: Some(MIB..=1024 * GIB),
+                narrow_kind: <Option<usize> as Value>::KIND,
+                dynamic: false,
+                set: |config, text, range| {
+                    match <Option<usize> as Value>::read(text, range)? {
+                        Some(bytes) => config.topic_defaults.limits.insert($limit, bytes),
+                        None => config.topic_defaults.limits.remove($limit),
+                    };
+                    Ok(())
+                },
+                show: |config| config.topic_defaults.limits.get($limit).copied().show(),
             },)+
         ];
     };
@@ -421,6 +438,20 @@ properties! {
     /// Maximum number of series per node of each metric that names topics, partitions or consumer groups.
     /// `helix_metrics_series_left_out` shows how many are missing.
     "helix.metrics.max.series" => metrics_max_series: usize = 2000, "", Some(0..=1_000_000);
+
+    limits {
+        /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates. By
+        /// default as much again as `helix.memory.bytes`.
+        "helix.groups.total.max.bytes";
+        /// Memory for one group. By default half of `helix.groups.total.max.bytes`.
+        "helix.group.max.bytes";
+        /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are refused
+        /// from a quarter of it on. By default 256 bytes for each of `helix.transactional.ids.max`.
+        "helix.transactional.ids.max.bytes";
+        /// Memory for the open transactions that this node coordinates. The last quarter is for those with up to
+        /// about 500 partitions. By default half as much as `helix.memory.bytes`.
+        "helix.transactions.open.max.bytes";
+    }
 }
 
 impl BrokerConfig {

@@ -26,7 +26,12 @@ impl OnBrokers {
 
 /// Valid values by the names of the topic configurations.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TopicDefaults(BTreeMap<&'static str, String>);
+pub struct TopicDefaults {
+    values: BTreeMap<&'static str, String>,
+    /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new fields,
+    /// and this is its only opaque one.
+    pub(super) limits: BTreeMap<&'static str, usize>,
+}
 
 impl TopicDefaults {
     /// Sets the value for all topics that do not set it themselves.
@@ -35,16 +40,16 @@ impl TopicDefaults {
     /// As for a topic.
     pub(super) fn set(&mut self, of: &'static TopicProperty, value: &str) -> Result<(), TopicConfigError> {
         of.check(value)?;
-        self.0.insert(of.name, of.shown(value));
+        self.values.insert(of.name, of.shown(value));
         Ok(())
     }
 
     pub(super) fn get(&self, of: &TopicProperty) -> Option<&str> {
-        self.0.get(of.name).map(String::as_str)
+        self.values.get(of.name).map(String::as_str)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (*name, value.as_str()))
+        self.values.iter().map(|(name, value)| (*name, value.as_str()))
     }
 }
 

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use super::connections::Connections;
 use super::groups::committed::OffsetKey;
 use super::groups::consumer::call::Cluster;
-use super::groups::{Groups, GroupsConfig};
+use super::groups::space::Limits;
+use super::groups::{GroupCall, Groups, GroupsConfig};
+use super::matcher::Matcher;
 use super::registry::Coordinators;
+use super::runtime::Deliver;
 use crate::broker::Broker;
 use crate::config::group::GroupSettings;
 use crate::controller::internal_topics::GROUPS_TOPIC;
@@ -15,7 +18,8 @@ use crate::controller::internal_topics::GROUPS_TOPIC;
 pub(crate) type GroupCoordinators = Coordinators<Groups>;
 
 impl GroupCoordinators {
-    pub(crate) fn for_groups(broker: Arc<Broker>) -> Self {
+    pub(crate) fn for_groups(broker: Arc<Broker>, matcher: Arc<Matcher>) -> Self {
+        let limits = Limits::of(&broker.config());
         let machine_broker = Arc::clone(&broker);
         let new_machine = move |_| {
             let (env, broker) = (machine_broker.env().clone(), Arc::clone(&machine_broker));
@@ -24,7 +28,7 @@ impl GroupCoordinators {
                 broker.image().was_deleted(&key.topic, key.partition, incarnation)
             };
             let broker = Arc::clone(&machine_broker);
-            let config = GroupsConfig::of(&machine_broker.config());
+            let config = GroupsConfig::of(&machine_broker.config(), limits.clone());
             Groups::new(
                 config,
                 Box::new(move || env.random_uuid()),
@@ -33,7 +37,11 @@ impl GroupCoordinators {
                 connections,
             )
         };
-        Self::new(broker, GROUPS_TOPIC, Arc::new(new_machine), Arc::new(|never| match never {}))
+        let deliver: Deliver<Groups> = Arc::new(move |matching| {
+            let matcher = Arc::clone(&matcher);
+            Box::pin(async move { GroupCall::Matched(matcher.topics_in_task(matching).await) })
+        });
+        Self::new(broker, GROUPS_TOPIC, Arc::new(new_machine), deliver)
     }
 }
 

@@ -1,7 +1,5 @@
 //! The state machine of a coordinator: its calls and its records, without IO or a clock.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -89,9 +87,9 @@ pub(crate) struct Write<T> {
     pub(crate) continuation: T,
 }
 
-/// What a state machine requests: writes, in this order, and messages to other partitions.
+/// What a state machine requests: writes, in this order, and messages to other partitions or threads.
 #[derive(Debug)]
-pub(crate) struct Effects<T, M = Infallible> {
+pub(crate) struct Effects<T, M> {
     pub(crate) writes: Vec<Write<T>>,
     pub(crate) sends: Vec<M>,
 }
@@ -124,7 +122,7 @@ pub(crate) trait StateMachine: Send + 'static {
     type Call: Send + 'static;
     /// What to do once the outcome of a write is known.
     type Continuation: Send + 'static;
-    /// What it sends to other partitions. A call tells it when that has arrived.
+    /// What it sends to other partitions or threads. A call tells it the outcome.
     type Message: Send + 'static;
 
     /// A record without effect.

@@ -12,6 +12,7 @@ use super::node_call::{Backoff, NodeCall};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
 use super::transactions::call::{Answer, Filter, Join, Markers, Request, TransactionCall, TransactionError};
+use super::transactions::space::Limits;
 use super::transactions::state::Member;
 use super::transactions::{Retention, Transactions};
 use crate::broker::Broker;
@@ -33,9 +34,10 @@ fn retention(broker: &Broker) -> Retention {
 impl TransactionCoordinators {
     pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
+        let limits = Limits::of(&broker.config());
         let new_machine = move |epoch| {
             let connections = Connections::starting_at(machine_broker.next_connection());
-            Transactions::new(retention(&machine_broker), epoch, connections)
+            Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
         };
         let deliver: Deliver<Transactions> =
             Arc::new(move |Markers { id, marker, members, has_timed_out }| {

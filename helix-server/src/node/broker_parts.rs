@@ -15,6 +15,7 @@ use crate::broker::user_calls::UserCalls;
 use crate::broker::{Broker, BrokerParts, Budgets};
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
+use crate::coordinator::matcher::Matcher;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
 use crate::node::parts::Parts;
@@ -41,9 +42,18 @@ const LOGIN_BYTES: usize = 1 << 20;
 /// What the node does for clients.
 pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services> {
     let (users, salt_secret) = (Arc::clone(security.users()), salt_secret(&broker.parts.founded));
-    let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker)));
+    let matcher = Arc::new(Matcher::new(broker.env().clone()));
+    let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker), Arc::clone(&matcher)));
     let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
-    Arc::new(Services { broker, groups, transactions, users, salt_secret, journal: Default::default() })
+    Arc::new(Services {
+        broker,
+        groups,
+        transactions,
+        matcher,
+        users,
+        salt_secret,
+        journal: Default::default(),
+    })
 }
 
 /// Runs the coordinators of both kinds until `stop` is true.

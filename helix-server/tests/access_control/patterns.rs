@@ -1,8 +1,9 @@
-//! A subscription by regular expression follows the rights of its member.
+//! Regular expressions follow the rights of their users.
 
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, GroupId, consumer_group_heartbeat_request::TopicPartitions,
+    FindCoordinatorResponse, GroupId, ListTransactionsRequest, ListTransactionsResponse,
+    consumer_group_heartbeat_request::TopicPartitions,
 };
 use tokio::net::TcpStream;
 
@@ -53,4 +54,15 @@ async fn a_pattern_gains_and_loses_topics_with_the_acls() {
     owns(&mut alice, &mut beat, &[1, 2]).await;
     change("remove", "--topic shop-1");
     owns(&mut alice, &mut beat, &[2]).await;
+}
+
+#[tokio::test]
+async fn only_users_who_may_see_a_transactional_id_get_a_pattern_compiled() {
+    let server = Server::started(&format!("{LOGINS}{RIGHTS}")).await;
+    let mut alice = server.log_in("alice", "alice").await.unwrap();
+    let request = ListTransactionsRequest::default().with_transactional_id_pattern(Some(text("(")));
+    let before: ListTransactionsResponse = call(&mut alice, ApiKey::ListTransactions, 2, &request).await;
+    server.run("acls add --allow-principal alice --operation Write --transactional-id shop").ok();
+    let after: ListTransactionsResponse = call(&mut alice, ApiKey::ListTransactions, 2, &request).await;
+    assert_eq!([before.error_code, after.error_code], [0, 128]);
 }

@@ -18,6 +18,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
     libfuzzer::chosen(&[
         targets::client_frames::TARGET,
         targets::record_batches::TARGET,
+        targets::patterns::TARGET,
         targets::peer_frames::TARGET,
         targets::logins::TARGET,
         targets::credentials::TARGET,

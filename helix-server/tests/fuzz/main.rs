@@ -29,6 +29,11 @@ fn record_batches() {
 }
 
 #[test]
+fn patterns() {
+    replay(&targets::patterns::TARGET);
+}
+
+#[test]
 fn peer_frames() {
     replay(&targets::peer_frames::TARGET);
 }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, OffsetKey};
-use super::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers};
+use super::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers, Matched};
+use super::consumer::member::Pattern;
 pub(crate) use crate::coordinator::machine::Reply;
 use crate::coordinator::machine::WriteError;
 use crate::partition::append_request::AppendError;
@@ -22,6 +23,10 @@ pub(crate) enum GroupCall {
     Heartbeat(Heartbeat, Reply<Result<(), GroupError>>),
     Leave(LeaveGroup, Reply<Result<Vec<LeftMember>, GroupError>>),
     ConsumerHeartbeat(ConsumerHeartbeat, Reply<Result<Beat, GroupError>>),
+    /// Whether a group has this pattern already.
+    HasPattern(String, Pattern, Reply<bool>),
+    /// The result of a search that a group has asked for.
+    Matched(Matched),
     CommitOffsets(CommitOffsets, Reply<OffsetResults>),
     FetchOffsets(FetchOffsets, Reply<Result<FetchedOffsets, GroupError>>),
     DeleteOffsets(DeleteOffsets, Reply<Result<OffsetResults, GroupError>>),
@@ -51,7 +56,9 @@ impl GroupCall {
             Self::FetchOffsets(request, _) => Some(&request.group),
             Self::DeleteOffsets(request, _) => Some(&request.group),
             Self::Delete(group, _) => Some(group),
+            Self::Matched(matched) => Some(&matched.matching.group),
             Self::Describe(..)
+            | Self::HasPattern(..)
             | Self::DescribeConsumers(..)
             | Self::List(_)
             | Self::Survey(_)
@@ -99,6 +106,12 @@ pub(crate) enum GroupError {
     NotConverted(String),
     #[error("the group is full: raise group.max.size or group.consumer.max.size")]
     GroupMaxSizeReached,
+    #[error("the coordinator has no memory for more members, subscriptions or offsets: raise {property}")]
+    NoRoom {
+        property: &'static str,
+        /// The client should give up. Members never should, nor clients whose room other groups have taken.
+        is_final: bool,
+    },
     #[error("the group has members: stop them first")]
     NonEmptyGroup,
     #[error("the group does not exist")]

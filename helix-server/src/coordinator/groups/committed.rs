@@ -1,6 +1,7 @@
 //! Committed offsets, and the requests for them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -35,6 +36,45 @@ pub(crate) struct CommittedOffset {
     pub(crate) incarnation: Option<GroupId>,
     /// Tagged fields that this release does not know, by tag. They are kept for the release that does.
     pub(crate) other_fields: BTreeMap<u32, Bytes>,
+}
+
+/// What an offset takes besides its texts.
+const OFFSET_BYTES: usize = 224;
+/// The least that metadata counts, so that ordinary commits never grow.
+const METADATA_BYTES: usize = 32;
+
+impl OffsetKey {
+    /// The memory of an offset with this key.
+    pub(super) fn bytes_with(&self, metadata: &str) -> usize {
+        OFFSET_BYTES + self.topic.len() + metadata.len().max(METADATA_BYTES)
+    }
+}
+
+/// The committed offsets of a group, and their memory.
+#[derive(Debug, Default)]
+pub(super) struct Offsets {
+    all: BTreeMap<OffsetKey, CommittedOffset>,
+    pub(super) bytes: usize,
+}
+
+impl Offsets {
+    pub(super) fn insert(&mut self, key: OffsetKey, offset: CommittedOffset) {
+        self.bytes += key.bytes_with(&offset.metadata);
+        self.bytes -= self.get(&key).map_or(0, |before| key.bytes_with(&before.metadata));
+        self.all.insert(key, offset);
+    }
+
+    pub(super) fn remove(&mut self, key: &OffsetKey) {
+        self.bytes -= self.all.remove(key).map_or(0, |before| key.bytes_with(&before.metadata));
+    }
+}
+
+impl Deref for Offsets {
+    type Target = BTreeMap<OffsetKey, CommittedOffset>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
 }
 
 /// An offset to be committed.

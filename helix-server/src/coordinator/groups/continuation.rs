@@ -2,6 +2,10 @@
 
 use super::call::{GroupError, Reply};
 use super::committed::{CommitReply, DeleteReply, OffsetKey};
+use super::consumer::call::Matching;
+use crate::coordinator::machine;
+
+pub(super) type Effects = machine::Effects<Continuation, Matching>;
 
 /// Describes a write in flight.
 pub(crate) struct Continuation {
@@ -11,14 +15,16 @@ pub(crate) struct Continuation {
     pub(super) includes_group: bool,
     /// The offsets that they set or delete.
     pub(super) offsets: Vec<OffsetKey>,
+    /// What the write counts while it is in flight.
+    pub(super) reserved_bytes: usize,
     pub(super) action: Action,
 }
 
 pub(super) enum Action {
     /// Give the members their assignments.
     AssignmentStored { generation: i32 },
-    /// Answer a static member that has replaced the one with the same instance id.
-    MemberReplaced { member: String },
+    /// Answer static members that have replaced those with the same instance ids.
+    MembersReplaced(Vec<String>),
     /// Nothing: the group was created or became empty, and no request waits for that.
     GroupStored,
     /// Answer the members of the consumer protocol.

@@ -6,9 +6,8 @@ use super::call::{
 };
 use super::classic::membership::{Member, State};
 use super::consumer::members::Members;
-use super::continuation::{Action, Continuation};
+use super::continuation::{Action, Effects};
 use super::undecided::Change;
-use crate::coordinator::machine::Effects;
 
 /// Kafka's name for the state of a group that it cannot tell.
 const UNKNOWN_STATE: &str = "Unknown";
@@ -87,12 +86,7 @@ impl Groups {
         surveyed.collect()
     }
 
-    pub(super) fn delete(
-        &mut self,
-        id: &str,
-        reply: Reply<Result<(), GroupError>>,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(super) fn delete(&mut self, id: &str, reply: Reply<Result<(), GroupError>>, effects: &mut Effects) {
         let Some(group) = self.groups.get_mut(id) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };

@@ -1,17 +1,22 @@
 //! One group: its members, its committed offsets, and its writes in flight.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use tokio::time::Instant;
 
 use super::classic::membership::Membership;
 use super::classic::membership::State;
-use super::committed::{CommittedOffset, OffsetKey};
+use super::committed::Offsets;
 use super::consumer::members::Members;
 use super::consumer::state::Consumers;
 use super::pending::PendingOffsets;
 use super::records::StoredGroup;
+use super::space::{Limits, Space};
 use super::undecided::Undecided;
+use crate::budget::Permit;
+
+/// What a group takes by itself, with the first nodes of its trees.
+const GROUP_BYTES: usize = 4 << 10;
 
 #[derive(Debug)]
 pub(super) struct Group {
@@ -20,7 +25,8 @@ pub(super) struct Group {
     pub(super) consumers: Consumers,
     /// The classic group in its last committed record.
     pub(super) stored: Option<StoredGroup>,
-    pub(super) offsets: BTreeMap<OffsetKey, CommittedOffset>,
+    pub(super) stored_bytes: usize,
+    pub(super) offsets: Offsets,
     pub(super) pending: PendingOffsets,
     /// Whether clients see the group even if it has no members and no offsets: from the first JoinGroup, or
     /// from its first record, until a record deletes it.
@@ -29,6 +35,8 @@ pub(super) struct Group {
     pub(super) undecided: Undecided,
     /// Its entry in [`super::Groups::wake`].
     pub(super) wake_at: Option<Instant>,
+    /// Its part of the node's limit.
+    pub(super) counted: Option<Permit>,
 }
 
 impl Group {
@@ -38,12 +46,28 @@ impl Group {
             classic: Membership::new(now_ms),
             consumers: Consumers::default(),
             stored: None,
-            offsets: BTreeMap::new(),
+            stored_bytes: 0,
+            offsets: Offsets::default(),
             pending: PendingOffsets::default(),
             exists: false,
             undecided: Undecided::default(),
             wake_at: None,
+            counted: None,
         }
+    }
+
+    /// Its memory. The id counts for each record, because writes and snapshots repeat it so often.
+    pub(super) fn bytes(&self) -> usize {
+        let (consumers, consumer_bytes) =
+            self.consumers.members.as_ref().map_or((0, 0), |it| (it.len(), it.bytes()));
+        let ids = 3 + 2 * consumers + self.offsets.len() + self.pending.count;
+        let members = self.classic.bytes() + self.stored_bytes + consumer_bytes;
+        let offsets = self.offsets.bytes + self.pending.bytes;
+        GROUP_BYTES + ids * self.id.len() + members + offsets + self.undecided.reserved_bytes
+    }
+
+    pub(super) fn space<'a>(&self, limits: &'a Limits) -> Space<'a> {
+        Space { limits, group: self.id.clone(), used_bytes: self.bytes(), is_new: !self.must_be_kept() }
     }
 
     /// Whether the group has no members and no offsets. Pending member ids do not count: they become invalid

@@ -18,11 +18,11 @@ mod later;
 mod offsets;
 mod pending;
 mod records;
+pub(super) mod space;
 mod transactions;
 mod undecided;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use helix_raft::{GroupId, planted};
@@ -32,16 +32,17 @@ use uuid::Uuid;
 pub(crate) use self::call::GroupCall;
 use self::call::GroupError;
 use self::committed::OffsetKey;
-use self::consumer::call::Cluster;
+use self::consumer::call::{Cluster, Matching};
 use self::consumer::members::Members;
 use self::consumer::records::Part;
-use self::continuation::{Action, Continuation};
+use self::continuation::{Action, Continuation, Effects};
 use self::group::Group;
 use self::later::LaterRecords;
 use self::records::Key;
+use self::space::Limits;
 use crate::config::BrokerConfig;
 use crate::coordinator::connections::Connections;
-use crate::coordinator::machine::{Effects, LogRecord, Now, StateMachine, WriteError};
+use crate::coordinator::machine::{LogRecord, Now, StateMachine, WriteError};
 
 /// The node's configuration of consumer groups.
 #[derive(Debug, Clone)]
@@ -53,11 +54,13 @@ pub(crate) struct GroupsConfig {
     pub(crate) offset_metadata_max_bytes: usize,
     pub(crate) offsets_retention_ms: i64,
     pub(crate) offsets_retention_check_interval: Duration,
+    limits: Limits,
 }
 
 impl GroupsConfig {
-    pub(crate) fn of(config: &BrokerConfig) -> Self {
+    pub(super) fn of(config: &BrokerConfig, limits: Limits) -> Self {
         Self {
+            limits,
             initial_rebalance_delay: Duration::from_millis(config.group_initial_rebalance_delay_ms),
             min_session_timeout_ms: config.group_min_session_timeout_ms,
             max_session_timeout_ms: config.group_max_session_timeout_ms,
@@ -142,9 +145,11 @@ impl Groups {
         done
     }
 
-    /// Puts a group back into the map, if it has to be kept.
+    /// Puts a group back into the map and counts its memory, if it has to be kept.
     fn put_back(&mut self, mut group: Group) {
         if group.must_be_kept() {
+            let bytes = group.bytes();
+            group.counted.get_or_insert_with(|| self.config.limits.node.hold(0)).resize(bytes);
             self.schedule_wake(&mut group);
             self.groups.insert(group.id.clone(), group);
         } else if let Some(at) = group.wake_at {
@@ -200,7 +205,7 @@ impl Groups {
     fn replay_group(&mut self, id: String, value: Option<&[u8]>) -> Result<(), String> {
         let Some(value) = value else {
             self.with(&id, |_, group| {
-                group.stored = None;
+                (group.stored, group.stored_bytes) = (None, 0);
                 group.exists = false;
             });
             return Ok(());
@@ -208,6 +213,7 @@ impl Groups {
         let stored = records::decode_group(value)?;
         let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id, stored.since_ms));
         group.exists = true;
+        group.stored_bytes = stored.bytes();
         group.stored = Some(stored);
         Ok(())
     }
@@ -220,7 +226,7 @@ impl Groups {
     }
 
     /// Restores the members from the log. Each has a full session timeout to send a heartbeat.
-    fn restore(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    fn restore(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let settings = (self.cluster)(&group.id).settings;
         group.consumers.members = Members::restore(&group.consumers.stored, &settings, now);
         if let Some(stored) = group.stored.clone() {
@@ -232,7 +238,7 @@ impl Groups {
         }
     }
 
-    fn take_call(&mut self, call: GroupCall, now: Now, effects: &mut Effects<Continuation>) {
+    fn take_call(&mut self, call: GroupCall, now: Now, effects: &mut Effects) {
         let Some(call) = self.refuse_later(call) else { return };
         let Some(call) = self.take_for_consumers(call, now, effects) else { return };
         match call {
@@ -246,6 +252,12 @@ impl Groups {
             GroupCall::Describe(group, reply) => reply.send(self.describe(&group)),
             GroupCall::ConsumerHeartbeat(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
             GroupCall::DescribeConsumers(group, reply) => reply.send(self.describe_consumers(&group)),
+            GroupCall::HasPattern(group, pattern, reply) => {
+                let members = self.groups.get(&group).and_then(|group| group.consumers.members.as_ref());
+                reply.send(members.is_some_and(|members| members.has_pattern(&pattern)));
+            }
+            // Its members have gone.
+            GroupCall::Matched(_) => {}
             GroupCall::List(reply) => reply.send(self.list()),
             GroupCall::Survey(reply) => reply.send(self.survey()),
             GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
@@ -260,14 +272,14 @@ impl Groups {
         continuation: Continuation,
         error: Option<GroupError>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
-        let Continuation { group: id, includes_group, offsets, action } = continuation;
+        let Continuation { group: id, includes_group, offsets, reserved_bytes, action } = continuation;
         if let Action::MarkerWritten(reply) = action {
             return reply.send(error.is_none());
         }
         let mut group = self.groups.remove(&id).unwrap_or_else(|| Group::new(&id, now.unix_ms));
-        group.undecided.end(includes_group, &offsets);
+        group.undecided.end(includes_group, &offsets, reserved_bytes);
         if includes_group {
             self.group_written(&mut group, error.as_ref(), now, effects);
         }
@@ -283,15 +295,17 @@ impl Groups {
         action: Action,
         error: Option<GroupError>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         match (action, error) {
             (Action::AssignmentStored { generation }, None) => group.assignment_stored(generation, now),
             (Action::AssignmentStored { generation }, Some(error)) => {
                 self.assignment_refused(group, generation, &error, now, effects);
             }
-            (Action::MemberReplaced { member }, None) => group.replacement_stored(&member),
-            (Action::MemberReplaced { member }, Some(error)) => group.replacement_refused(&member, &error),
+            (Action::MembersReplaced(ids), None) => ids.iter().for_each(|id| group.replacement_stored(id)),
+            (Action::MembersReplaced(ids), Some(error)) => {
+                ids.iter().for_each(|id| group.replacement_refused(id, &error));
+            }
             (Action::MembersStored, error) => self.members_written(group, error.as_ref(), now, effects),
             (Action::OffsetsCommitted(reply), None) => reply.committed(),
             (Action::OffsetsCommitted(reply), Some(error)) => reply.refused(&error),
@@ -309,7 +323,7 @@ impl Groups {
 impl StateMachine for Groups {
     type Call = GroupCall;
     type Continuation = Continuation;
-    type Message = Infallible;
+    type Message = Matching;
 
     fn barrier() -> LogRecord {
         // No client can have committed this offset: partition numbers start at 0.
@@ -343,7 +357,7 @@ impl StateMachine for Groups {
         self.end_pending(producer_id, is_commit);
     }
 
-    fn loaded(&mut self, now: Now, effects: &mut Effects<Continuation>) {
+    fn loaded(&mut self, now: Now, effects: &mut Effects) {
         if self.later.len() > 0 {
             let (records, groups) = (self.later.len(), self.later.groups().count());
             tracing::warn!(records, groups, "a later release has written consumer groups: not serving these");
@@ -359,21 +373,15 @@ impl StateMachine for Groups {
         self.retention_check = Some(now.instant + self.config.offsets_retention_check_interval);
     }
 
-    fn handle(&mut self, call: GroupCall, now: Now, effects: &mut Effects<Continuation>) {
+    fn handle(&mut self, call: GroupCall, now: Now, effects: &mut Effects) {
         self.take_call(call, now, effects);
     }
 
-    fn committed(&mut self, continuation: Continuation, now: Now, effects: &mut Effects<Continuation>) {
+    fn committed(&mut self, continuation: Continuation, now: Now, effects: &mut Effects) {
         self.finish_write(continuation, None, now, effects);
     }
 
-    fn refused(
-        &mut self,
-        continuation: Continuation,
-        error: &WriteError,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    fn refused(&mut self, continuation: Continuation, error: &WriteError, now: Now, effects: &mut Effects) {
         self.finish_write(continuation, Some(error.into()), now, effects);
     }
 
@@ -382,7 +390,7 @@ impl StateMachine for Groups {
         [groups, self.retention_check].into_iter().flatten().min()
     }
 
-    fn expire(&mut self, now: Now, effects: &mut Effects<Continuation>) {
+    fn expire(&mut self, now: Now, effects: &mut Effects) {
         // Each group once, even if it is due again at once, so that other work gets its turn.
         for id in self.take_due(now) {
             self.with(&id, |groups, group| {

@@ -12,12 +12,15 @@ use super::committed::{
     CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets, FetchedOffset,
     FetchedOffsets, InTransaction, NewOffset, OffsetKey,
 };
-use super::continuation::{Action, Continuation};
+use super::continuation::{Action, Effects};
 use super::group::Group;
 use super::undecided::Change;
 use crate::coordinator::fields;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 use crate::partition::append_request::Role;
+
+/// The most bytes of tombstones in one write. A batch that is too large would fail in every check.
+const EXPIRY_BYTES: usize = 8 << 20;
 
 impl Groups {
     pub(super) fn commit_offsets(
@@ -25,7 +28,7 @@ impl Groups {
         request: CommitOffsets,
         reply: Reply<OffsetResults>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         if let Some(InTransaction { permission, connection: Some(connection) }) = request.transaction
             && !self.connections.admit(permission.producer.id, connection)
@@ -55,14 +58,20 @@ impl Groups {
         request: CommitOffsets,
         reply: Reply<OffsetResults>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         let expires_ms = request.retention_ms.map(|ms| now.unix_ms.saturating_add(ms));
         let (mut change, mut results) = (Change::default(), Vec::new());
         change.role = request.transaction.map_or(Role::Plain, |it| Role::Permitted(it.permission));
+        let space = group.space(&self.config.limits);
+        let is_member = request.generation >= 0 || request.transaction.is_some();
         for new in request.offsets {
-            let refused = self.check_offset(&group.id, &new).err();
+            let growth = growth(group, &new, request.transaction);
+            let total = if growth == 0 { 0 } else { change.reserved_bytes + growth };
+            let refused =
+                self.check_offset(&group.id, &new).and_then(|()| space.admit(total, is_member)).err();
             if refused.is_none() {
+                change.reserved_bytes += growth;
                 let committed = CommittedOffset {
                     offset: new.offset,
                     leader_epoch: new.leader_epoch,
@@ -130,7 +139,7 @@ impl Groups {
         &mut self,
         request: DeleteOffsets,
         reply: Reply<Result<OffsetResults, GroupError>>,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         let Some(group) = self.groups.get_mut(&request.group) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
@@ -161,7 +170,7 @@ impl Groups {
     /// offset 0. Offsets without an incarnation are deleted if their topic is among `topics`.
     ///
     /// The tombstone follows all commits in flight in the log, so the latest write of each offset decides.
-    pub(super) fn delete_orphaned_offsets(&mut self, topics: &[String], effects: &mut Effects<Continuation>) {
+    pub(super) fn delete_orphaned_offsets(&mut self, topics: &[String], effects: &mut Effects) {
         for group in self.groups.values_mut() {
             let is_deleted = |key: &OffsetKey, incarnation: Option<GroupId>| match incarnation {
                 Some(incarnation) => (self.is_deleted)(key, incarnation),
@@ -182,13 +191,14 @@ impl Groups {
 
     /// Deletes offsets that have not been used for `offsets.retention.minutes` (KIP-211), and groups without
     /// members and offsets. A write in flight may change either, so this leaves them to the next check.
-    pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects<Continuation>) {
+    pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects) {
         for group in self
             .groups
             .values_mut()
             .filter(|group| !self.later.has_group(&group.id) && !group.consumers.is_converting)
         {
-            let expired = expired(group, self.config.offsets_retention_ms, now);
+            let mut expired = expired(group, self.config.offsets_retention_ms, now);
+            keep_one_write(&group.id, &mut expired);
             let nothing_left = group.is_empty()
                 && expired.len() == group.offsets.len()
                 && group.classic.pending.is_empty()
@@ -204,6 +214,27 @@ impl Groups {
             }
         }
     }
+}
+
+/// What an offset adds. One transaction at a time may replace a committed offset, even without room for both.
+fn growth(group: &Group, new: &NewOffset, transaction: Option<InTransaction>) -> usize {
+    let NewOffset { key, metadata, .. } = new;
+    let is_further = transaction.is_some_and(|it| {
+        group.undecided.has_offset(key) || group.pending.has_other(key, it.permission.producer.id)
+    });
+    match group.offsets.get(key).filter(|_| !is_further) {
+        Some(before) => key.bytes_with(metadata).saturating_sub(key.bytes_with(&before.metadata)),
+        None => key.bytes_with(metadata) + group.id.len(),
+    }
+}
+
+/// Leaves the rest to the next check.
+fn keep_one_write(group: &str, keys: &mut Vec<&OffsetKey>) {
+    let mut bytes = 0;
+    keys.retain(|key| {
+        bytes += size_of::<OffsetKey>() + group.len() + key.topic.len();
+        bytes <= EXPIRY_BYTES
+    });
 }
 
 pub(super) fn refuse(request: CommitOffsets, reply: Reply<OffsetResults>, error: &GroupError) {

@@ -68,6 +68,21 @@ pub(super) struct StoredGroup {
     pub(super) members: Vec<StoredMember>,
 }
 
+impl StoredGroup {
+    /// Its memory.
+    pub(super) fn bytes(&self) -> usize {
+        let members = self.members.iter().map(|it| {
+            let texts = [&it.id, &it.client_id, &it.client_host].into_iter().chain(&it.instance_id);
+            size_of::<StoredMember>()
+                + texts.map(String::len).sum::<usize>()
+                + it.subscription.len()
+                + it.assignment.len()
+        });
+        let texts = self.protocol.iter().chain(&self.leader).chain([&self.protocol_type]);
+        texts.map(String::len).chain(members).sum()
+    }
+}
+
 /// A member as it is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct StoredMember {

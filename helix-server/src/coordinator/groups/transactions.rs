@@ -4,10 +4,10 @@ use helix_raft::planted;
 
 use super::Groups;
 use super::call::Reply;
-use super::continuation::{Action, Continuation};
+use super::continuation::{Action, Continuation, Effects};
 use super::group::Group;
 use super::records::{self, Key};
-use crate::coordinator::machine::{Effects, LogRecord};
+use crate::coordinator::machine::LogRecord;
 use crate::partition::append_request::Role;
 use crate::partition::batch::Marker;
 
@@ -28,21 +28,26 @@ impl Groups {
             self.with(&id, |_, group| {
                 let committed = group.pending.end(producer_id, is_commit);
                 group.exists |= !committed.is_empty();
-                group.offsets.extend(committed);
+                committed.into_iter().for_each(|(key, offset)| group.offsets.insert(key, offset));
             });
         }
     }
 
     /// Writes a marker. The response follows its replay, so that the next consumer finds the offsets.
-    pub(super) fn write_marker(marker: Marker, reply: Reply<bool>, effects: &mut Effects<Continuation>) {
+    pub(super) fn write_marker(marker: Marker, reply: Reply<bool>, effects: &mut Effects) {
         let action = if planted("marker-answered-early") {
             reply.send(true);
             Action::Expired
         } else {
             Action::MarkerWritten(reply)
         };
-        let continuation =
-            Continuation { group: String::new(), includes_group: false, offsets: Vec::new(), action };
+        let continuation = Continuation {
+            group: String::new(),
+            includes_group: false,
+            offsets: Vec::new(),
+            reserved_bytes: 0,
+            action,
+        };
         effects.write(Vec::new(), Role::Marker(marker), continuation);
     }
 }

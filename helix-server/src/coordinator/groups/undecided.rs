@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 use helix_raft::GroupId;
 
 use super::committed::{CommittedOffset, OffsetKey};
-use super::continuation::{Action, Continuation};
+use super::continuation::{Action, Continuation, Effects};
 use super::group::Group;
 use super::records::{self, StoredGroup};
-use crate::coordinator::machine::{Effects, LogRecord};
+use crate::coordinator::machine::LogRecord;
 use crate::partition::append_request::Role;
 
 /// Records of one group that are written together.
@@ -21,6 +21,8 @@ use crate::partition::append_request::Role;
 pub(super) struct Change {
     records: Vec<LogRecord>,
     pub(super) role: Role,
+    /// What the group counts more until the outcome is known.
+    pub(super) reserved_bytes: usize,
     /// The record of the group itself, if there is one; the inner `None` deletes the group.
     group: Option<Option<StoredGroup>>,
     /// The offsets, each with the Raft group of its partition; `None` for a deletion.
@@ -36,6 +38,7 @@ impl Change {
     pub(super) fn group(mut self, id: &str, stored: Option<&StoredGroup>) -> Self {
         self.records.push(records::group_record(id, stored));
         self.group = Some(stored.cloned());
+        self.reserved_bytes += stored.map_or(0, StoredGroup::bytes);
         self
     }
 
@@ -59,6 +62,7 @@ impl Change {
 #[derive(Debug, Default)]
 pub(super) struct Undecided {
     writes: usize,
+    pub(super) reserved_bytes: usize,
     /// The latest record of the group itself among them.
     group: Option<StoredGroup>,
     /// Number of writes that include a record of the group itself.
@@ -108,7 +112,8 @@ impl Undecided {
     }
 
     /// The outcome of a write is known.
-    pub(super) fn end(&mut self, includes_group: bool, offsets: &[OffsetKey]) {
+    pub(super) fn end(&mut self, includes_group: bool, offsets: &[OffsetKey], reserved_bytes: usize) {
+        self.reserved_bytes = self.reserved_bytes.saturating_sub(reserved_bytes);
         self.writes = self.writes.saturating_sub(1);
         self.group_writes = self.group_writes.saturating_sub(usize::from(includes_group));
         if self.group_writes == 0 {
@@ -126,8 +131,8 @@ impl Undecided {
 
 impl Group {
     /// Writes records of this group. The group is kept until the outcome is known.
-    pub(super) fn write(&mut self, change: Change, action: Action, effects: &mut Effects<Continuation>) {
-        let Change { mut records, role, group, offsets } = change;
+    pub(super) fn write(&mut self, change: Change, action: Action, effects: &mut Effects) {
+        let Change { mut records, role, reserved_bytes, group, offsets } = change;
         let includes_group = group.is_some();
         if includes_group && !self.consumers.stored.is_empty() {
             // The classic record, or its tombstone, replaces the members of the consumer protocol.
@@ -135,11 +140,12 @@ impl Group {
             self.consumers.is_converting = true;
         }
         self.undecided.begin(group, &offsets);
+        self.undecided.reserved_bytes += reserved_bytes;
         let offsets = offsets.into_iter().map(|(key, _)| key).collect();
         effects.write(
             records,
             role,
-            Continuation { group: self.id.clone(), includes_group, offsets, action },
+            Continuation { group: self.id.clone(), includes_group, offsets, reserved_bytes, action },
         );
     }
 
@@ -154,7 +160,7 @@ impl Group {
     }
 
     /// Stores the group as it is now, without assignments.
-    pub(super) fn store_state(&mut self, effects: &mut Effects<Continuation>) {
+    pub(super) fn store_state(&mut self, effects: &mut Effects) {
         let stored = self.classic.to_store(&BTreeMap::new());
         let change = Change::default().group(&self.id, Some(&stored));
         self.write(change, Action::GroupStored, effects);

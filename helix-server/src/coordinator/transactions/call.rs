@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use regex::Regex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -118,7 +117,6 @@ pub(crate) struct Markers {
 /// Selects transactional ids. `None` selects all.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Filter {
-    pub(crate) pattern: Option<Regex>,
     pub(crate) phases: Option<Vec<Phase>>,
     /// Sorted.
     pub(crate) producer_ids: Option<Arc<[i64]>>,
@@ -127,11 +125,10 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn selects(&self, id: &str, state: &Transaction) -> bool {
+    pub(super) fn selects(&self, state: &Transaction) -> bool {
         self.phases.as_ref().is_none_or(|phases| phases.contains(&state.phase))
             && self.producer_ids.as_ref().is_none_or(|ids| ids.binary_search(&state.producer.id).is_ok())
             && self.started_before_ms.is_none_or(|before_ms| state.started_ms < before_ms)
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     }
 }
 

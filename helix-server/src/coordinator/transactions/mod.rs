@@ -11,6 +11,7 @@
 pub(crate) mod call;
 pub(crate) mod records;
 mod rules;
+pub(super) mod space;
 pub(crate) mod state;
 mod table;
 
@@ -23,10 +24,12 @@ use tokio::time::Instant;
 
 use self::call::{Answer, Granted, Listed, Markers, Request, TransactionCall, TransactionError};
 use self::rules::Step;
+use self::space::Limits;
 use self::state::{Phase, RaisedBy, Transaction};
 use self::table::Table;
 use super::connections::Connections;
 use super::machine::{EffectsOf, LogRecord, Now, Reply, StateMachine, WriteError};
+use crate::budget::Permit;
 use crate::partition::append_request::Role;
 use crate::partition::batch::Marker;
 
@@ -58,6 +61,8 @@ pub(crate) struct Waiting {
     connection: Option<u64>,
     reply: Reply<Answer>,
     until: Instant,
+    /// The room for what its write adds.
+    reserved: Option<Permit>,
 }
 
 /// What goes on for an id. It ends with the coordinator.
@@ -86,6 +91,7 @@ pub(crate) enum Continuation {
 #[derive(Debug)]
 pub(crate) struct Transactions {
     retention: Retention,
+    limits: Limits,
     /// The leader epoch of the partition.
     epoch: i32,
     table: Table,
@@ -97,9 +103,19 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    pub(super) fn new(retention: Retention, epoch: i32, connections: Connections) -> Self {
-        let (table, active, wake) = Default::default();
-        Self { retention, epoch, table, active, wake, connections, expiry_at: None, is_expiring: false }
+    pub(super) fn new(retention: Retention, limits: Limits, epoch: i32, connections: Connections) -> Self {
+        let (table, (active, wake)) = (Table::new(&limits), Default::default());
+        Self {
+            retention,
+            limits,
+            epoch,
+            table,
+            active,
+            wake,
+            connections,
+            expiry_at: None,
+            is_expiring: false,
+        }
     }
 
     /// Changes what goes on for an id, and then does all that is possible for it now.
@@ -129,7 +145,7 @@ impl Transactions {
     fn answer_waiting(&mut self, id: &Arc<str>, activity: &mut Activity, now: Now, effects: &mut Effects) {
         let mut place = 0;
         while !activity.is_writing
-            && let Some(waiting) = activity.waiting.remove(place)
+            && let Some(mut waiting) = activity.waiting.remove(place)
         {
             match self.decide(id, &waiting, now) {
                 Err(error) => waiting.reply.send(Err(error)),
@@ -143,7 +159,13 @@ impl Transactions {
                 }
                 Ok(Step::Write(mut state)) => {
                     add_waiting_joins(&mut state, &activity.waiting);
-                    self.write(id, activity, (state, Some(waiting)), now, effects);
+                    waiting.reserved = self.limits.reserve(id, self.table.get(id), &state);
+                    if waiting.reserved.is_some() {
+                        self.write(id, activity, (state, Some(waiting)), now, effects);
+                    } else {
+                        // Every client tries again, and nodes of earlier releases know this error.
+                        waiting.reply.send(Err(TransactionError::UNAVAILABLE));
+                    }
                 }
                 Ok(Step::WriteFirst(state)) => {
                     activity.waiting.insert(place, waiting);
@@ -340,6 +362,7 @@ impl StateMachine for Transactions {
                         connection,
                         reply,
                         until: now.instant + MAX_WAIT,
+                        reserved: None,
                     }),
                 });
             }
@@ -347,7 +370,7 @@ impl StateMachine for Transactions {
             TransactionCall::Count(reply) => reply.send(self.table.count()),
             TransactionCall::Describe(id, reply) => reply.send(self.table.get(&id).cloned()),
             TransactionCall::List(filter, reply) => {
-                let selected = self.table.iter().filter(|(id, state)| filter.selects(id, state));
+                let selected = self.table.iter().filter(|(_, state)| filter.selects(state));
                 let listed = selected.map(|(id, it)| Listed {
                     id: Arc::clone(id),
                     producer_id: it.producer.id,

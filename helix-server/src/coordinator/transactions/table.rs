@@ -3,16 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::space::{Limits, open_bytes};
 use super::state::Transaction;
+use crate::budget::Permit;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Table {
     states: BTreeMap<Arc<str>, Transaction>,
     /// The ids without an open transaction, by the time of their last change.
     idle: BTreeSet<(i64, Arc<str>)>,
+    id_bytes: Permit,
+    open_bytes: Permit,
 }
 
 impl Table {
+    pub(super) fn new(limits: &Limits) -> Self {
+        let (states, idle) = Default::default();
+        Self { states, idle, id_bytes: limits.ids.hold(0), open_bytes: limits.open.hold(0) }
+    }
+
     pub(super) fn get(&self, id: &str) -> Option<&Transaction> {
         self.states.get(id)
     }
@@ -28,6 +37,10 @@ impl Table {
 
     /// `None` removes the id.
     pub(super) fn set(&mut self, id: Arc<str>, state: Option<Transaction>) {
+        let bytes = |state: Option<&Transaction>| state.map_or((0, 0), |it| (id.len(), open_bytes(&id, it)));
+        let ((old_id, old_open), (new_id, new_open)) = (bytes(self.get(&id)), bytes(state.as_ref()));
+        self.id_bytes.resize(self.id_bytes.amount() + new_id - old_id);
+        self.open_bytes.resize(self.open_bytes.amount() + new_open - old_open);
         if let Some((id, before)) = self.states.remove_entry(&id) {
             self.idle.remove(&(before.updated_ms, id));
         }

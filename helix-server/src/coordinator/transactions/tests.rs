@@ -5,7 +5,10 @@ use tokio::sync::oneshot;
 use super::call::{End, Init, Join};
 use super::state::{EXHAUSTED_EPOCH, Member};
 use super::*;
+use crate::config::BrokerConfig;
+use crate::config::state_limits::Limit;
 use crate::coordinator::machine::Write;
+use crate::coordinator::room::Room;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::Producer;
 
@@ -27,8 +30,8 @@ struct World {
     connection: Option<u64>,
 }
 
-fn machine(epoch: i32) -> Transactions {
-    Transactions::new(RETENTION, epoch, Connections::starting_at(10))
+fn machine(epoch: i32, limits: Limits) -> Transactions {
+    Transactions::new(RETENTION, limits, epoch, Connections::starting_at(10))
 }
 
 impl World {
@@ -36,7 +39,15 @@ impl World {
     fn at(epoch: i16) -> (Self, Producer) {
         let now = Now { instant: Instant::now(), unix_ms: 1_000_000 };
         let (log, writes, sends, markers) = Default::default();
-        let mut world = Self { machine: machine(0), now, log, writes, sends, markers, connection: None };
+        let mut world = Self {
+            machine: machine(0, Limits::of(&BrokerConfig::default())),
+            now,
+            log,
+            writes,
+            sends,
+            markers,
+            connection: None,
+        };
         let producer = Producer { epoch, ..world.ask(init(None)).unwrap() };
         let state = Transaction { producer, ..world.state().clone() };
         world.log.push(records::record(ID, Some(&state)));
@@ -102,7 +113,8 @@ impl World {
     }
 
     fn fail_over(&mut self) {
-        (self.machine, self.writes, self.sends) = (machine(self.machine.epoch + 1), Vec::new(), Vec::new());
+        (self.machine, self.writes, self.sends) =
+            (machine(self.machine.epoch + 1, self.machine.limits.clone()), Vec::new(), Vec::new());
         self.log.iter().for_each(|record| self.machine.replay(record).unwrap());
         self.step(Transactions::loaded);
     }
@@ -305,4 +317,40 @@ proptest! {
         record.value = Some(value.into());
         assert_eq!(records::decode(&record) == Ok(whole), is_same);
     }
+}
+
+fn limited(ids: usize, open: usize) -> Limits {
+    let room = |bytes| Room::new(Limit { property: "limit", bytes });
+    Limits { ids: room(ids), open: room(open) }
+}
+
+#[test]
+fn long_ids_leave_room_for_ordinary_ones_and_known_producers_go_on() {
+    let (mut world, producer) = World::at(0);
+    world.machine.limits = limited(16_000, 2000);
+    world.fail_over();
+    let first_refused = [1000, 250].map(|len| {
+        (0..90).position(|id| {
+            world.send(&format!("{id:len$}"), init(None)).try_recv() == Ok(Err(TransactionError::UNAVAILABLE))
+        })
+    });
+    assert_eq!(first_refused, [Some(3), Some(51)]);
+    world.settle();
+    world.machine.limits = limited(8, 2000);
+    world.fail_over();
+    assert_eq!(world.machine.limits.ids.used(), ID.len() + 3 * 1000 + 51 * 250);
+    assert_eq!(world.ask(join(producer, 0, true)), Ok(producer));
+}
+
+#[test]
+fn a_transaction_without_room_gains_no_partition_but_ends() {
+    let (mut world, producer) = World::at(0);
+    world.machine.limits = limited(8, 2000);
+    world.fail_over();
+    assert_eq!((0..9).position(|number| world.ask(join(producer, number, true)).is_err()), Some(4));
+    world.machine.limits = limited(8, 8);
+    world.fail_over();
+    assert_eq!(world.ask(join(producer, 0, true)), Ok(producer));
+    let end = End { producer, is_commit: true, raises_epoch: false, spare_id: None };
+    assert_eq!((world.ask(Request::End(end)), world.machine.limits.open.used()), (Ok(producer), 0));
 }

@@ -8,6 +8,7 @@ pub(crate) mod cost;
 pub(crate) mod credentials;
 pub(crate) mod logins;
 pub(crate) mod node_files;
+pub(crate) mod patterns;
 pub(crate) mod peer_frames;
 pub(crate) mod record_batches;
 pub(crate) mod schemas;

@@ -3,9 +3,9 @@
 use super::membership::State;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, Heartbeat};
-use crate::coordinator::groups::continuation::Continuation;
+use crate::coordinator::groups::continuation::Effects;
 use crate::coordinator::groups::group::Group;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 impl Groups {
     pub(in super::super) fn heartbeat(&mut self, request: &Heartbeat, now: Now) -> Result<(), GroupError> {
@@ -32,12 +32,7 @@ impl Groups {
     }
 
     /// Handles the deadlines of a group that have passed.
-    pub(in super::super) fn handle_deadlines(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn handle_deadlines(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let due = |at: tokio::time::Instant| at <= now.instant;
         let before = group.classic.pending.len();
         group.classic.pending.retain(|_, until| !due(*until));
@@ -63,7 +58,7 @@ impl Groups {
         group: &mut Group,
         ids: &[String],
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         for id in ids {
             group.classic.remove_member(id, &GroupError::UnknownMemberId);

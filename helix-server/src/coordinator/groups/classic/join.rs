@@ -1,16 +1,17 @@
 //! JoinGroup: new members, members that rejoin, and the rebalance that waits for all of them.
 
+use std::collections::BTreeSet;
+
 use tokio::time::Instant;
 
 use super::membership::{Member, Rebalance, State};
 use crate::coordinator::fields;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, JoinGroup, JoinRefused, JoinResult, Reply, duration_of};
-use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
-use crate::coordinator::groups::records::StoredGroup;
 use crate::coordinator::groups::undecided::Change;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 /// How long a new member's JoinGroup may wait. It has no member id yet with which to send heartbeats, and the
 /// coordinator does not see whether its connection is open. So the client is expected to retry after this
@@ -28,7 +29,7 @@ struct Joining<'a> {
     request: JoinGroup,
     reply: Reply<JoinResult>,
     now: Now,
-    effects: &'a mut Effects<Continuation>,
+    effects: &'a mut Effects,
 }
 
 impl Joining<'_> {
@@ -43,7 +44,7 @@ impl Groups {
         request: JoinGroup,
         reply: Reply<JoinResult>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         if let Err(error) = self.check_join(&request) {
             return refuse(reply, error, request.member);
@@ -53,6 +54,9 @@ impl Groups {
         }
         let id = request.group.clone();
         self.with_new(&id, now, |groups, group| {
+            if let Err(error) = groups.admit_join(group, &request) {
+                return refuse(reply, error, request.member);
+            }
             if !group.must_be_kept() {
                 // Even if the join fails, the group is listed until it expires, as in Kafka.
                 group.exists = true;
@@ -208,16 +212,11 @@ impl Groups {
             member.replacing = Some((joined, reply));
         }
         let change = Change::default().group(&group.id, Some(&stored));
-        group.write(change, Action::MemberReplaced { member: id }, effects);
+        group.write(change, Action::MembersReplaced(vec![id]), effects);
     }
 
     /// Starts a rebalance, or completes the current one if this was the last member to wait for.
-    pub(in super::super) fn rebalance(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn rebalance(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         if group.classic.state == State::PreparingRebalance {
             self.maybe_complete_join(group, now, effects);
         } else {
@@ -225,12 +224,7 @@ impl Groups {
         }
     }
 
-    pub(in super::super) fn prepare_rebalance(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn prepare_rebalance(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         if group.classic.state == State::CompletingRebalance {
             group.classic.clear_assignments(&GroupError::RebalanceInProgress);
         }
@@ -249,12 +243,7 @@ impl Groups {
         self.maybe_complete_join(group, now, effects);
     }
 
-    pub(in super::super) fn maybe_complete_join(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn maybe_complete_join(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let waits_for_more =
             group.classic.rebalance.as_ref().is_some_and(|rebalance| rebalance.initial.is_some());
         if group.classic.state == State::PreparingRebalance && !waits_for_more && group.classic.all_joined() {
@@ -263,12 +252,7 @@ impl Groups {
     }
 
     /// The deadline for joining has passed.
-    pub(in super::super) fn join_timed_out(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn join_timed_out(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let delay = self.config.initial_rebalance_delay;
         let Some(rebalance) = &mut group.classic.rebalance else { return };
         match &mut rebalance.initial {
@@ -283,7 +267,7 @@ impl Groups {
     }
 
     /// Forms the next generation from the members that have joined. Absent static members keep their places.
-    fn complete_join(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    fn complete_join(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let absent = |member: &&Member| member.joining.is_none() && member.instance.is_none();
         let absent: Vec<String> =
             group.classic.members.values().filter(absent).map(|m| m.id.clone()).collect();
@@ -306,26 +290,23 @@ impl Groups {
         group.classic.enter(State::CompletingRebalance, now);
         group.classic.sync_deadline = Some(now.instant + group.classic.rebalance_timeout());
         let ids: Vec<String> = group.classic.members.keys().cloned().collect();
+        let replaced = group.store_new_ids(effects);
         for id in ids {
             let joined = group.classic.joined(&id);
-            let record_with_new_id = group.written_with_new_id(&id);
             let Some(member) = group.classic.members.get_mut(&id) else { continue };
             member.synced = false;
             let Some(reply) = member.joining.take() else { continue };
             member.is_new = false;
             member.renew_session(now);
-            match record_with_new_id {
-                None => reply.send(Ok(joined)),
-                Some(record) => {
-                    member.replacing = Some((joined, reply));
-                    let change = Change::default().group(&group.id, Some(&record));
-                    group.write(change, Action::MemberReplaced { member: id }, effects);
-                }
+            if replaced.contains(&id) {
+                member.replacing = Some((joined, reply));
+            } else {
+                reply.send(Ok(joined));
             }
         }
     }
 
-    fn become_empty(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    fn become_empty(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         group.classic.protocol = None;
         group.classic.leader = None;
         group.classic.enter(State::Empty, now);
@@ -344,21 +325,27 @@ fn refuse(reply: Reply<JoinResult>, error: GroupError, member: String) {
 }
 
 impl Group {
-    /// The last record of the group with the current id of a static member, if the record has an older one.
-    /// The new id must be stored before the member learns it: otherwise the next coordinator would know only
+    /// Writes the last record of the group again with the new ids of joining static members, and returns these.
+    /// A new id must be stored before the member learns it: otherwise the next coordinator would know only
     /// the old id, and would refuse the member for good. (Kafka's coordinator has this defect.)
-    fn written_with_new_id(&self, id: &str) -> Option<StoredGroup> {
-        let instance = self.classic.members.get(id)?.instance.as_ref()?;
-        let mut written = self.last_written()?.clone();
-        let place = written.members.iter_mut().find(|one| one.instance_id.as_ref() == Some(instance))?;
-        if place.id == id {
-            return None;
+    fn store_new_ids(&mut self, effects: &mut Effects) -> BTreeSet<String> {
+        let (mut written, mut ids) = (self.last_written().cloned().unwrap_or_default(), BTreeSet::new());
+        for place in &mut written.members {
+            let id =
+                place.instance_id.as_ref().and_then(|instance| self.classic.static_members.get(instance));
+            let member = id.filter(|id| **id != place.id).and_then(|id| self.classic.members.get(id));
+            let Some(Member { id, joining: Some(_), .. }) = member else { continue };
+            if written.leader.as_ref() == Some(&place.id) {
+                written.leader = Some(id.clone());
+            }
+            place.id.clone_from(id);
+            ids.insert(id.clone());
         }
-        let predecessor = std::mem::replace(&mut place.id, id.to_owned());
-        if written.leader.as_ref() == Some(&predecessor) {
-            written.leader = Some(id.to_owned());
+        if !ids.is_empty() {
+            let change = Change::default().group(&self.id, Some(&written));
+            self.write(change, Action::MembersReplaced(ids.iter().cloned().collect()), effects);
         }
-        Some(written)
+        ids
     }
 
     /// The replacement of a static member has been stored: answers the new one.

@@ -2,16 +2,16 @@
 
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, LeaveGroup, LeavingMember, LeftMember};
-use crate::coordinator::groups::continuation::Continuation;
+use crate::coordinator::groups::continuation::Effects;
 use crate::coordinator::groups::group::Group;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 impl Groups {
     pub(in super::super) fn leave(
         &mut self,
         request: &LeaveGroup,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) -> Result<Vec<LeftMember>, GroupError> {
         if request.group.is_empty() {
             return Err(GroupError::InvalidGroupId);
@@ -25,7 +25,7 @@ impl Groups {
         group: &mut Group,
         members: &[LeavingMember],
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) -> Vec<LeftMember> {
         let mut left = Vec::new();
         let mut pending_left = false;

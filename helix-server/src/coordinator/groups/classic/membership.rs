@@ -11,6 +11,7 @@ use crate::coordinator::groups::call::{
     Synced, duration_of,
 };
 use crate::coordinator::groups::records::{StoredGroup, StoredMember};
+use crate::coordinator::groups::space::{MEMBER_BYTES, TEXT_BYTES};
 use crate::coordinator::machine::Now;
 
 /// The state of a group, as in Kafka.
@@ -61,6 +62,8 @@ pub(in super::super) struct Member {
     pub(in super::super) assignment: Bytes,
     /// It has not received its first JoinGroup response yet, so it cannot send heartbeats.
     pub(in super::super) is_new: bool,
+    /// Its protocols come from the log.
+    pub(super) is_restored: bool,
     /// A JoinGroup that waits for the rebalance.
     pub(in super::super) joining: Option<Reply<JoinResult>>,
     /// A SyncGroup that waits for the assignment.
@@ -85,6 +88,7 @@ impl Member {
             protocols: request.protocols,
             assignment: Bytes::new(),
             is_new: true,
+            is_restored: false,
             joining: None,
             syncing: None,
             synced: false,
@@ -106,12 +110,18 @@ impl Member {
             protocols: vec![Protocol { name, metadata: stored.subscription }],
             assignment: stored.assignment,
             is_new: false,
+            is_restored: true,
             joining: None,
             syncing: None,
             synced: true,
             replacing: None,
             deadline: now.instant + session_timeout,
         }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        // The id may come from an earlier request, with a longer client id.
+        member_bytes(&self.client_id, self.instance.as_deref(), &self.protocols).max(2 * self.id.len())
     }
 
     /// Restarts the session, because the member has sent a request.
@@ -163,6 +173,18 @@ impl Member {
     }
 }
 
+/// The memory of a member, whose id repeats one of its names. The assignment counts with the group's record.
+pub(super) fn member_bytes(client_id: &str, instance: Option<&str>, protocols: &[Protocol]) -> usize {
+    let protocols: usize =
+        protocols.iter().map(|it| 2 * (TEXT_BYTES + it.name.len()) + it.metadata.len()).sum();
+    (MEMBER_BYTES / 4 + 3 * client_id.len() + 5 * instance.map_or(0, str::len) + protocols).max(MEMBER_BYTES)
+}
+
+/// A pending id holds the room for its member.
+pub(super) fn pending_bytes(id: &str) -> usize {
+    id.len().max(MEMBER_BYTES)
+}
+
 /// The names of protocols, without duplicates.
 fn names(protocols: &[Protocol]) -> impl Iterator<Item = &str> {
     let names: BTreeSet<&str> = protocols.iter().map(|protocol| protocol.name.as_str()).collect();
@@ -179,6 +201,7 @@ pub(in super::super) struct Membership {
     pub(in super::super) protocol: Option<String>,
     pub(in super::super) leader: Option<String>,
     pub(in super::super) members: BTreeMap<String, Member>,
+    member_bytes: usize,
     /// Number of members that support each protocol.
     supported: BTreeMap<String, usize>,
     /// Member ids by instance id (KIP-345).
@@ -202,6 +225,7 @@ impl Membership {
             protocol: None,
             leader: None,
             members: BTreeMap::new(),
+            member_bytes: 0,
             supported: BTreeMap::new(),
             static_members: BTreeMap::new(),
             pending: BTreeMap::new(),
@@ -257,6 +281,13 @@ impl Membership {
     /// The longest rebalance timeout of all members.
     pub(in super::super) fn rebalance_timeout(&self) -> Duration {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
+    }
+
+    /// Its memory.
+    pub(in super::super) fn bytes(&self) -> usize {
+        let texts =
+            [&self.protocol_type, &self.protocol, &self.leader].into_iter().flatten().map(String::len);
+        self.member_bytes + self.pending.keys().map(|id| pending_bytes(id)).chain(texts).sum::<usize>()
     }
 
     /// The earliest deadline of the group.
@@ -317,6 +348,7 @@ impl Membership {
     }
 
     fn insert(&mut self, member: Member) {
+        self.member_bytes += member.bytes();
         names(&member.protocols).for_each(|name| *self.supported.entry(name.to_owned()).or_default() += 1);
         self.members.insert(member.id.clone(), member);
     }
@@ -324,13 +356,14 @@ impl Membership {
     /// Replaces the protocols of a member.
     pub(in super::super) fn set_protocols(&mut self, member: &str, protocols: Vec<Protocol>) {
         if let Some(mut member) = self.detach(member) {
-            member.protocols = protocols;
+            (member.protocols, member.is_restored) = (protocols, false);
             self.insert(member);
         }
     }
 
     fn detach(&mut self, id: &str) -> Option<Member> {
         let member = self.members.remove(id)?;
+        self.member_bytes -= member.bytes();
         for name in names(&member.protocols) {
             if let Some(count) = self.supported.get_mut(name) {
                 *count -= 1;

@@ -10,4 +10,5 @@ mod heartbeat;
 mod join;
 mod leave;
 pub(super) mod membership;
+mod size;
 mod sync;

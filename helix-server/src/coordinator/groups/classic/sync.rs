@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::membership::State;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, Reply, SyncGroup, SyncResult};
-use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::undecided::Change;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 impl Groups {
     pub(in super::super) fn sync(
@@ -16,7 +16,7 @@ impl Groups {
         request: &SyncGroup,
         reply: Reply<SyncResult>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         let id = request.group.clone();
         let mut reply = Some(reply);
@@ -39,7 +39,7 @@ impl Groups {
         request: &SyncGroup,
         reply: Reply<SyncResult>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         let Some(member) = group.classic.members.get_mut(&request.member) else { return };
         member.synced = true;
@@ -50,7 +50,7 @@ impl Groups {
         } else {
             member.syncing = Some(reply);
             if group.classic.is_leader(&request.member) && !group.classic.storing {
-                store_assignments(group, request, effects);
+                self.store_assignments(group, request, now, effects);
             }
         }
         if group.classic.members.values().all(|member| member.synced) {
@@ -58,14 +58,26 @@ impl Groups {
         }
     }
 
-    /// The log refused the assignments: the members have to join again.
+    fn store_assignments(&self, group: &mut Group, request: &SyncGroup, now: Now, effects: &mut Effects) {
+        let assignments: BTreeMap<&str, _> =
+            request.assignments.iter().map(|(member, bytes)| (member.as_str(), bytes.clone())).collect();
+        let (record, generation) = (group.classic.to_store(&assignments), group.classic.generation);
+        if let Err(error) = self.admit_record(group, &record) {
+            return self.assignment_refused(group, generation, &error, now, effects);
+        }
+        group.classic.storing = true;
+        let change = Change::default().group(&group.id, Some(&record));
+        group.write(change, Action::AssignmentStored { generation }, effects);
+    }
+
+    /// The assignments were refused: the members have to join again.
     pub(in super::super) fn assignment_refused(
         &self,
         group: &mut Group,
         generation: i32,
         error: &GroupError,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         if group.classic.generation != generation || group.classic.state != State::CompletingRebalance {
             return;
@@ -75,12 +87,7 @@ impl Groups {
     }
 
     /// Removes the members that have not sent SyncGroup in time.
-    pub(in super::super) fn sync_timed_out(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn sync_timed_out(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         group.classic.sync_deadline = None;
         if !matches!(group.classic.state, State::CompletingRebalance | State::Stable) {
             return;
@@ -115,15 +122,6 @@ fn check(group: &Group, request: &SyncGroup) -> Result<(), GroupError> {
         State::PreparingRebalance => Err(GroupError::RebalanceInProgress),
         State::CompletingRebalance | State::Stable => Ok(()),
     }
-}
-
-fn store_assignments(group: &mut Group, request: &SyncGroup, effects: &mut Effects<Continuation>) {
-    group.classic.storing = true;
-    let assignments: BTreeMap<&str, _> =
-        request.assignments.iter().map(|(member, bytes)| (member.as_str(), bytes.clone())).collect();
-    let change = Change::default().group(&group.id, Some(&group.classic.to_store(&assignments)));
-    let generation = group.classic.generation;
-    group.write(change, Action::AssignmentStored { generation }, effects);
 }
 
 impl Group {

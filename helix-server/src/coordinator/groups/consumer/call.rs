@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::member::{Assignment, Partitions, Pattern, Subscription};
+use super::member::{Assignment, Partition, Partitions, Pattern, Subscription};
 use crate::config::assignment::Assignor;
 use crate::config::group::GroupSettings;
 use crate::controller::image::ClusterImage;
+use crate::pattern::{Expression, PatternError, Search};
 
 /// The epoch with which a member joins.
 pub(crate) const JOINS: i32 = 0;
@@ -26,10 +27,11 @@ pub(crate) struct Cluster {
 }
 
 /// The topics that a client may see.
+#[derive(Clone)]
 pub(crate) struct Sight {
     /// Its rights are at least as new as this index of the metadata.
     pub(crate) metadata_index: u64,
-    pub(crate) sees: Box<dyn Fn(&str) -> bool + Send>,
+    pub(crate) sees: Arc<dyn Fn(&str) -> bool + Send + Sync>,
 }
 
 impl std::fmt::Debug for Sight {
@@ -49,12 +51,51 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(crate) rebalance_timeout_ms: Option<i32>,
-    pub(crate) topics: Option<BTreeSet<String>>,
+    pub(crate) topics: Option<Arc<BTreeSet<String>>>,
     /// An empty one ends the subscription by pattern.
     pub(crate) pattern: Option<Pattern>,
+    /// The topics of the pattern, if it is new to the group.
+    pub(crate) matched: Option<Box<Matched>>,
     pub(crate) assignor: Option<Assignor>,
     pub(crate) owned: Option<Partitions>,
     pub(crate) sight: Sight,
+}
+
+impl ConsumerHeartbeat {
+    /// The memory of those parts that can be large.
+    pub(crate) fn bytes(&self) -> usize {
+        let texts = [&self.member, &self.client_id].into_iter().chain(&self.instance).chain(&self.rack);
+        let texts = texts.chain(self.topics.as_deref().into_iter().flatten());
+        let owned = self.owned.as_ref().map_or(0, |owned| owned.len() * size_of::<Partition>());
+        owned + texts.map(|text| size_of::<String>() + text.len()).sum::<usize>()
+    }
+}
+
+/// Asks for the topics of a pattern.
+#[derive(Debug, Clone)]
+pub(crate) struct Matching {
+    pub(crate) group: String,
+    pub(crate) pattern: Pattern,
+    pub(crate) expression: Arc<Expression>,
+    pub(crate) sight: Sight,
+    pub(crate) image: Arc<ClusterImage>,
+}
+
+impl Matching {
+    pub(crate) fn select(&self, search: &mut Search<'_>) -> Result<BTreeSet<String>, PatternError> {
+        let mut names = BTreeSet::new();
+        for topic in self.image.topics() {
+            names.extend(search.selects(&topic.name, &*self.sight.sees)?.then(|| topic.name.clone()));
+        }
+        Ok(names)
+    }
+}
+
+/// The response to a [`Matching`].
+#[derive(Debug)]
+pub(crate) struct Matched {
+    pub(crate) matching: Matching,
+    pub(crate) topics: Result<BTreeSet<String>, PatternError>,
 }
 
 /// The response to a [`ConsumerHeartbeat`].

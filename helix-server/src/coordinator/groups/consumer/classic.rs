@@ -12,6 +12,7 @@ use crate::coordinator::groups::call::{
     GroupError, Heartbeat, JoinGroup, JoinRefused, JoinResult, Joined, LeavingMember, LeftMember, SyncGroup,
     SyncResult, Synced,
 };
+use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
 
 impl Classic {
@@ -40,6 +41,7 @@ impl Members {
         request: JoinGroup,
         uuid: Uuid,
         cluster: &Cluster,
+        space: &Space<'_>,
         now: Now,
     ) -> JoinResult {
         let refused = |error| JoinRefused { error, member: request.member.clone() };
@@ -60,12 +62,14 @@ impl Members {
             client_id: request.client_id,
             client_host: request.client_host,
             rebalance_timeout_ms: request.rebalance_timeout_ms,
-            topics: subscribed.topics,
+            topics: subscribed.topics.into(),
             classic: Some(classic),
             ..Subscription::default()
         };
-        self.subscribe(&id, subscription, now).map_err(|error| JoinRefused { error, member: id.clone() })?;
-        self.refresh_target(cluster, now);
+        self.admit(&id, &subscription, 0, space)
+            .and_then(|()| self.subscribe(&id, subscription, now))
+            .map_err(|error| JoinRefused { error, member: id.clone() })?;
+        self.refresh_target(cluster, space, now);
         self.step(&id, (0, Some(&subscribed.owned)));
         // It has the whole timeout for its SyncGroup.
         self.renew(&id, false, &cluster.settings, now);
@@ -151,10 +155,11 @@ impl Members {
         &mut self,
         request: &Heartbeat,
         cluster: &Cluster,
+        space: &Space<'_>,
         now: Now,
     ) -> Result<(), GroupError> {
         self.of_generation(&request.member, request.instance.as_deref(), request.generation)?;
-        self.refresh_target(cluster, now);
+        self.refresh_target(cluster, space, now);
         let member = &self.all[request.member.as_str()];
         let can_step = member.assignment.can_step(self.epochs.target, &self.held);
         self.renew(&request.member, can_step || member.rebalance_until.is_some(), &cluster.settings, now);

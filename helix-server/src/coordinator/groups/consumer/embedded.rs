@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::member::{Partition, Partitions, by_topic};
+use super::member::{MAX_LISTED, Partition, Partitions, by_topic};
 use crate::controller::image::ClusterImage;
 use crate::coordinator::fields::{optional, put_text, short, take, text};
 
@@ -27,7 +27,7 @@ pub(in super::super) struct Subscribed {
 /// If it is malformed.
 pub(in super::super) fn subscription(mut bytes: &[u8], image: &ClusterImage) -> Result<Subscribed, String> {
     let version = bytes.try_get_i16().map_err(short)?;
-    let topics = (0..count(&mut bytes)?).map(|_| text(&mut bytes)).collect::<Result<_, _>>()?;
+    let topics = (0..listed(&mut bytes, &mut 0)?).map(|_| text(&mut bytes)).collect::<Result<_, _>>()?;
     let _user_data = user_data(&mut bytes)?;
     let owned = if version >= OWNED_FROM { partitions(&mut bytes, image)? } else { Partitions::new() };
     let rack = if version >= RACK_FROM {
@@ -84,6 +84,17 @@ fn count(bytes: &mut &[u8]) -> Result<usize, String> {
     Ok(usize::try_from(bytes.try_get_i32().map_err(short)?).unwrap_or(0))
 }
 
+/// The length of an array, which adds to a `total` of its kind.
+fn listed(bytes: &mut &[u8], total: &mut usize) -> Result<usize, String> {
+    let len = count(bytes)?;
+    *total += len;
+    if *total <= MAX_LISTED {
+        Ok(len)
+    } else {
+        Err(format!("it lists more than {MAX_LISTED} topics or partitions"))
+    }
+}
+
 fn user_data<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], String> {
     let len = count(bytes)?;
     take(bytes, len)
@@ -91,10 +102,10 @@ fn user_data<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], String> {
 
 /// Leaves out topics that don't exist.
 fn partitions(bytes: &mut &[u8], image: &ClusterImage) -> Result<Partitions, String> {
-    let mut partitions = Partitions::new();
-    for _ in 0..count(bytes)? {
+    let (mut partitions, mut topics, mut numbers) = (Partitions::new(), 0, 0);
+    for _ in 0..listed(bytes, &mut topics)? {
         let topic = image.topic_named(&text(bytes)?);
-        for _ in 0..count(bytes)? {
+        for _ in 0..listed(bytes, &mut numbers)? {
             let number = bytes.try_get_i32().map_err(short)?;
             partitions.extend(topic.map(|topic| (topic.topic_id, number)));
         }

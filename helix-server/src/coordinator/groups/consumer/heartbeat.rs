@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use super::call::{Beat, Cluster, ConsumerHeartbeat, JOINS, LEAVES, PAUSES};
+use super::call::{Beat, Cluster, ConsumerHeartbeat, JOINS, LEAVES, Matched, PAUSES};
 use super::member::{Assignment, Subscription};
 use super::members::{Member, Members};
 use crate::coordinator::groups::call::GroupError;
+use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
 
 /// A member that waits for a target or for partitions asks again after this time at the latest.
@@ -15,7 +16,9 @@ impl Members {
     pub(super) fn heartbeat(
         &mut self,
         request: &ConsumerHeartbeat,
+        matched: Option<Matched>,
         cluster: &Cluster,
+        space: &Space<'_>,
         now: Now,
     ) -> Result<Beat, GroupError> {
         let (id, settings) = (request.member.as_str(), &cluster.settings);
@@ -25,10 +28,14 @@ impl Members {
             _ => check_epoch(&self.own_sender(request)?.assignment, request)?,
         }
         if let Some(subscription) = self.changed_subscription(request) {
+            let matched = matched.filter(|it| !self.has_pattern(&it.matching.pattern));
+            self.admit(id, &subscription, matched.as_ref().map_or(0, Matched::bytes), space)?;
             self.subscribe(id, subscription, now)?;
+            if let Some(matched) = matched {
+                self.set_matches(matched, true, now);
+            }
         }
-        self.refresh_pattern(id, &request.sight, &cluster.image, now);
-        self.refresh_target(cluster, now);
+        self.refresh_target(cluster, space, now);
         let may_have_missed_response = is_full(request) || request.epoch != self.all[id].assignment.epoch;
         let assigned = |members: &Self| members.all[id].assignment.assigned.clone();
         let before = self.all[id].assignment.can_step(self.epochs.target, &self.held).then(|| assigned(self));
@@ -39,8 +46,9 @@ impl Members {
         self.renew(id, !self.all[id].assignment.revoking.is_empty(), settings, now);
         let assignment = &self.all[id].assignment;
         let is_news = may_have_missed_response || before.is_some_and(|it| it != assignment.assigned);
-        let is_settled =
-            self.epochs.group == self.epochs.target && assignment.is_reconciled(self.epochs.target);
+        let is_settled = self.epochs.group == self.epochs.target
+            && assignment.is_reconciled(self.epochs.target)
+            && self.outdated_pattern(request).is_none();
         Ok(Beat {
             epoch: assignment.epoch,
             interval: settings.heartbeat_interval.min(if is_settled {

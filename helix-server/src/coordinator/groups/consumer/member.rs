@@ -1,11 +1,17 @@
 //! What is stored of one member, and its steps towards its target. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::config::assignment::Assignor;
+
+/// The most topics or partitions that one member may list. In memory each takes many times its bytes.
+pub(crate) const MAX_LISTED: usize = 500_000;
+/// What a partition takes in a target, an assignment, the set of held ones, and a record.
+pub(super) const PARTITION_BYTES: usize = 160;
 
 /// A topic's id and a number.
 pub(crate) type Partition = (Uuid, i32);
@@ -41,7 +47,7 @@ pub(crate) struct Subscription {
     pub(crate) client_id: String,
     pub(crate) client_host: String,
     pub(super) rebalance_timeout_ms: i32,
-    pub(crate) topics: BTreeSet<String>,
+    pub(crate) topics: Arc<BTreeSet<String>>,
     pub(crate) pattern: Option<Pattern>,
     pub(super) assignor: Option<Assignor>,
     pub(crate) classic: Option<Classic>,
@@ -52,7 +58,8 @@ impl Subscription {
     pub(super) fn len_bytes(&self) -> usize {
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         let protocols = protocols.map(|(name, metadata)| name.len() + metadata.len());
-        let texts = [&self.client_id].into_iter().chain(&self.instance).chain(&self.rack).chain(&self.topics);
+        let texts =
+            [&self.client_id].into_iter().chain(&self.instance).chain(&self.rack).chain(&*self.topics);
         let texts = texts.chain(self.pattern.iter().map(|pattern| &pattern.text));
         texts.map(|text| text.len() + 1).chain(protocols).sum()
     }

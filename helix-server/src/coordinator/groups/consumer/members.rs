@@ -8,10 +8,13 @@ use helix_raft::planted;
 use tokio::time::Instant;
 
 use super::call::PAUSES;
-use super::member::{Assignment, Partitions, Pattern, Subscription};
-use super::records::{self, Epochs, Matches, Part, Stored};
+use super::member::{Assignment, PARTITION_BYTES, Partitions, Pattern, Subscription};
+use super::patterns::Patterns;
+use super::records::{self, Epochs, Part, Stored};
+use super::subscriptions::Subscriptions;
 use crate::config::group::GroupSettings;
 use crate::coordinator::groups::call::{GroupError, duration_of};
+use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::{LogRecord, Now};
 use crate::partition::append_request::AppendError;
 
@@ -46,14 +49,15 @@ pub(super) struct Freshness {
     pub(super) loaded_at: Instant,
     /// The index of the metadata at which the topics were last compared.
     pub(super) topics_index: Option<u64>,
-    /// The same for each pattern.
-    pub(super) pattern_indexes: BTreeMap<Pattern, u64>,
 }
 
 #[derive(Debug)]
 pub(in super::super) struct Members {
     pub(super) epochs: Epochs,
-    pub(super) matches: Matches,
+    pub(super) patterns: Patterns,
+    subscriptions: Subscriptions,
+    /// The number of partitions in the last target.
+    pub(super) targeted: usize,
     pub(super) freshness: Freshness,
     pub(super) all: BTreeMap<Arc<str>, Member>,
     /// Member ids by instance id.
@@ -75,13 +79,10 @@ impl Members {
     pub(super) fn new(epochs: Epochs, now: Now) -> Self {
         Self {
             epochs,
-            matches: Matches::new(),
-            freshness: Freshness {
-                next_at: now.instant,
-                loaded_at: now.instant,
-                topics_index: None,
-                pattern_indexes: BTreeMap::new(),
-            },
+            patterns: Patterns::default(),
+            subscriptions: Subscriptions::default(),
+            targeted: 0,
+            freshness: Freshness { next_at: now.instant, loaded_at: now.instant, topics_index: None },
             all: BTreeMap::new(),
             instances: BTreeMap::new(),
             held: Partitions::new(),
@@ -96,9 +97,10 @@ impl Members {
     /// Epochs and partitions stay, and all timeouts begin again. `None` for a group of the classic protocol.
     pub(in super::super) fn restore(stored: &Stored, settings: &GroupSettings, now: Now) -> Option<Self> {
         let mut members = Self::new(stored.get(&Part::Epochs)?, now);
-        members.matches = stored.get(&Part::Matches).unwrap_or_default();
+        members.patterns = Patterns::restore(stored.get(&Part::Matches).unwrap_or_default());
         for (id, subscription, assignment) in stored.members() {
             let is_revoking = !assignment.revoking.is_empty();
+            members.targeted += assignment.target.len();
             members.insert(&id, subscription, assignment, now);
             members.renew(&id, is_revoking, settings, now);
         }
@@ -112,6 +114,20 @@ impl Members {
 
     pub(in super::super) fn is_empty(&self) -> bool {
         self.all.is_empty()
+    }
+
+    /// Their memory.
+    pub(in super::super) fn bytes(&self) -> usize {
+        self.subscriptions.bytes + self.patterns.bytes + self.targeted.max(self.held.len()) * PARTITION_BYTES
+    }
+
+    pub(in super::super) fn has_pattern(&self, pattern: &Pattern) -> bool {
+        self.patterns.matches.contains_key(pattern)
+    }
+
+    pub(super) fn drop_unused_patterns(&mut self) {
+        let used = self.all.values().filter_map(|it| it.subscription.pattern.as_ref()).collect();
+        self.changed.extend(self.patterns.keep(&used).then_some(Part::Matches));
     }
 
     pub(super) fn are_all_classic(&self) -> bool {
@@ -141,7 +157,14 @@ impl Members {
         !parts.iter().any(|part| self.changed.contains(part) || self.writing.contains(part))
     }
 
-    pub(super) fn insert(&mut self, id: &str, subscription: Subscription, assignment: Assignment, now: Now) {
+    pub(super) fn insert(
+        &mut self,
+        id: &str,
+        mut subscription: Subscription,
+        assignment: Assignment,
+        now: Now,
+    ) {
+        self.subscriptions.add(id, &mut subscription);
         let id: Arc<str> = id.into();
         self.instances.extend(subscription.instance.clone().map(|instance| (instance, Arc::clone(&id))));
         self.held.extend(assignment.held());
@@ -156,6 +179,7 @@ impl Members {
 
     fn take(&mut self, id: &str) -> Option<Member> {
         let (id, member) = self.all.remove_entry(id)?;
+        self.subscriptions.remove(&id, &member.subscription);
         if let Some(instance) = &member.subscription.instance {
             self.instances.remove(instance);
         }
@@ -166,6 +190,19 @@ impl Members {
         self.changed.extend([Part::Subscription(id.to_string()), Part::Assignment(id.to_string())]);
         self.deadlines.remove(&(member.deadline(), id));
         Some(member)
+    }
+
+    /// Checks the room for [`Self::subscribe`], and for a new pattern of this size.
+    pub(super) fn admit(
+        &self,
+        id: &str,
+        subscription: &Subscription,
+        pattern_bytes: usize,
+        space: &Space<'_>,
+    ) -> Result<(), GroupError> {
+        let place = self.id_of_instance(subscription.instance.as_deref()).map_or(id, |known| known);
+        let before = self.all.get(place).map(|member| (place, &member.subscription));
+        space.admit(self.subscriptions.growth(id, subscription, before) + pattern_bytes, before.is_some())
     }
 
     /// Adds a member, or changes its subscription. With the instance id of another one, it takes that one's
@@ -211,6 +248,11 @@ impl Members {
     pub(super) fn remove(&mut self, id: &str, now: Now) {
         if self.take(id).is_some() {
             self.raise_epoch(now);
+        }
+        if self.is_empty() {
+            // No heartbeat will ask for the target that frees these.
+            self.targeted = 0;
+            self.drop_unused_patterns();
         }
     }
 
@@ -270,7 +312,9 @@ impl Members {
         (self.writing, self.subscribed_bytes) = (std::mem::take(&mut self.changed), 0);
         let value = |part: &Part| match part {
             Part::Epochs => Some(records::encode(&self.epochs)),
-            Part::Matches => (!self.matches.is_empty()).then(|| records::encode(&self.matches)),
+            Part::Matches => {
+                (!self.patterns.matches.is_empty()).then(|| records::encode(&self.patterns.matches))
+            }
             Part::Subscription(id) => self.all.get(id.as_str()).map(|it| records::encode(&it.subscription)),
             Part::Assignment(id) => self.all.get(id.as_str()).map(|it| records::encode(&it.assignment)),
         };

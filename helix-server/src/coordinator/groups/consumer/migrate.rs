@@ -3,18 +3,25 @@
 use bytes::Bytes;
 
 use super::embedded::{self, PROTOCOL_TYPE};
-use super::member::{Assignment, Classic, Partitions, Subscription};
+use super::member::{Assignment, Classic, PARTITION_BYTES, Partitions, Subscription};
 use super::members::Members;
 use super::records::Epochs;
+use super::subscriptions::Subscriptions;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::groups::classic::membership::{Member, Membership};
 use crate::coordinator::groups::records::{StoredGroup, StoredMember};
+use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
 
 impl Members {
     /// # Errors
     /// With the reason, if the broker can't take over the assignment of these members.
-    pub(super) fn from_classic(classic: &Membership, image: &ClusterImage, now: Now) -> Result<Self, String> {
+    pub(super) fn from_classic(
+        classic: &Membership,
+        image: &ClusterImage,
+        space: &Space<'_>,
+        now: Now,
+    ) -> Result<Self, String> {
         if !classic.members.is_empty() && classic.protocol_type.as_deref() != Some(PROTOCOL_TYPE) {
             return Err("its members are not consumers".to_owned());
         }
@@ -22,13 +29,19 @@ impl Members {
         let epochs = Epochs { group: epoch, target: epoch, since_ms: now.unix_ms, ..Epochs::default() };
         let (mut members, mut taken) = (Self::new(epochs, now), Partitions::new());
         let (mut converted, assignor) = (Vec::new(), classic.protocol.as_deref().unwrap_or_default());
+        let (mut subscriptions, mut partitions) = (Subscriptions::default(), 0);
         // The others have nothing yet, and join again.
         for member in classic.members.values().filter(|it| !it.is_new || !it.assignment.is_empty()) {
             let unreadable =
                 |reason| format!("what member {} has sent can't be converted: {reason}", member.id);
-            let (subscription, owned) = subscription_of(member, image).map_err(unreadable)?;
+            let (mut subscription, owned) = subscription_of(member, image).map_err(unreadable)?;
             let mut target = embedded::assignment(&member.assignment, assignor, image).map_err(unreadable)?;
             target.retain(|partition| taken.insert(*partition));
+            subscriptions.add(&member.id, &mut subscription);
+            partitions += target.union(&owned).count();
+            let bytes =
+                subscriptions.bytes + partitions * PARTITION_BYTES + 2 * converted.len() * space.group.len();
+            space.admit(bytes.saturating_sub(classic.bytes()), false).map_err(|error| error.to_string())?;
             converted.push((&member.id, subscription, target, owned));
         }
         for (id, subscription, target, owned) in converted {
@@ -92,7 +105,7 @@ fn subscription_of(member: &Member, image: &ClusterImage) -> Result<(Subscriptio
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         rebalance_timeout_ms: ms(member.rebalance_timeout),
-        topics: subscribed.topics,
+        topics: subscribed.topics.into(),
         classic: Some(Classic { session_timeout_ms: ms(member.session_timeout), protocols }),
         ..Subscription::default()
     };

@@ -5,11 +5,12 @@ use super::members::Members;
 use super::state::Respond;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupCall, GroupError, JoinGroup, JoinRefused, JoinResult, Reply};
-use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::records::StoredGroup;
+use crate::coordinator::groups::space::MEMBER_BYTES;
 use crate::coordinator::groups::undecided::Change;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 impl Groups {
     /// Returns the call if it is not one of those.
@@ -17,7 +18,7 @@ impl Groups {
         &mut self,
         call: GroupCall,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) -> Option<GroupCall> {
         let is_involved = |id: &&str| {
             let consumers = self.groups.get(*id).map(|group| &group.consumers);
@@ -33,7 +34,7 @@ impl Groups {
         group: &mut Group,
         call: GroupCall,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) -> Option<GroupCall> {
         let is_empty = group.consumers.members.as_ref().map(Members::is_empty);
         let converts = matches!(
@@ -62,34 +63,45 @@ impl Groups {
         group: &mut Group,
         call: GroupCall,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) -> Option<GroupCall> {
+        let space = group.space(&self.config.limits);
         let (cluster, Some(members)) = ((self.cluster)(&group.id), &mut group.consumers.members) else {
             return Some(call);
         };
         let (is_stored, respond) = match call {
-            GroupCall::ConsumerHeartbeat(request, reply) => {
-                let result = members.heartbeat(&request, &cluster, now);
+            GroupCall::ConsumerHeartbeat(mut request, reply) => {
+                let matched = request.matched.take().map(|matched| *matched);
+                let result = members.heartbeat(&request, matched, &cluster, &space, now);
+                if result.is_ok() {
+                    effects.sends.extend(members.refresh_pattern(&request, &cluster, now));
+                }
                 (members.is_stored(&request.member), respond(reply, result, |error| error))
             }
             GroupCall::Join(request, reply) => {
                 let member = request.member.clone();
                 let checked =
                     self.check_join(&request).map_err(|error| JoinRefused { error, member: member.clone() });
-                let result =
-                    checked.and_then(|()| members.join_classic(request, (self.new_uuid)(), &cluster, now));
+                let result = checked
+                    .and_then(|()| members.join_classic(request, (self.new_uuid)(), &cluster, &space, now));
                 (result.is_err(), respond(reply, result, |error| JoinRefused { error, member }))
             }
             GroupCall::Sync(request, reply) => {
                 let result = members.sync_classic(&request, &cluster, now);
                 (members.is_stored(&request.member), respond(reply, result, |error| error))
             }
-            GroupCall::Heartbeat(request, reply) => {
-                (true, respond(reply, members.heartbeat_classic(&request, &cluster, now), |error| error))
-            }
+            GroupCall::Heartbeat(request, reply) => (
+                true,
+                respond(reply, members.heartbeat_classic(&request, &cluster, &space, now), |error| error),
+            ),
             GroupCall::Leave(request, reply) => {
                 let left = request.members.into_iter().map(|who| members.leave(who, now)).collect();
                 (false, respond(reply, Ok(left), |error| error))
+            }
+            GroupCall::Matched(matched) => {
+                members.pattern_refreshed(matched, &space, now);
+                self.store_members(group, now, effects);
+                return None;
             }
             other => return Some(other),
         };
@@ -105,19 +117,24 @@ impl Groups {
         request: ConsumerHeartbeat,
         reply: Reply<Result<Beat, GroupError>>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
-        let cluster = (self.cluster)(&group.id);
-        let converted = match group.classic.members.len() {
+        if request.epoch != JOINS {
             // It joins again. The group may have turned back, or expired, while the member was away.
-            _ if request.epoch != JOINS => return reply.send(Err(GroupError::UnknownMemberId)),
+            return reply.send(Err(GroupError::UnknownMemberId));
+        }
+        let (cluster, space) = ((self.cluster)(&group.id), group.space(&self.config.limits));
+        if let Err(error) = space.admit(MEMBER_BYTES, false) {
+            return reply.send(Err(error));
+        }
+        let converted = match group.classic.members.len() {
             1.. if !cluster.settings.migration.upgrades() => {
                 Err("group.consumer.migration.policy forbids it".to_owned())
             }
             size if size >= cluster.settings.max_size => {
                 Err("it has group.consumer.max.size members".to_owned())
             }
-            _ => Members::from_classic(&group.classic, &cluster.image, now),
+            _ => Members::from_classic(&group.classic, &cluster.image, &space, now),
         };
         match converted {
             Ok(members) => {
@@ -135,9 +152,9 @@ impl Groups {
         request: JoinGroup,
         reply: Reply<JoinResult>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
-        if let Err(error) = self.check_join(&request) {
+        if let Err(error) = self.check_join(&request).and_then(|()| self.admit_join(group, &request)) {
             return reply.send(Err(JoinRefused { error, member: request.member }));
         }
         let empty = StoredGroup {

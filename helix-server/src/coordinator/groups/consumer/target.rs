@@ -1,20 +1,21 @@
 //! Keeps the target of a group up to date with its members, their patterns and the cluster's topics. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
 
 use super::assign::{self, Problem, Racks};
-use super::call::{Cluster, Sight};
-use super::member::{Partitions, Pattern, Subscription};
+use super::call::{Cluster, ConsumerHeartbeat, Matched, Matching};
+use super::member::{PARTITION_BYTES, Partitions, Pattern, Subscription};
 use super::members::Members;
 use super::records::Part;
 use crate::config::assignment::Assignor;
 use crate::config::group::GroupSettings;
 use crate::controller::image::{ClusterImage, TopicImage};
+use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
-use crate::pattern;
 
 /// How long a new coordinator waits for the metadata that its predecessor had. After an unclean recovery it
 /// may never come.
@@ -27,35 +28,46 @@ impl Members {
             && now.instant < self.freshness.loaded_at + METADATA_PATIENCE
     }
 
-    /// Matches a member's pattern again if topics or rights may have changed.
-    pub(super) fn refresh_pattern(&mut self, id: &str, sight: &Sight, image: &ClusterImage, now: Now) {
-        let Some(wanted) = self.all.get(id).and_then(|member| member.subscription.pattern.as_ref()) else {
-            return;
-        };
-        let is_current =
-            self.freshness.pattern_indexes.get(wanted).is_some_and(|index| *index >= sight.metadata_index);
-        if is_current || self.is_behind(sight.metadata_index, now) {
-            return;
-        }
-        let (wanted, Ok(regex)) = (wanted.clone(), pattern::compile(&wanted.text)) else { return };
-        let names = image.topics().map(|topic| &topic.name);
-        let names: BTreeSet<String> =
-            names.filter(|name| regex.is_match(name) && (sight.sees)(name)).cloned().collect();
-        self.freshness.pattern_indexes.insert(wanted.clone(), sight.metadata_index);
-        if self.matches.get(&wanted) != Some(&names) {
-            self.matches.insert(wanted, names);
-            self.changed.insert(Part::Matches);
-            self.raise_epoch(now);
+    /// The pattern of a member, if topics or rights may have changed since it was matched.
+    pub(super) fn outdated_pattern(&self, request: &ConsumerHeartbeat) -> Option<&Pattern> {
+        let pattern = self.all.get(request.member.as_str())?.subscription.pattern.as_ref();
+        pattern.filter(|pattern| !self.patterns.is_current(pattern, &request.sight))
+    }
+
+    /// Asks for the topics of such a pattern.
+    pub(super) fn refresh_pattern(
+        &mut self,
+        request: &ConsumerHeartbeat,
+        cluster: &Cluster,
+        now: Now,
+    ) -> Option<Matching> {
+        let pattern = self
+            .outdated_pattern(request)
+            .filter(|_| !self.is_behind(request.sight.metadata_index, now))?
+            .clone();
+        let (expression, image) = (self.patterns.begin(&pattern)?, Arc::clone(&cluster.image));
+        Some(Matching {
+            group: request.group.clone(),
+            pattern,
+            expression,
+            sight: request.sight.clone(),
+            image,
+        })
+    }
+
+    /// Takes the answer, unless the pattern has gone meanwhile.
+    pub(super) fn pattern_refreshed(&mut self, matched: Matched, space: &Space<'_>, now: Now) {
+        let pattern = &matched.matching.pattern;
+        if self.patterns.is_matching(pattern) {
+            let growth = matched.bytes().saturating_sub(self.patterns.bytes_of(pattern));
+            self.set_matches(matched, space.admit(growth, true).is_ok(), now);
         }
     }
 
-    fn drop_unused_patterns(&mut self) {
-        let used: BTreeSet<&Pattern> =
-            self.all.values().filter_map(|it| it.subscription.pattern.as_ref()).collect();
-        if self.matches.keys().any(|pattern| !used.contains(pattern)) {
-            self.matches.retain(|pattern, _| used.contains(pattern));
-            self.freshness.pattern_indexes.retain(|pattern, _| used.contains(pattern));
+    pub(super) fn set_matches(&mut self, matched: Matched, has_room: bool, now: Now) {
+        if self.patterns.finish(matched, has_room) {
             self.changed.insert(Part::Matches);
+            self.raise_epoch(now);
         }
     }
 
@@ -64,7 +76,7 @@ impl Members {
         &'a self,
         subscription: &'a Subscription,
     ) -> impl Iterator<Item = &'a String> {
-        let matched = subscription.pattern.as_ref().and_then(|pattern| self.matches.get(pattern));
+        let matched = subscription.pattern.as_ref().and_then(|pattern| self.patterns.matches.get(pattern));
         subscription.topics.iter().chain(matched.into_iter().flatten())
     }
 
@@ -77,8 +89,9 @@ impl Members {
         votes.into_iter().max_by_key(|(_, count)| *count).map_or(settings.assignor, |(assignor, _)| assignor)
     }
 
-    /// Computes a new target if one is needed, at most once in each interval.
-    pub(super) fn refresh_target(&mut self, cluster: &Cluster, now: Now) {
+    /// Computes a new target if one is needed, at most once in each interval. One with more partitions waits
+    /// until the group has room for them.
+    pub(super) fn refresh_target(&mut self, cluster: &Cluster, space: &Space<'_>, now: Now) {
         let has_changed = self.epochs.group != self.epochs.target;
         if (!has_changed && self.freshness.topics_index == Some(cluster.metadata_index))
             || now.instant < self.freshness.next_at
@@ -96,8 +109,13 @@ impl Members {
         if !has_changed {
             self.raise_epoch(now);
         }
-        self.set_targets(&ids, assign::solve(self.assignor(&cluster.settings), &problem));
         self.drop_unused_patterns();
+        let partitions: usize = problem.topics.iter().map(|topic| topic.partitions.len()).sum();
+        if space.admit(partitions.saturating_sub(self.targeted) * PARTITION_BYTES, true).is_err() {
+            return;
+        }
+        self.targeted = partitions;
+        self.set_targets(&ids, assign::solve(self.assignor(&cluster.settings), &problem));
         let epochs = &mut self.epochs;
         (epochs.target, epochs.metadata_index, epochs.topics_checksum) =
             (epochs.group, cluster.metadata_index, topics_checksum);

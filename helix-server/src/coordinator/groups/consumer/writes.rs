@@ -12,10 +12,10 @@ use super::members::Members;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupCall, GroupError, JoinRefused};
 use crate::coordinator::groups::classic::membership::Membership;
-use crate::coordinator::groups::continuation::{Action, Continuation};
+use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::undecided::Change;
-use crate::coordinator::machine::{Effects, Now};
+use crate::coordinator::machine::Now;
 
 /// The pause after a refused return to the classic protocol.
 const RETURN_PAUSE: Duration = Duration::from_secs(10);
@@ -27,8 +27,9 @@ impl Group {
     }
 
     /// Replaces the members of the classic protocol.
-    pub(super) fn convert(&mut self, mut members: Members, effects: &mut Effects<Continuation>) {
+    pub(super) fn convert(&mut self, mut members: Members, effects: &mut Effects) {
         let mut change = Change::default().group(&self.id, None);
+        change.reserved_bytes = members.bytes();
         change.extend(members.take_changes(&self.id));
         self.consumers.is_converting = true;
         self.write(change, Action::GroupStored, effects);
@@ -37,7 +38,7 @@ impl Group {
 
 impl Groups {
     /// Begins the next write of the members, if there is one.
-    pub(super) fn store_members(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    pub(super) fn store_members(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let consumers = &mut group.consumers;
         let Some(members) = consumers.members.as_mut().filter(|members| members.writing.is_empty()) else {
             return;
@@ -52,7 +53,7 @@ impl Groups {
         group.write(change, Action::MembersStored, effects);
     }
 
-    fn return_to_classic(&self, group: &mut Group, now: Now, effects: &mut Effects<Continuation>) {
+    fn return_to_classic(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         let Some(members) = group.consumers.members.as_ref().filter(|it| it.are_all_classic()) else {
             return;
         };
@@ -67,12 +68,7 @@ impl Groups {
     }
 
     /// Removes the members whose time is over.
-    pub(in super::super) fn expire_consumers(
-        &self,
-        group: &mut Group,
-        now: Now,
-        effects: &mut Effects<Continuation>,
-    ) {
+    pub(in super::super) fn expire_consumers(&self, group: &mut Group, now: Now, effects: &mut Effects) {
         if let Some(members) = &mut group.consumers.members {
             members.expire(&group.id, now);
         }
@@ -85,7 +81,7 @@ impl Groups {
         group: &mut Group,
         error: Option<&GroupError>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         let consumers = &mut group.consumers;
         if error.is_some() {
@@ -105,7 +101,7 @@ impl Groups {
         group: &mut Group,
         error: Option<&GroupError>,
         now: Now,
-        effects: &mut Effects<Continuation>,
+        effects: &mut Effects,
     ) {
         if !std::mem::take(&mut group.consumers.is_converting) {
             return;

@@ -362,6 +362,7 @@ fn check_end(world: &mut World, last_offset_of_deleted_topic: i64) {
     );
     wait_long(world);
     assert!(world.groups.groups.is_empty(), "all groups must expire");
+    assert_eq!(world.config.limits.node.used(), 0);
 }
 
 proptest! {

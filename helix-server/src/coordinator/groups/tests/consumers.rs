@@ -7,6 +7,7 @@ use super::super::consumer::member::{Partitions, Pattern};
 use super::*;
 use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
 use crate::ids::NodeId;
+use crate::pattern::PatternError;
 
 pub(super) const TOPIC: Uuid = Uuid::from_u128(1);
 
@@ -18,6 +19,7 @@ pub(super) struct Client {
     pub(super) owned: Partitions,
     pub(super) instance: Option<&'static str>,
     pub(super) rack: Option<String>,
+    pub(super) more_topics: Vec<String>,
     /// A pattern in place of the topic, and a topic that the client may not see.
     pub(super) pattern: Option<(&'static str, &'static str)>,
 }
@@ -50,7 +52,7 @@ impl World {
         cluster.metadata_index += 1;
     }
 
-    fn create(&mut self, name: &str, topic_id: Uuid, partitions: i32) {
+    pub(super) fn create(&mut self, name: &str, topic_id: Uuid, partitions: i32) {
         let (name, configs) = (name.to_owned(), BTreeMap::new());
         let topic =
             NewTopic { name, topic_id, partitions, replication_factor: 1, assignments: None, configs };
@@ -68,7 +70,11 @@ impl World {
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             rebalance_timeout_ms: Some(REBALANCE_MS),
-            topics: client.pattern.is_none().then(|| ["topic".to_owned()].into()),
+            topics: client
+                .pattern
+                .is_none()
+                .then(|| Arc::new(client.more_topics.iter().cloned().chain(["topic".to_owned()]).collect())),
+            matched: None,
             pattern: client
                 .pattern
                 .map(|(text, _)| Pattern { text: text.to_owned(), principal: hidden.to_owned() }),
@@ -76,7 +82,7 @@ impl World {
             owned: Some(client.owned.clone()),
             sight: Sight {
                 metadata_index: self.cluster.lock().metadata_index,
-                sees: Box::new(move |it| it != hidden),
+                sees: Arc::new(move |it| it != hidden),
             },
         };
         self.call(|reply| GroupCall::ConsumerHeartbeat(request, reply))
@@ -86,6 +92,7 @@ impl World {
     pub(super) fn beat(&mut self, client: &mut Client) -> Result<(), GroupError> {
         self.wait_ms(1000);
         let answer = self.send_beat(client);
+        self.run_searches();
         self.commit();
         let beat = answer.now()?;
         client.epoch = beat.epoch;
@@ -93,7 +100,7 @@ impl World {
         Ok(())
     }
 
-    fn settle<const N: usize>(&mut self, mut clients: [Client; N]) -> [Client; N] {
+    pub(super) fn settle<const N: usize>(&mut self, mut clients: [Client; N]) -> [Client; N] {
         for number in (0..N).cycle().take(4 * N) {
             self.beat(&mut clients[number]).unwrap();
             let all: Vec<_> = clients.iter().flat_map(|client| &client.owned).collect();
@@ -220,6 +227,46 @@ fn a_pattern_follows_the_topics_that_its_user_may_see() {
     world.change_metadata(MetadataCommand::CreatePartitions { topic_id: TOPIC, total: 6, assignments: None });
     world.change_metadata(MetadataCommand::DeleteTopic { topic_id: Uuid::from_u128(2) });
     assert_eq!(world.settle(clients).map(|it| it.owned.len()), [0, 6]);
+}
+
+#[test]
+fn a_stored_pattern_is_compiled_once_and_no_heartbeat_waits_for_it() {
+    let mut world = World::with_topic();
+    let clients =
+        world.settle(["a", "b"].map(|id| Client { pattern: Some(("to.{1,999}", "")), ..Client::named(id) }));
+    world.fail_over();
+    let before = world.config.limits.node.used();
+    let [first, second] = [2, 3].map(|number| {
+        world.create(&format!("other{number}"), Uuid::from_u128(number), 1);
+        assert!(clients.iter().all(|client| world.send_beat(client).now().is_ok()));
+        assert_eq!(world.matchings.len(), 1);
+        let expression = Arc::clone(&world.matchings[0].expression);
+        world.run_searches();
+        expression
+    });
+    assert!(Arc::ptr_eq(&first, &second) && first.bytes() > 20_000);
+    assert_eq!(world.config.limits.node.used(), before + first.bytes());
+}
+
+#[test]
+fn a_stored_pattern_of_the_earlier_syntax_keeps_the_topics_that_its_user_may_see() {
+    let mut world = World::with_topic();
+    let answer = |world: &mut World, client: &Client, topics, is_seen| {
+        world.send_beat(client);
+        world.commit();
+        let mut matching = world.matchings.remove(0);
+        matching.sight.sees = Arc::new(move |_| is_seen);
+        world.call::<()>(|_| GroupCall::Matched(Matched { matching, topics }));
+        world.commit();
+    };
+    let client = Client { pattern: Some(("(?x) to.*", "")), ..Client::named("a") };
+    answer(&mut world, &client, Ok(["topic".to_owned()].into()), true);
+    world.fail_over();
+    let [client] = world.settle([client]);
+    assert_eq!(client.owned.len(), 4);
+    world.fail_over();
+    answer(&mut world, &client, Err(PatternError::TooSlow), false);
+    assert_eq!(world.settle([client])[0].owned.len(), 0);
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod expiry;
 mod join;
 mod later;
 mod leave;
+mod limits;
 mod log;
 mod migration;
 mod offsets;
@@ -29,6 +30,7 @@ use super::call::{
     SyncGroup, SyncResult,
 };
 use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, NewOffset};
+use super::consumer::call::Matched;
 use super::*;
 use crate::config::group::GroupSettings;
 use crate::controller::image::ClusterImage;
@@ -48,6 +50,7 @@ fn config() -> GroupsConfig {
         offset_metadata_max_bytes: 10,
         offsets_retention_ms: 1_000_000,
         offsets_retention_check_interval: Duration::from_secs(600),
+        limits: Limits::of(&BrokerConfig::default()),
     }
 }
 
@@ -59,6 +62,8 @@ struct World {
     /// Writes in flight.
     writes: Vec<Write<Continuation>>,
     log: Vec<LogRecord>,
+    /// Searches that have not run yet.
+    matchings: Vec<Matching>,
     /// Partitions up to this incarnation have been deleted.
     gone: Arc<AtomicU64>,
     cluster: Arc<Mutex<Cluster>>,
@@ -91,13 +96,23 @@ impl World {
         let cluster = Arc::new(Mutex::new(Cluster { metadata_index: 1, image, settings }));
         let mut groups = machine(config.clone(), Arc::clone(&gone), Arc::clone(&cluster));
         groups.loaded(now, &mut Effects::new());
-        Self { groups, config, now, writes: Vec::new(), log: Vec::new(), gone, cluster }
+        Self {
+            groups,
+            config,
+            now,
+            writes: Vec::new(),
+            log: Vec::new(),
+            matchings: Vec::new(),
+            gone,
+            cluster,
+        }
     }
 
-    fn step(&mut self, action: impl FnOnce(&mut Groups, Now, &mut Effects<Continuation>)) {
+    fn step(&mut self, action: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let mut effects = Effects::new();
         action(&mut self.groups, self.now, &mut effects);
         self.writes.extend(effects.writes);
+        self.matchings.extend(effects.sends);
     }
 
     fn call<T>(&mut self, call: impl FnOnce(Reply<T>) -> GroupCall) -> Answer<T> {
@@ -105,6 +120,16 @@ impl World {
         let call = call(Reply::new(reply));
         self.step(|groups, now, effects| groups.handle(call, now, effects));
         Answer(answer)
+    }
+
+    fn run_searches(&mut self) {
+        for matching in std::mem::take(&mut self.matchings) {
+            let topics =
+                matching.expression.search(&mut || true).and_then(|mut search| matching.select(&mut search));
+            self.step(|groups, now, effects| {
+                groups.handle(GroupCall::Matched(Matched { matching, topics }), now, effects);
+            });
+        }
     }
 
     /// Commits all writes in flight.
@@ -151,6 +176,7 @@ impl World {
             self.groups.replay(record).expect("just written");
         }
         self.writes.clear();
+        self.matchings.clear();
         self.step(|groups, now, effects| groups.loaded(now, effects));
     }
 

@@ -95,3 +95,19 @@ fn a_member_of_an_earlier_generation_is_fenced() {
     assert_eq!(world.commit_pending(1, (&joined.member, joined.generation), 5), None);
     assert_eq!(world.commit_pending(1, NOBODY, 5), None, "older versions name no member");
 }
+
+#[test]
+fn without_room_one_transaction_at_a_time_moves_a_known_offset() {
+    let mut world = World::new();
+    world.commit_offset("", -1, offset("topic", 1));
+    world.commit();
+    world.limit_kib(1, 1);
+    let before = world.config.limits.node.used();
+    for is_commit in [true, false] {
+        assert_eq!([2, 3].map(|value| world.commit_pending(1, NOBODY, value)), [None, None]);
+        assert!(matches!(world.commit_pending(2, NOBODY, 4), Some(GroupError::NoRoom { .. })));
+        assert!(world.config.limits.node.used() > before);
+        world.end_transaction(1, is_commit);
+        assert_eq!((world.committed("topic"), world.config.limits.node.used()), (Some(3), before));
+    }
+}

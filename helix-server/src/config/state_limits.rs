@@ -1,0 +1,48 @@
+//! The limits on state that clients create in coordinators.
+
+use super::properties::BrokerConfig;
+
+/// A limit, and the property that sets it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limit {
+    pub(crate) property: &'static str,
+    pub(crate) bytes: usize,
+}
+
+impl BrokerConfig {
+    fn limit(&self, property: &'static str, default_bytes: usize) -> Limit {
+        Limit { property, bytes: self.topic_defaults.limits.get(property).copied().unwrap_or(default_bytes) }
+    }
+
+    pub(crate) fn all_groups_limit(&self) -> Limit {
+        self.limit("helix.groups.total.max.bytes", self.memory_bytes)
+    }
+
+    pub(crate) fn group_limit(&self) -> Limit {
+        self.limit("helix.group.max.bytes", self.all_groups_limit().bytes / 2)
+    }
+
+    pub(crate) fn transactional_ids_limit(&self) -> Limit {
+        self.limit("helix.transactional.ids.max.bytes", self.transactional_ids_max.saturating_mul(256))
+    }
+
+    pub(crate) fn open_transactions_limit(&self) -> Limit {
+        self.limit("helix.transactions.open.max.bytes", self.memory_bytes / 2)
+    }
+}
+
+#[test]
+fn each_limit_follows_the_property_that_it_names() {
+    for limit in [
+        BrokerConfig::all_groups_limit,
+        BrokerConfig::group_limit,
+        BrokerConfig::transactional_ids_limit,
+        BrokerConfig::open_transactions_limit,
+    ] {
+        let mut config = BrokerConfig::default();
+        let property = super::properties::find(limit(&config).property).unwrap();
+        assert_eq!(property.value(&config), None);
+        property.set(&mut config, "1234567").unwrap();
+        assert_eq!((limit(&config).bytes, property.show(&config)), (1_234_567, "1234567".to_owned()));
+    }
+}

@@ -1,0 +1,127 @@
+//! The limits on the memory of groups.
+
+use super::super::consumer::call::LEAVES;
+use super::consumers::Client;
+use super::*;
+use crate::config::state_limits::Limit;
+use crate::coordinator::room::Room;
+
+const GROUP_IS_FULL: GroupError = GroupError::NoRoom { property: "group", is_final: true };
+const MEMBER_WAITS: GroupError = GroupError::NoRoom { property: "group", is_final: false };
+const NODE_IS_FULL: GroupError = GroupError::NoRoom { property: "node", is_final: false };
+
+impl World {
+    /// Starts again with these limits.
+    pub(super) fn limit_kib(&mut self, group: usize, node: usize) {
+        let room = |property, kib: usize| Room::new(Limit { property, bytes: kib << 10 });
+        self.config.limits = Limits { group: room("group", group), node: room("node", node) };
+        self.fail_over();
+    }
+}
+
+fn with_topics(id: &'static str, prefix: &str) -> Client {
+    Client { more_topics: (0..1000).map(|number| format!("{prefix}{number}")).collect(), ..Client::named(id) }
+}
+
+fn with_metadata(kib: usize, member: &str) -> JoinGroup {
+    let protocol = |name: &str| Protocol { name: name.to_owned(), metadata: vec![0; kib << 9].into() };
+    JoinGroup { protocols: vec![protocol("range"), protocol("sticky")], ..joining("client", member) }
+}
+
+#[test]
+fn equal_subscriptions_share_their_room_and_free_it() {
+    let mut world = World::with_topic();
+    world.limit_kib(220, 1024);
+    let [a, b, c] = world.settle(["a", "b", "c"].map(|id| with_topics(id, "x")));
+    let mut other = with_topics("d", "y");
+    assert_eq!(world.beat(&mut other), Err(GROUP_IS_FULL));
+    assert_eq!(
+        world.beat(&mut Client { more_topics: other.more_topics.clone(), ..a.clone() }),
+        Err(MEMBER_WAITS)
+    );
+    for client in world.settle([a, b, c]) {
+        world.beat(&mut Client { epoch: LEAVES, ..client }).unwrap();
+    }
+    assert_eq!(world.beat(&mut other), Ok(()));
+}
+
+#[test]
+fn consumers_beyond_the_limit_load_and_rebalance_but_gain_no_topics() {
+    let mut world = World::with_topic();
+    let [a, b] =
+        world.settle([with_topics("a", "x"), Client { pattern: Some(("to.*", "")), ..Client::named("b") }]);
+    world.limit_kib(1, 1);
+    world.create("token", Uuid::from_u128(2), 1);
+    let [a, b] = world.settle([a, b]);
+    world.beat(&mut Client { epoch: LEAVES, ..b }).unwrap();
+    let [mut a] = world.settle([a]);
+    world.create("x1", Uuid::from_u128(3), 1);
+    world.beat(&mut a).unwrap();
+    assert_eq!((a.owned.len(), world.listed().unwrap().0), (4, "Assigning"));
+    world.limit_kib(1024, 1024);
+    assert_eq!(world.settle([a])[0].owned.len(), 5);
+}
+
+#[test]
+fn classic_metadata_and_assignments_count_and_members_go_on_beyond_the_limit() {
+    let mut world = World::new();
+    world.limit_kib(128, 1024);
+    let first = world.join(with_metadata(60, ""));
+    assert_eq!(world.join(with_metadata(60, "")).refused().error, GROUP_IS_FULL);
+    world.wait_ms(3000);
+    let first = first.joined();
+    assert_eq!(world.sync(&first, &[(&first.member, &"a".repeat(60_000))]).now(), Err(MEMBER_WAITS));
+    for _ in 0..2 {
+        let again = world.join(with_metadata(60, &first.member)).joined();
+        world.assign(&[again]);
+        world.limit_kib(1, 1);
+    }
+    assert_eq!(world.join(with_metadata(200, &first.member)).refused().error, MEMBER_WAITS);
+}
+
+#[test]
+fn groups_and_pending_members_fill_the_node_but_leave_room_for_known_groups() {
+    let mut world = World::new();
+    world.limit_kib(1024, 128);
+    let ask = |world: &mut World, group: usize| {
+        let request =
+            JoinGroup { group: group.to_string(), requires_known_member_id: true, ..joining("client", "") };
+        world.join(request).refused().error
+    };
+    let groups = (0..100).position(|group| ask(&mut world, group) == NODE_IS_FULL);
+    assert_eq!((groups, world.groups.groups.len()), (Some(11), 11));
+    assert_eq!((0..100).position(|_| ask(&mut world, 0) == NODE_IS_FULL), Some(5));
+    let mut neighbour = World::with(world.config.clone());
+    assert_eq!(neighbour.beat(&mut Client::named("a")), Err(NODE_IS_FULL));
+    drop(world);
+    assert_eq!(neighbour.beat(&mut Client::named("a")), Ok(()));
+}
+
+#[test]
+fn offsets_count_while_in_flight_and_known_ones_always_move() {
+    let mut world = World::new();
+    world.limit_kib(16, 1024);
+    let mut answers: Vec<_> =
+        (0..100).map(|topic| world.commit_offset("", -1, offset(&topic.to_string(), 1))).collect();
+    assert_eq!(answers.remove(99).now()[0].1, Some(GROUP_IS_FULL));
+    let reserved = world.config.limits.node.used();
+    world.commit();
+    world.limit_kib(1, 1);
+    world.commit_offset("", -1, offset("0", 2));
+    world.commit();
+    assert_eq!((world.committed("0"), world.config.limits.node.used()), (Some(2), reserved));
+}
+
+#[test]
+fn static_members_that_restart_in_a_rebalance_share_one_record() {
+    let mut world = World::new();
+    let join_all = |world: &mut World| ["a", "b", "c"].map(|id| world.join(static_member(id)));
+    let answers = join_all(&mut world);
+    world.wait_ms(6000);
+    world.assign(&answers.map(Answer::joined));
+    let _newcomer = world.newcomer("d");
+    let mut answers = join_all(&mut world);
+    assert!(world.writes.len() == 1 && answers.iter_mut().all(Answer::is_open));
+    world.commit();
+    assert!(answers.into_iter().all(|answer| answer.now().is_ok()));
+}
