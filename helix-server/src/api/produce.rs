@@ -21,11 +21,12 @@ use super::context::{Services, Session};
 use super::errors::{self, ApiError};
 use super::leader_endpoints::leader_endpoints;
 use super::produce_check::Admission;
-use super::produce_outline::ProduceOutline;
+use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
 use crate::broker::Broker;
+use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
@@ -38,6 +39,7 @@ use crate::partition::producers::SentBatch;
 use crate::partition::transactions::TransactionRefusal;
 use crate::partition::view::PartitionView;
 use crate::security::acl::{Operation, ResourceKind};
+use crate::wire::guard::GuardError;
 
 /// The most invalid records that a response lists. Compressed batches can hold many records in few bytes.
 const MAX_RECORD_ERRORS: usize = 10_000;
@@ -49,6 +51,7 @@ const ABORTABLE_FROM: i16 = 11;
 /// The response without its results, which are filled in as they arrive.
 struct Shape {
     topics: Vec<ShapedTopic>,
+    invalid_records: usize,
 }
 
 /// A topic's name or id, and the source of each partition's result.
@@ -73,8 +76,10 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     Box::pin(async move {
         let (decoded, reply, version) = (decode(&request)?, Reply::to(&request), request.version);
         let throttled_ms = i32::try_from(request.throttled.as_millis()).unwrap_or(i32::MAX);
+        let (outline_bytes, mut backlog) = (outline_bytes(&decoded)?, request.backlog);
+        grow(&mut backlog, outline_bytes);
         let admission = Admission::new(request.permits, request.hold_until);
-        let answer = append(services, request.session, decoded, version, admission).await;
+        let answer = append(services, request.session, decoded, version, admission, backlog).await;
         let outcome: PendingOutcome = Box::pin(async move {
             match answer.await {
                 Answer::Response(response) => reply.whole(&response.with_throttle_time_ms(throttled_ms)),
@@ -86,6 +91,19 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     })
 }
 
+/// The memory that the topics and partitions of a request take until its response.
+fn outline_bytes(request: &ProduceRequest) -> Result<usize, GuardError> {
+    let bytes =
+        request.topic_data.iter().map(|it| it.name.len() + ITEM_BYTES * (1 + it.partition_data.len())).sum();
+    if bytes > MAX_OUTLINE_BYTES { Err(GuardError::TooLarge { limit: MAX_OUTLINE_BYTES }) } else { Ok(bytes) }
+}
+
+fn grow(backlog: &mut Option<Permit>, bytes: usize) {
+    if let Some(backlog) = backlog {
+        backlog.resize(backlog.amount() + bytes);
+    }
+}
+
 /// Starts the appends, in order, before it returns; the future that it returns only waits for them.
 async fn append(
     services: Arc<Services>,
@@ -93,6 +111,7 @@ async fn append(
     request: ProduceRequest,
     version: i16,
     admission: Admission,
+    mut backlog: Option<Permit>,
 ) -> impl Future<Output = Answer> + Send + 'static {
     let broker = Arc::clone(&services.broker);
     let timeout =
@@ -109,6 +128,7 @@ async fn append(
     let mut admission = admission;
     let (mut shape, ready) =
         validate(&broker, &session, request, version, request_error.as_ref(), &mut admission).await;
+    grow(&mut backlog, ITEM_BYTES * shape.invalid_records);
     let acks = acks.unwrap_or(Acks::All);
     let role = match wait_for_shares(&broker, &ready, admission.hold_until).await {
         true => {
@@ -131,6 +151,7 @@ async fn append(
     }
     async move {
         let results = outcome.wait(timeout).await;
+        drop(backlog);
         if acks == Acks::None {
             // An append that is undecided has not failed, and the client expects no response.
             let refused = |result: &AppendResult| !matches!(result, Ok(_) | Err(AppendError::Timeout));
@@ -245,9 +266,11 @@ async fn validate(
             };
             places.push((data.index, place));
         }
-        topics.push((topic.name, topic.topic_id, places));
+        // A slice would keep all of the request in memory.
+        let name = TopicName(StrBytes::from_string(topic.name.as_str().to_owned()));
+        topics.push((name, topic.topic_id, places));
     }
-    (Shape { topics }, ready)
+    (Shape { topics, invalid_records: listed }, ready)
 }
 
 /// Copies records that are a small part of their request. Partitions keep recent records in memory, and would

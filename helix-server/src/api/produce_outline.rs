@@ -19,6 +19,10 @@ const TOPIC_ID_VERSION: i16 = 13;
 /// A refused request with more partitions than this closes the connection, because the list itself takes
 /// memory.
 const MAX_PARTITIONS: usize = 10_000;
+/// The memory of a topic, a partition or an invalid record in a response that waits for its turn.
+pub(super) const ITEM_BYTES: usize = 96;
+/// The limit for all topics and partitions of a request, with the names.
+pub(super) const MAX_OUTLINE_BYTES: usize = 4 << 20;
 
 /// The topics and partitions of a request.
 pub type ProduceOutline = Vec<(TopicName, Uuid, Vec<OutlinePartition>)>;
@@ -48,7 +52,7 @@ pub async fn read<R: AsyncRead + Unpin>(
     fields.skip(2 + 4).await?; // acks, timeout_ms
     let topic_count = fields.array_length().await?;
     let mut topics = Vec::new();
-    let mut partition_count = 0;
+    let (mut partition_count, mut topics_bytes) = (0, 0);
     for _ in 0..topic_count {
         let (name, topic_id) = if version >= TOPIC_ID_VERSION {
             (TopicName::default(), Uuid::from_bytes(fields.fixed().await?))
@@ -56,6 +60,10 @@ pub async fn read<R: AsyncRead + Unpin>(
             let length = fields.short_length().await?;
             (TopicName(fields.text(length).await?), Uuid::nil())
         };
+        topics_bytes += ITEM_BYTES + name.len();
+        if topics_bytes > MAX_OUTLINE_BYTES {
+            return Err(malformed());
+        }
         let mut partitions = Vec::new();
         for _ in 0..fields.array_length().await? {
             partition_count += 1;
@@ -229,5 +237,13 @@ mod tests {
         let mut reader = FrameReader::new(&bytes[..]);
         let error = read(&mut reader, bytes.len(), 3).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[tokio::test]
+    async fn topics_without_partitions_count_too() {
+        for (topics, fits) in [(10_000_i32, true), (50_000, false)] {
+            let body = [&[0; 8][..], &topics.to_be_bytes(), &[0; 6].repeat(topics as usize)].concat();
+            assert_eq!(read(&mut FrameReader::new(&body[..]), body.len(), 7).await.is_ok(), fits);
+        }
     }
 }

@@ -31,6 +31,8 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
     /// Permits for the memory of the request's bytes.
     pub(crate) permits: Vec<Permit>,
+    /// Gets the size of the response to a produce request, while that waits in its connection.
+    pub(crate) backlog: Option<Permit>,
     /// Until when a produce request may block the connection.
     pub(crate) hold_until: Instant,
     /// How long the client has to wait before its next produce request, because of a quota.

@@ -92,6 +92,8 @@ pub struct Budgets {
     pub(crate) costly_search: Budget,
     /// The one produced batch of that kind.
     pub(crate) costly_inspection: Budget,
+    /// Passwords that are hashed concurrently. Strangers must not take the threads that read the disk.
+    pub(crate) password_checks: Budget,
     /// Bytes of responses that can be much larger than their requests, until they have been sent.
     pub answers: Budget,
     /// Bytes of produce requests that wait for the coordinator of their transaction. They are part of

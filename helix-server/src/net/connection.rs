@@ -48,6 +48,8 @@ use crate::wire::reader::{BUFFER_BYTES, FrameReader};
 const MAX_PIPELINED: usize = 1024;
 /// The memory that each connection has for unanswered requests other than Produce.
 const ALLOWANCE_BYTES: usize = BUFFER_BYTES;
+/// A connection reads no produce request while the unsent responses to earlier ones take more than this.
+const BACKLOG_BYTES: usize = 1 << 20;
 /// How long the connection may stop reading before a produce body. Clients send heartbeats on the same
 /// connection.
 const MAX_HOLD: Duration = Duration::from_secs(5);
@@ -188,6 +190,7 @@ async fn exchange(
         reader: FrameReader::new(incoming),
         responses,
         allowance: Budget::new(ALLOWANCE_BYTES),
+        backlog: Budget::new(BACKLOG_BYTES),
         session: Arc::new(session),
         authentication,
         security,
@@ -235,6 +238,7 @@ pub(super) struct Connection<R> {
     reader: FrameReader<R>,
     responses: mpsc::Sender<PendingOutcome>,
     allowance: Budget,
+    backlog: Budget,
     /// The client, with the client id of its last request.
     pub(super) session: Arc<Session>,
     pub(super) security: Arc<ListenerSecurity>,
@@ -371,10 +375,12 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
         self.closing |= self.turn_away.after(served.key, || self.services.broker.is_cut_off());
+        let mut backlog = None;
         let admitted = if served.key == ApiKey::Produce {
+            backlog = self.take(self.backlog.clone(), 0).await?;
             match self.admit_produce(head, frame_bytes).await? {
                 Ok(admitted) => admitted,
-                Err(refused) => return Ok(ready(refused)),
+                Err(refused) => return Ok(queued(refused, backlog)),
             }
         } else {
             self.admit_other(head, frame_bytes).await?
@@ -387,6 +393,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             correlation_id: head.correlation_id,
             body: admitted.body,
             permits: admitted.permits,
+            backlog,
             hold_until: admitted.hold_until,
             throttled: charge_produced(self.broker(), &self.session, &self.throttle, served.key, frame_bytes),
             reading: self.reading.subscribe(),
@@ -452,7 +459,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let arrivals = if is_stranger { &budgets.login_arrivals } else { &budgets.other_arrivals };
         if body_bytes > BUFFER_BYTES {
             // Until its turn, the body stays in the socket.
-            drop(self.take_allowance(ALLOWANCE_BYTES).await?);
+            drop(self.take(self.allowance.clone(), ALLOWANCE_BYTES).await?);
         }
         let arrived = body::arrive(&mut self.reader, body_bytes, arrivals, &mut hold).await?;
         let arrived = arrived.ok_or(ConnectionError::NoMemory { api: head.api_key, bytes: frame_bytes })?;
@@ -460,7 +467,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         let checked =
             table::check(head.api_key, head.api_version, arrived.bytes(&self.reader), &api::DECODE_LIMITS);
         let bytes = frame_bytes + checked.map_or(0, |report| report.decoded_bytes);
-        let mut share = self.take_allowance(bytes).await?;
+        let mut share = self.take(self.allowance.clone(), bytes).await?;
         let permits = match is_stranger {
             false if bytes > ALLOWANCE_BYTES => {
                 // Small requests may follow, so that the connection goes on reading and notices its end.
@@ -477,11 +484,14 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     /// Waits until earlier requests leave room for this one. `None` if the node stops: then it is the last one.
-    async fn take_allowance(&mut self, bytes: usize) -> io::Result<Option<Permit>> {
+    async fn take(&mut self, own: Budget, bytes: usize) -> io::Result<Option<Permit>> {
+        if let Some(share) = own.try_acquire(bytes) {
+            return Ok(Some(share));
+        }
         let idle_limit = self.broker().config().connections_max_idle();
         let share = tokio::select! {
             biased;
-            share = tokio::time::timeout(idle_limit, self.allowance.acquire(bytes)) => Some(share?),
+            share = tokio::time::timeout(idle_limit, own.acquire(bytes)) => Some(share?),
             _ = self.stop.wait_for(|stop| *stop) => None,
         };
         self.reader.expect_more();
@@ -584,6 +594,14 @@ async fn reserve_produce<F: FnOnce()>(
 
 fn ready(outcome: Outcome) -> PendingOutcome {
     Box::pin(std::future::ready(outcome))
+}
+
+/// Counts a finished response in the backlog until the writer takes it.
+fn queued(outcome: Outcome, mut backlog: Option<Permit>) -> PendingOutcome {
+    if let (Outcome::Response(response), Some(backlog)) = (&outcome, &mut backlog) {
+        backlog.resize(response.chunks.iter().map(Bytes::len).sum());
+    }
+    ready(outcome).inspect(|_| drop(backlog)).boxed()
 }
 
 fn api_name(key: i16) -> String {

@@ -109,6 +109,7 @@ impl DirectClient {
             hold_until: received,
             reading: self.reading.subscribe(),
             pace: Arc::default(),
+            backlog: None,
         };
         let measured = Measured {
             broker: Arc::clone(broker),

@@ -98,7 +98,12 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         } else if login.is_expensive() {
             let mut login = std::mem::replace(login, crate::security::login::Login::new(mechanism));
             let (env, users) = (self.services.broker.env().clone(), users.clone());
-            let taken = env.spawn_blocking(move || login.take(&message, &users)).await;
+            let turn = self.services.broker.budgets().password_checks.acquire(1).await;
+            let check = move || {
+                let _turn = turn;
+                login.take(&message, &users)
+            };
+            let taken = env.spawn_blocking(check).await;
             taken.unwrap_or_else(|error| Err(LoginError { user: None, reason: error.to_string() }))
         } else {
             login.take(&message, &users)

@@ -38,6 +38,7 @@ const MAX_NODE_REQUESTS: usize = 20_000;
 
 /// The budget for large requests before a login. Ordinary logins are too small to need it.
 const LOGIN_BYTES: usize = 1 << 20;
+const MAX_PASSWORD_CHECKS: usize = 4;
 
 /// What the node does for clients.
 pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services> {
@@ -119,6 +120,7 @@ pub(super) fn gather(
             inspections: Budget::new(MAX_INSPECTIONS),
             costly_search: Budget::new(1),
             costly_inspection: Budget::new(1),
+            password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             answers: Budget::new(memory.response_bytes),
             joining_bytes: Budget::new(memory.produce_bytes / JOINING_SHARE),
             node_requests: Budget::new(MAX_NODE_REQUESTS),

@@ -133,6 +133,36 @@ async fn a_large_request_behind_a_waiting_one_takes_no_memory_from_others() {
     node.end().await;
 }
 
+/// A produce request with an error for each of its partitions.
+fn produce_nothing(partitions: usize, padding_bytes: usize) -> Vec<u8> {
+    let partition = PartitionProduceData::default().with_records(Some(vec![0; padding_bytes].into()));
+    let topic = TopicProduceData::default()
+        .with_name(TopicName("missing".into()))
+        .with_partition_data(vec![partition; partitions]);
+    framed(
+        ApiKey::Produce,
+        7,
+        &encoded(&ProduceRequest::default().with_acks(1).with_topic_data(vec![topic]), 7),
+    )
+}
+
+#[tokio::test]
+async fn unsent_responses_to_produce_requests_are_limited() {
+    let node = Node::alone(&[]);
+    let mut connection = node.connect_to(TOPIC).await;
+    wait_in_fetch(&node, &mut connection).await;
+    connection.write_all(&[produce_nothing(12_000, 0), produce_nothing(1, 100)].concat()).await.unwrap();
+    let received = async || node.metric("helix_requests_total{api=\"Produce\"}").await;
+    until("the first request", async || received().await.filter(|count| *count > 0.0)).await;
+    let mut other = node.connect().await;
+    other.write_all(&produce_nothing(40_000, 0)).await.unwrap();
+    assert!(within("the response", response(&mut other)).await.is_some());
+    other.write_all(&produce_nothing(50_000, 0)).await.unwrap();
+    assert_eq!(within("the end", response(&mut other)).await, None);
+    assert_eq!(received().await, Some(3.0), "the small request waits");
+    node.end().await;
+}
+
 /// Starts a node whose groups wait for more members forever, and waits until it coordinates the group.
 async fn coordinator_of_waiting_groups(settings: &[&str]) -> Node {
     let settings_of_groups = ["group.initial.rebalance.delay.ms=86400000", "offsets.topic.num.partitions=1"];

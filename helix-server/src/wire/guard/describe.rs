@@ -7,7 +7,7 @@ use kafka_protocol::messages::elect_leaders_response::PartitionResult;
 use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use kafka_protocol::messages::{
     ProducerId, TransactionalId, describe_producers_request, describe_quorum_request,
-    describe_topic_partitions_request, elect_leaders_request,
+    describe_quorum_response, describe_topic_partitions_request, elect_leaders_request,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -45,7 +45,10 @@ const QUORUM_TOPIC: Schema = Schema::new(
     "TopicData",
     &[
         text("topic_name"),
-        array::<describe_quorum_request::PartitionData>("partitions", &Kind::Struct(&QUORUM_PARTITION)),
+        answered_array::<describe_quorum_request::PartitionData, describe_quorum_response::PartitionData>(
+            "partitions",
+            &Kind::Struct(&QUORUM_PARTITION),
+        ),
     ],
 );
 

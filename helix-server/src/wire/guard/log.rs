@@ -8,7 +8,9 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
-use super::schema::{Field, Kind, Schema, array, blob, int8, int16, int32, int64, text, uuid};
+use super::schema::{
+    Field, Kind, Schema, answered_array, array, blob, int8, int16, int32, int64, text, uuid,
+};
 
 pub(crate) const PRODUCE: Schema = Schema::new(
     "ProduceRequest",
@@ -78,7 +80,11 @@ const FETCH_PARTITION: Schema = Schema::new(
 
 const FORGOTTEN_TOPIC: Schema = Schema::new(
     "ForgottenTopic",
-    &[text("topic").until(12), uuid("topic_id").since(13), array::<i32>("partitions", &Kind::Fixed(4))],
+    &[
+        text("topic").until(12),
+        uuid("topic_id").since(13),
+        answered_array::<i32, FetchPartition>("partitions", &Kind::Fixed(4)),
+    ],
 );
 
 pub(crate) const LIST_OFFSETS: Schema = Schema::new(
