@@ -101,7 +101,7 @@ impl Console {
             open_addresses,
             doorway: Doorway::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
-            readers: Readers::new(Registry::of_config(&config.broker)),
+            readers: Readers::new(Registry::of_config(&config.broker).map(|it| it.with_env(env))),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),
         })

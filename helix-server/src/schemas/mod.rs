@@ -2,6 +2,8 @@
 //! JSON.
 
 mod avro;
+mod bounded;
+mod cost;
 mod json;
 mod protobuf;
 mod registry;

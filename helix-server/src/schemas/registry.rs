@@ -11,11 +11,14 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::time::{Instant, timeout};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::cost::MAX_PARSED_BYTES;
 use super::schema::Schema;
-use super::source::{SchemaError, Source};
+use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
+use crate::env::Env;
 use crate::security::http_client::{HttpCall, HttpError};
 use crate::text_file;
 
@@ -25,11 +28,13 @@ const TIME_LIMIT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_secs(10);
 /// So many failures within that time also start a pause. Other binary data can look like millions of ids.
 const MAX_FAILURES: usize = 100;
-const MAX_REFERENCES: usize = 64;
-/// The cache counts the text of schemas, and at least this for each id.
-const MIN_ENTRY_BYTES: usize = 2 << 10;
-const MAX_SCHEMA_BYTES: usize = 1 << 20;
-const MAX_CACHE_BYTES: usize = 4 << 20;
+/// Schemas that are fetched, or wait for the parser, at once.
+const MAX_LOADING: usize = 16;
+const MAX_SUBJECT_BYTES: usize = 4 << 10;
+/// The cache counts the memory of schemas, and at least this for each id.
+const MIN_ENTRY_BYTES: usize = 16 << 10;
+/// The schemas of a key and of a value always fit.
+const MAX_CACHE_BYTES: usize = 2 * MAX_PARSED_BYTES;
 
 type Found = Result<Arc<Schema>, SchemaError>;
 
@@ -40,7 +45,11 @@ pub struct Registry {
     user_info: Option<String>,
     /// A file with the same, read for each request.
     credentials_file: Option<PathBuf>,
-    cache: Mutex<Cache>,
+    cache: Arc<Mutex<Cache>>,
+    loading: Semaphore,
+    /// One schema is parsed at a time.
+    parser: Arc<tokio::sync::Mutex<()>>,
+    env: Env,
 }
 
 impl fmt::Debug for Registry {
@@ -65,6 +74,22 @@ struct Reference {
     version: i32,
 }
 
+impl Stored {
+    fn kind(&self) -> &str {
+        self.kind.as_deref().unwrap_or("AVRO")
+    }
+
+    fn bytes(&self) -> usize {
+        let of_reference = |it: &Reference| size_of::<Reference>() + it.name.len() + it.subject.len();
+        self.schema.len() + self.references.iter().flatten().map(of_reference).sum::<usize>()
+    }
+
+    /// Its references, the first one last.
+    fn take_references(&mut self) -> impl Iterator<Item = Reference> + use<> {
+        self.references.take().unwrap_or_default().into_iter().rev()
+    }
+}
+
 /// Why a schema is missing.
 enum Missing {
     /// Other schemas would fail too.
@@ -76,7 +101,15 @@ impl Registry {
     /// A registry at this address. `user_info` is `USER:PASSWORD` for basic authentication.
     #[must_use]
     pub fn new(url: RegistryUrl, user_info: Option<String>) -> Self {
-        Self { url, user_info, credentials_file: None, cache: Mutex::default() }
+        Self {
+            url,
+            user_info,
+            credentials_file: None,
+            cache: Arc::default(),
+            loading: Semaphore::new(MAX_LOADING),
+            parser: Arc::default(),
+            env: Env::real(),
+        }
     }
 
     /// The console's registry, if it has one.
@@ -86,12 +119,17 @@ impl Registry {
         Some(Self { credentials_file, ..Self::new(config.console_registry_url.clone()?, None) })
     }
 
+    /// Parses on the blocking threads of this environment.
+    pub(crate) fn with_env(self, env: &Env) -> Self {
+        Self { env: env.clone(), ..self }
+    }
+
     /// What [`Self::schema`] would return without asking the registry, if anything.
     pub fn cached(&self, id: u32) -> Option<Found> {
         self.cache.lock().get(id)
     }
 
-    /// The schema with this id. It takes three seconds at most, and no time while the registry is down.
+    /// The schema with this id. The registry gets three seconds, and is not asked while it is down.
     ///
     /// # Errors
     /// If the registry doesn't send it, or it is not valid.
@@ -99,52 +137,74 @@ impl Registry {
         if let Some(found) = self.cached(id) {
             return found;
         }
-        let late = || Missing::Outage(format!("no response in {} seconds", TIME_LIMIT.as_secs()));
-        let fetched = timeout(TIME_LIMIT, self.fetch(id)).await.unwrap_or_else(|_| Err(late()));
-        let mut cache = self.cache.lock();
-        match fetched {
-            Ok((schema, bytes)) => cache.insert(id, Ok(Arc::new(schema)), bytes),
-            Err(Missing::Unusable(reason)) => {
-                cache.insert(id, Err(SchemaError::new(format_args!("schema {id}: {reason}"))), 0)
-            }
+        let busy = |_| SchemaError::new("many other schemas are loading; try again");
+        let _loading = timeout(TIME_LIMIT, self.loading.acquire()).await.map_err(busy)?;
+        if let Some(found) = self.cached(id) {
+            return found;
+        }
+        match self.fetch(id).await {
+            Ok((root, references)) => self.parse(id, root, references).await,
+            Err(Missing::Unusable(reason)) => self.cache.lock().insert(id, Err(unusable(id, reason))),
             Err(Missing::Outage(reason)) => {
                 let error =
                     SchemaError::new(format_args!("can't use the schema registry {}: {reason}", self.url));
-                cache.outage = Some((Instant::now() + PAUSE, error.clone()));
+                self.cache.lock().outage = Some((Instant::now() + PAUSE, error.clone()));
                 Err(error)
             }
         }
     }
 
-    /// A schema, and the bytes of its texts.
-    async fn fetch(&self, id: u32) -> Result<(Schema, usize), Missing> {
-        let root = self.get(&format!("schemas/ids/{id}")).await?;
-        let kind = root.kind.as_deref().unwrap_or("AVRO");
+    /// The work holds the turn and fills the cache, so a caller that leaves causes no second parse.
+    async fn parse(&self, id: u32, root: Stored, references: Vec<Source>) -> Found {
+        let turn = Arc::clone(&self.parser).lock_owned().await;
+        if let Some(found) = self.cache.lock().entry(id) {
+            return found;
+        }
+        let cache = Arc::clone(&self.cache);
+        let parsing = self.env.spawn_blocking(move || {
+            let _turn = turn;
+            let parsed = Schema::parse(root.kind(), &root.schema, &references);
+            cache.lock().insert(id, parsed.map(Arc::new).map_err(|error| unusable(id, error)))
+        });
+        parsing.await.unwrap_or_else(|error| self.cache.lock().insert(id, Err(unusable(id, error))))
+    }
+
+    async fn fetch(&self, id: u32) -> Result<(Stored, Vec<Source>), Missing> {
+        let (deadline, seconds) = (Instant::now() + TIME_LIMIT, TIME_LIMIT.as_secs());
+        let silent = |_| Missing::Outage(format!("no response in {seconds} seconds"));
+        let mut root =
+            timeout_at(deadline, self.get(&format!("schemas/ids/{id}"))).await.map_err(silent)??;
         // JSON can be read without its schema.
-        let direct = root.references.filter(|_| kind != "JSON").unwrap_or_default();
+        if root.kind() == "JSON" {
+            return Ok((root, Vec::new()));
+        }
+        let slow = |_| Missing::Unusable(format!("its references took more than {seconds} seconds"));
+        let references = timeout_at(deadline, self.references(&mut root)).await.map_err(slow)??;
+        Ok((root, references))
+    }
+
+    async fn references(&self, root: &mut Stored) -> Result<Vec<Source>, Missing> {
+        let (mut references, mut names, mut bytes) = (Vec::new(), HashSet::new(), root.bytes());
         // A reference is visited twice: to fetch it, and with its text after its own references.
-        let mut wanted: Vec<(Reference, Option<String>)> =
-            direct.into_iter().rev().map(|it| (it, None)).collect();
-        let (mut references, mut names, mut bytes) = (Vec::new(), HashSet::new(), root.schema.len());
+        let mut wanted: Vec<_> = root.take_references().map(|it| (it, None)).collect();
         while let Some((reference, text)) = wanted.pop() {
+            check_size(names.len(), bytes).map_err(|error| Missing::Unusable(error.to_string()))?;
             if let Some(text) = text {
                 references.push(Source { name: reference.name, text });
+            } else if reference.subject.len() > MAX_SUBJECT_BYTES {
+                return Err(Missing::Unusable("the subject of a reference is too long".to_owned()));
             } else if names.insert(reference.name.clone()) {
-                let path = format!("subjects/{}/versions/{}", encoded(&reference.subject), reference.version);
-                let stored = self.get(&path).await?;
-                bytes += stored.schema.len();
+                // Records outlive the soft deletion of their schemas.
+                let (subject, version) = (encoded(&reference.subject), reference.version);
+                let mut stored =
+                    self.get(&format!("subjects/{subject}/versions/{version}?deleted=true")).await?;
+                bytes += stored.bytes();
+                let indirect = stored.take_references();
                 wanted.push((reference, Some(stored.schema)));
-                wanted.extend(stored.references.into_iter().flatten().rev().map(|it| (it, None)));
-            }
-            if names.len() > MAX_REFERENCES
-                || wanted.len() > MAX_REFERENCES.pow(2)
-                || bytes > MAX_SCHEMA_BYTES
-            {
-                return Err(Missing::Unusable("its references are too many, or too large".to_owned()));
+                wanted.extend(indirect.map(|it| (it, None)));
             }
         }
-        let schema = Schema::parse(kind, &root.schema, &references);
-        Ok((schema.map_err(|error| Missing::Unusable(error.to_string()))?, bytes))
+        Ok(references)
     }
 
     async fn get(&self, path: &str) -> Result<Stored, Missing> {
@@ -160,6 +220,10 @@ impl Registry {
             HttpError::Status(StatusCode::UNAUTHORIZED) => {
                 Missing::Outage("it needs a valid user and password".to_owned())
             }
+            HttpError::TooLarge
+            | HttpError::Status(
+                StatusCode::BAD_REQUEST | StatusCode::URI_TOO_LONG | StatusCode::UNPROCESSABLE_ENTITY,
+            ) => Missing::Unusable(format!("{error} at {url}")),
             other => Missing::Outage(other.to_string()),
         })?;
         serde_json::from_slice(&body).map_err(|_| Missing::Outage("its response is not a schema".to_owned()))
@@ -174,6 +238,10 @@ impl Registry {
             self.credentials_file.as_ref().map(read).transpose()?.or_else(|| self.user_info.clone());
         Ok(user_info.map(|text| format!("Basic {}", STANDARD.encode(text.trim_end_matches(['\r', '\n'])))))
     }
+}
+
+fn unusable(id: u32, reason: impl fmt::Display) -> SchemaError {
+    SchemaError::new(format_args!("schema {id}: {reason}"))
 }
 
 /// A subject as a part of a path. Those of Protobuf's imports have slashes.
@@ -205,13 +273,17 @@ struct Entry {
 
 impl Cache {
     fn get(&self, id: u32) -> Option<Found> {
-        let entry =
-            self.entries.get(&id).filter(|entry| entry.found.is_ok() || entry.since.elapsed() < PAUSE);
         let outage = || self.outage.as_ref().filter(|(until, _)| Instant::now() < *until);
-        entry.map(|entry| entry.found.clone()).or_else(|| outage().map(|(_, error)| Err(error.clone())))
+        self.entry(id).or_else(|| outage().map(|(_, error)| Err(error.clone())))
     }
 
-    fn insert(&mut self, id: u32, found: Found, bytes: usize) -> Found {
+    fn entry(&self, id: u32) -> Option<Found> {
+        let entry = self.entries.get(&id)?;
+        (entry.found.is_ok() || entry.since.elapsed() < PAUSE).then(|| entry.found.clone())
+    }
+
+    fn insert(&mut self, id: u32, found: Found) -> Found {
+        let bytes = found.as_ref().map_or(0, |schema| schema.memory_bytes());
         let entry = Entry { found: found.clone(), bytes: bytes.max(MIN_ENTRY_BYTES), since: Instant::now() };
         if found.is_err() {
             self.count_failure();
@@ -268,12 +340,15 @@ mod tests {
             let references = json!([{"name": of, "subject": format!("of/{of}"), "version": 1}]);
             json!({"schema": schema.to_string(), "references": references}).to_string()
         };
-        match uri.path() {
+        match uri.to_string().as_str() {
             "/schemas/ids/1" => Ok(holder("a.A", "b.B")),
-            "/subjects/of%2Fb.B/versions/1" => Ok(holder("b.B", "b.C")),
-            "/subjects/of%2Fb.C/versions/1" => {
+            "/subjects/of%2Fb.B/versions/1?deleted=true" => Ok(holder("b.B", "b.C")),
+            "/subjects/of%2Fb.C/versions/1?deleted=true" => {
                 Ok(json!({"schema": r#"{"type":"enum","name":"b.C","symbols":["X"]}"#}).to_string())
             }
+            "/schemas/ids/3" => Ok(" ".repeat(1_100_000)),
+            "/schemas/ids/4" => Err(StatusCode::UNPROCESSABLE_ENTITY),
+            "/schemas/ids/5" => Ok(holder("A", &"b".repeat(70_000))),
             _ => Err(StatusCode::NOT_FOUND),
         }
     }
@@ -293,6 +368,31 @@ mod tests {
         assert!(refused.to_string().contains("user and password"), "{refused}");
     }
 
+    #[tokio::test]
+    async fn one_bad_schema_is_no_outage_and_a_good_one_is_parsed_once() {
+        let (listener, url) = listen().await;
+        tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+        let registry = Registry::new(url, Some("a:b".to_owned()));
+        for (id, reason) in [(3, "1 MiB"), (4, "422"), (5, "too long")] {
+            let error = registry.schema(id).await.unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+        let (one, other) = tokio::join!(registry.schema(1), registry.schema(1));
+        assert!(Arc::ptr_eq(&one.unwrap(), &other.unwrap()));
+    }
+
+    #[test]
+    fn the_cache_counts_what_schemas_expand_to() {
+        let fields: String = (1..200).map(|number| format!("optional M f{number} = {number};")).collect();
+        let text = format!("package {}; message M {{ {fields} }}", "p".repeat(500));
+        let schema = Arc::new(Schema::parse("PROTOBUF", &text, &[]).unwrap());
+        let mut cache = Cache::default();
+        for id in 0..200 {
+            cache.insert(id, Ok(Arc::clone(&schema))).unwrap();
+        }
+        assert!(cache.get(0).is_none() && cache.get(199).is_some());
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_silent_registry_is_left_alone_for_a_while() {
         let (_listener, url) = listen().await;
@@ -308,7 +408,7 @@ mod tests {
     async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
         let mut cache = Cache::default();
         for id in (0..5000).flat_map(|id| [id, id]) {
-            cache.insert(id, Err(SchemaError::too_large()), 0).unwrap_err();
+            cache.insert(id, Err(SchemaError::too_large())).unwrap_err();
         }
         assert_eq!([cache.entries.len(), cache.order.len()], [MAX_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
         assert!(!cache.entries.contains_key(&0) && cache.entries.contains_key(&4999));

@@ -3,7 +3,7 @@
 use super::avro::Avro;
 use super::json;
 use super::protobuf::Protobuf;
-use super::source::{SchemaError, Source};
+use super::source::{SchemaError, Source, check_size};
 
 /// The id of the schema, if a key or value begins as Confluent's wire format does.
 #[must_use]
@@ -33,14 +33,25 @@ impl Schema {
     /// after those that it refers to.
     ///
     /// # Errors
-    /// If it is not valid, or lacks a reference.
+    /// If it is not valid, lacks a reference, or would take too much memory or time.
     pub fn parse(kind: &str, text: &str, references: &[Source]) -> Result<Self, SchemaError> {
+        check_size(references.len(), references.iter().fold(text.len(), |sum, one| sum + one.text.len()))?;
         Ok(Self(match kind {
             "AVRO" => Format::Avro(Avro::parse(text, references)?),
             "PROTOBUF" => Format::Protobuf(Protobuf::parse(text, references)?),
             "JSON" => Format::Json,
             other => return Err(SchemaError::new(format_args!("its type {other:?} is unknown"))),
         }))
+    }
+
+    /// An upper estimate of the memory that it holds.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        match &self.0 {
+            Format::Avro(schema) => schema.memory_bytes,
+            Format::Protobuf(schema) => schema.memory_bytes,
+            Format::Json => 0,
+        }
     }
 
     /// The name of its format.

@@ -4,6 +4,9 @@ use thiserror::Error;
 
 /// Limits the stack for schemas and records.
 pub(super) const MAX_DEPTH: usize = 64;
+const MAX_REFERENCES: usize = 64;
+/// For a schema with all its references.
+const MAX_TEXT_BYTES: usize = 1 << 20;
 
 /// The text of a schema, under the name by which others refer to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +41,16 @@ impl SchemaError {
     pub(super) fn too_large() -> Self {
         Self::new("it is too large to decode")
     }
+}
+
+pub(super) fn check_size(references: usize, text_bytes: usize) -> Result<(), SchemaError> {
+    if references > MAX_REFERENCES || text_bytes > MAX_TEXT_BYTES {
+        let mib = MAX_TEXT_BYTES >> 20;
+        return Err(SchemaError::new(format_args!(
+            "it has more than {MAX_REFERENCES} references, or more than {mib} MiB with them"
+        )));
+    }
+    Ok(())
 }
 
 /// The most JSON for a record of this size. Without a limit, a few bytes could stand for billions of nulls.

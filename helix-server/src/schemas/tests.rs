@@ -125,7 +125,7 @@ fn hostile_protobuf_is_refused() {
         message M { M next = 1; google.protobuf.Any any = 2; }";
     let schema = Schema::parse("PROTOBUF", text, &[]).unwrap();
     let nested = (0..2000).fold(Vec::new(), |inner, _| field(1, &inner));
-    assert!(decode(&schema, &[&[0], &nested[..]].concat()).unwrap_err().contains("recursion"));
+    assert!(decode(&schema, &[&[0], &nested[..]].concat()).unwrap_err().contains("deep"));
     let any = |inner: Vec<u8>, _| field(2, &[field(1, b"type.googleapis.com/M"), field(2, &inner)].concat());
     let nested = (0..2000).fold(Vec::new(), any);
     assert!(decode(&schema, &[&[0], &nested[..]].concat()).unwrap_err().contains("deep"));
@@ -142,4 +142,129 @@ fn json_keeps_its_digits() {
     assert_eq!(json, r#"{"a \" [":[10.50,123456789012.123456789]}"#);
     assert!(decode(&schema, b"{").unwrap_err().contains("don't match"));
     assert!(decode(&schema, ("[".repeat(9999) + &"]".repeat(9999)).as_bytes()).unwrap_err().contains("deep"));
+}
+
+/// A text so many times, with `$` as its number from 1.
+fn numbered(text: &str, count: usize) -> String {
+    (1..=count).map(|number| text.replace('$', &number.to_string())).collect()
+}
+
+fn protobuf(text: &str, references: &[Source]) -> Result<Schema, String> {
+    Schema::parse("PROTOBUF", &format!("syntax = 'proto3'; {text}"), references).map_err(|it| it.to_string())
+}
+
+#[test]
+fn avro_names_have_namespaces() {
+    let text = r#"{"type":"record","name":"R","namespace":"a","fields":[
+        {"name":"a","type":{"type":"enum","name":"E","symbols":["A"]}},
+        {"name":"b","type":{"type":"record","name":"b.R","namespace":"ignored","fields":[
+            {"name":"c","type":{"type":"enum","name":"E","symbols":["B"]}}, {"name":"d","type":"a.E"}]}},
+        {"name":"e","type":{"type":"E"}}, {"name":"f","type":"b.E"},
+        {"name":"g","type":{"type":"enum","name":"E","namespace":"","symbols":["C"]}},
+        {"name":"h","type":".E"}]}"#;
+    let expected = r#"{"a":"A","b":{"c":"B","d":"A"},"e":"A","f":"B","g":"C","h":"C"}"#;
+    assert_eq!(avro(text, &[0; 7]).unwrap(), expected);
+    for invalid in
+        [r#""R""#, r#"[["int"]]"#, "{}", "7", r#"{"type":"array"}"#, r#"{"type":"enum","name":"E"}"#]
+    {
+        assert!(Schema::parse("AVRO", invalid, &[]).is_err(), "{invalid}");
+    }
+}
+
+#[test]
+fn avro_ignores_invalid_logical_types() {
+    let fixed = |size, more| {
+        avro(&format!(r#"{{"type":"fixed","name":"F","size":{size},"logicalType":{more}}}"#), &vec![0; size])
+    };
+    assert_eq!(fixed(16, r#""uuid""#).unwrap(), r#""00000000-0000-0000-0000-000000000000""#);
+    assert_eq!(fixed(1, r#""decimal","precision":1"#).unwrap(), "0");
+    for invalid in [r#""uuid""#, r#""decimal""#, r#""decimal","precision":1,"scale":2"#] {
+        assert_eq!(fixed(1, invalid).unwrap(), r#""AA==""#);
+    }
+}
+
+#[test]
+fn large_schemas_work() {
+    let fields = numbered(r#"{"name":"column_$","type":["null","string"],"default":null},"#, 15_000);
+    let text = format!(r#"{{"type":"record","name":"R","fields":[{}]}}"#, fields.trim_end_matches(','));
+    assert!(avro(&text, &[0; 15_000]).unwrap().ends_with(r#""column_15000":null}"#));
+    let fields = numbered("string some_column_$ = $ [deprecated = true]; // A comment.\n", 20);
+    let messages =
+        numbered(&format!("message OrderEvent$ {{ repeated OrderEvent1 all = 21; {fields} }}"), 500);
+    let schema = protobuf(&format!("package com.example.shop.orders.v1; {messages}"), &[]).unwrap();
+    let item =
+        [&[0xAA, 1, 60][..], &[1, 2, 3, 4].map(|number| field(number, b"some more tea")).concat()].concat();
+    decode(&schema, &[vec![0], item.repeat(8000)].concat()).unwrap();
+}
+
+#[test]
+fn schemas_that_expand_are_refused() {
+    let (name, uses) = ("n".repeat(100_000), r#""R","#.repeat(1000));
+    let text =
+        format!(r#"{{"type":"record","name":"{name}.R","fields":[{{"name":"a","type":[{uses}"int"]}}]}}"#);
+    assert!(Schema::parse("AVRO", &text, &[]).unwrap_err().to_string().contains("too large"));
+    assert!(protobuf(&format!("package {name};"), &[]).unwrap_err().contains("1024 bytes"));
+    let text = format!("package {name:.500}; message {name:.500} {{ {} }}", numbered("bool f$ = $;", 5000));
+    assert!(protobuf(&text, &[]).unwrap_err().contains("too large"));
+    assert!(protobuf(&" ".repeat(1 << 20), &[]).unwrap_err().contains("1 MiB"));
+}
+
+#[test]
+fn public_imports_are_followed_once() {
+    let file = |number: usize| {
+        let imports = numbered("import public '$';", number - 1);
+        Source { name: number.to_string(), text: format!("{imports} message M{number} {{}}") }
+    };
+    let files: Vec<_> = (1..=64).map(file).collect();
+    protobuf("import '64'; message M { M1 first = 1; }", &files).unwrap();
+}
+
+#[test]
+fn options_and_comments_are_skipped() {
+    let text = r#"option (a) = { b: [1.5, -2]; c { d: "\";}" } }; /* option [ */
+        message M { option deprecated = true; string option = 0x1 [(e) = { f: ["]"] }, json_name = "//"]; }
+        service S { rpc Get(M) returns (M) { option (http) = { get: "/*" }; } }"#;
+    assert_eq!(decode(&protobuf(text, &[]).unwrap(), &[0]).unwrap(), r#"{"option":""}"#);
+}
+
+#[test]
+fn all_of_google_type_is_known() {
+    let types =
+        "Calendar_Period Color Date DateTime DayOfWeek Decimal Expr Fraction Interval LatLng Money Month
+        Localized_Text Phone_Number Postal_Address Quaternion TimeOfDay";
+    for name in types.split_whitespace() {
+        let (file, name) = (name.to_lowercase(), name.replace('_', ""));
+        let text = format!("import 'google/type/{file}.proto'; message M {{ google.type.{name} it = 1; }}");
+        protobuf(&text, &[]).unwrap();
+    }
+}
+
+#[test]
+fn protobuf_records_that_are_slow_to_decode_are_refused() {
+    let text = format!(
+        "import 'google/protobuf/any.proto';
+         message M {{ repeated Wide list = 1; map<int32, Wide> by = 2; Wide one = 3; google.protobuf.Any any = 4; }}
+         message Wide {{ oneof choice {{ {} }} }}",
+        numbered("bool f$ = $;", 2000)
+    );
+    let schema = protobuf(&text, &[]).unwrap();
+    let records = |count| {
+        let list = field(1, &[]).repeat(count);
+        // The type comes after the content, in a second part of the same field.
+        let any = [field(4, &field(2, &list)), field(4, &field(1, b"/M"))].concat();
+        [list, field(2, &[]).repeat(count), field(3, &[8, 1].repeat(count)), any]
+            .map(|it| [vec![0], it].concat())
+    };
+    for (short, long) in records(2).iter().zip(records(2000)) {
+        decode(&schema, short).unwrap();
+        assert!(decode(&schema, &long).unwrap_err().contains("too large"));
+    }
+}
+
+#[test]
+fn protobuf_has_groups() {
+    let schema =
+        Schema::parse("PROTOBUF", "message M { optional group G = 1 { optional int32 a = 1; } }", &[]);
+    // The second group is unknown.
+    assert_eq!(decode(&schema.unwrap(), &[0, 11, 8, 5, 12, 19, 8, 1, 20]).unwrap(), r#"{"g":{"a":5}}"#);
 }

@@ -1,10 +1,10 @@
-//! Asks an identity provider over HTTP: for its keys, or for a token.
+//! Asks an identity provider or a schema registry over HTTP.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
@@ -30,6 +30,8 @@ pub(crate) enum HttpError {
     Http(#[from] hyper::Error),
     #[error("the answer is {0}")]
     Status(StatusCode),
+    #[error("the answer is larger than {} MiB", MAX_BYTES >> 20)]
+    TooLarge,
     #[error("{0}")]
     Other(String),
 }
@@ -168,9 +170,19 @@ async fn exchange(
 ) -> Result<Response<Bytes>, HttpError> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let answer = async move {
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, MAX_BYTES).collect().await.map_err(other)?;
-        Ok(Response::from_parts(head, body.to_bytes()))
+        let (head, mut body) = sender.send_request(request).await?.into_parts();
+        // Chunks are copied: a list of tiny ones would take many times their bytes.
+        let mut bytes = Vec::new();
+        while head.status == StatusCode::OK
+            && let Some(frame) = body.frame().await
+        {
+            let chunk = frame?.into_data().unwrap_or_default();
+            if bytes.len() + chunk.len() > MAX_BYTES {
+                return Err(HttpError::TooLarge);
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(Response::from_parts(head, bytes.into()))
     };
     // The connection does the work of the request, and may end together with it.
     let (answer, _ended) = tokio::join!(answer, connection);

@@ -1,11 +1,12 @@
 //! Turns Avro's binary encoding into JSON in one pass.
 
-use base64::Engine;
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use num_bigint::{BigInt, Sign};
 use serde::Serialize;
 
 use super::types::{Meaning, Type};
+use crate::schemas::bounded::SizeLimit;
 use crate::schemas::source::{MAX_DEPTH, SchemaError, max_json_bytes, take_long};
 
 /// Printing a number takes quadratic time. This allows 600 digits.
@@ -105,7 +106,7 @@ impl<'a> Decoder<'a> {
             return Err(SchemaError::too_large());
         }
         match meaning {
-            Meaning::Binary => self.write(&STANDARD.encode(bytes)),
+            Meaning::Binary => self.write(&format_args!("{}", Base64Display::new(bytes, &STANDARD))),
             Meaning::Text => self.write(str::from_utf8(bytes).map_err(SchemaError::mismatch)?),
             Meaning::Uuid => self.write(&uuid::Uuid::from_slice(bytes).map_err(SchemaError::mismatch)?),
             Meaning::Decimal { scale } => self.raw(&decimal(bytes, scale)?),
@@ -136,7 +137,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn write(&mut self, value: &(impl Serialize + ?Sized)) -> Outcome {
-        serde_json::to_writer(&mut *self.out, value).map_err(SchemaError::new)
+        let out = SizeLimit { out: self.out, max_bytes: self.max_bytes };
+        serde_json::to_writer(out, value).map_err(SchemaError::new)
     }
 
     fn raw(&mut self, json: &str) -> Outcome {

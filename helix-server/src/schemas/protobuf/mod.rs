@@ -1,15 +1,20 @@
 //! Protobuf, with the field names of its `.proto` file.
 
-mod bounded;
+mod built_in;
 mod files;
+mod pool_cost;
+mod syntax;
+mod tree;
 
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
 
+use super::bounded::{DepthLimit, SizeLimit};
+use super::cost::Cost;
 use super::source::{MAX_DEPTH, SchemaError, Source, max_json_bytes, take_long};
-use bounded::{DepthLimit, SizeLimit};
 
 /// The library builds a tree, which can take 200 times the bytes of its record.
 const MAX_RECORD_BYTES: usize = 512 << 10;
+const MAX_TREE_BYTES: usize = 32 << 20;
 
 const OPTIONS: SerializeOptions = SerializeOptions::new()
     .use_proto_field_name(true)
@@ -17,11 +22,14 @@ const OPTIONS: SerializeOptions = SerializeOptions::new()
     .skip_default_fields(false);
 
 #[derive(Debug)]
-pub(super) struct Protobuf(FileDescriptor);
+pub(super) struct Protobuf {
+    file: FileDescriptor,
+    pub(super) memory_bytes: usize,
+}
 
 impl Protobuf {
     pub(super) fn parse(text: &str, references: &[Source]) -> Result<Self, SchemaError> {
-        files::compile(text, references).map(Self)
+        files::compile(text, references).map(|(file, memory_bytes)| Self { file, memory_bytes })
     }
 
     pub(super) fn write_json(&self, mut payload: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {
@@ -41,14 +49,17 @@ impl Protobuf {
         let mut candidates: Vec<_> =
             [false, true].into_iter().filter_map(|it| self.message(path, it)).collect();
         candidates.dedup();
-        let decoded = candidates.into_iter().map(|message| DynamicMessage::decode(message, payload));
+        let mut cost = Cost::up_to(MAX_TREE_BYTES);
+        let decoded = candidates.iter().map(|message| tree::decode(message, payload, 0, &mut cost));
         let best = decoded.min_by_key(|it| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count()));
-        best.ok_or_else(no_such_message)?.map_err(SchemaError::mismatch)
+        // The one that was too large may be the right one.
+        cost.check()?;
+        best.ok_or_else(no_such_message)?
     }
 
     fn message(&self, path: &[usize], counts_maps: bool) -> Option<MessageDescriptor> {
         let (first, nested) = path.split_first().unwrap_or((&0, &[]));
-        let message = nested.iter().try_fold(self.0.messages().nth(*first)?, |outer, at| {
+        let message = nested.iter().try_fold(self.file.messages().nth(*first)?, |outer, at| {
             outer.child_messages().filter(|one| counts_maps || !one.is_map_entry()).nth(*at)
         });
         message.filter(|message| !message.is_map_entry())

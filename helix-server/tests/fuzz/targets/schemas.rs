@@ -1,24 +1,54 @@
 //! Schemas from a registry, and the keys and values that refer to them.
 
-use helix_server::schemas::Schema;
+use helix_server::schemas::{Schema, Source};
 use serde::de::IgnoredAny;
 
-use crate::support::allocations::within;
+use super::cost::at_most;
 use crate::target::Target;
 
 pub(crate) const TARGET: Target = Target { name: "schemas", run, seeds };
 
 const KINDS: [&str; 3] = ["AVRO", "PROTOBUF", "JSON"];
+const REPEAT: u8 = 0x1F;
+const NEXT_FILE: char = '\x1E';
+const MAX_EXPANDED_BYTES: usize = 2 << 20;
 
-/// The input is the kind, the schema, and from the first zero on the record.
+/// Repeats what stands between two `REPEAT`, so that short inputs reach the limits. Its first byte says how
+/// often, and `$` becomes the number of the copy.
+fn expanded(input: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (at, part) in input.split(|byte| *byte == REPEAT).enumerate() {
+        match part {
+            [count, part @ ..] if at % 2 == 1 && !part.is_empty() => {
+                let room = MAX_EXPANDED_BYTES.saturating_sub(out.len()) / part.len();
+                let count = (usize::from(*count).pow(3) / 8).min(room);
+                match &part.split(|byte| *byte == b'$').collect::<Vec<_>>()[..] {
+                    [plain] => out.extend(plain.repeat(count)),
+                    pieces => {
+                        (1..=count).for_each(|copy| out.extend(pieces.join(copy.to_string().as_bytes())))
+                    }
+                }
+            }
+            _ => out.extend(part),
+        }
+    }
+    out
+}
+
+/// The input is the kind, the schema, its references with the names 1, 2 and so on, and from the first zero on
+/// the record.
 fn run(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
-    let (text, record) = rest.split_at(rest.iter().position(|byte| *byte == 0).unwrap_or(rest.len()));
+    let rest = expanded(rest);
+    let (text, record) = rest.split_at(memchr::memchr(0, &rest).unwrap_or(rest.len()));
     let (kind, text) = (KINDS[usize::from(*kind) % KINDS.len()], String::from_utf8_lossy(text));
-    let most_bytes = 4096 * input.len() + (8 << 20);
-    let Ok(schema) = within(most_bytes, || Schema::parse(kind, &text, &[])) else { return };
+    let source = |(name, text): (u8, &str)| Source { name: name.to_string(), text: text.to_owned() };
+    let files: Vec<Source> = (0..70).zip(text.split(NEXT_FILE)).map(source).collect();
+    let most_bytes = |input_bytes: usize| (4096 * input_bytes + (8 << 20)).min(80 << 20);
+    let parsed = at_most(most_bytes(text.len()), 5000, || Schema::parse(kind, &files[0].text, &files[1..]));
+    let Ok(schema) = parsed else { return };
     let mut json = Vec::new();
-    if within(most_bytes, || schema.write_json(record, &mut json)).is_ok() {
+    if at_most(most_bytes(record.len()), 3000, || schema.write_json(record, &mut json)).is_ok() {
         serde_json::from_str::<IgnoredAny>(str::from_utf8(&json).unwrap()).unwrap();
     }
 }

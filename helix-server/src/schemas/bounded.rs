@@ -1,10 +1,10 @@
-//! Stops the library when its JSON gets too deep or too long. Its own limit starts again in each `Any`.
+//! Stops a serializer when its JSON gets too deep or too long.
 
 use std::io::{self, Write};
 
 use serde_json::ser::Formatter;
 
-use crate::schemas::source::{MAX_DEPTH, SchemaError};
+use super::source::{MAX_DEPTH, SchemaError};
 
 pub(super) struct SizeLimit<'a> {
     pub(super) out: &'a mut Vec<u8>,

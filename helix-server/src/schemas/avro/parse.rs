@@ -1,0 +1,135 @@
+//! Reads from a schema what decoding needs. Aliases, defaults and docs are ignored, even if they are wrong.
+
+use std::collections::HashMap;
+
+use serde_json::Value;
+
+use super::types::{Meaning, Type};
+use crate::schemas::cost::{Cost, MAX_PARSED_BYTES, MAX_SYNTAX_BYTES};
+use crate::schemas::source::SchemaError;
+
+/// A type or a name, in a list with spare capacity.
+const ITEM_BYTES: usize = 128;
+
+type Outcome<T = Type> = Result<T, SchemaError>;
+
+pub(super) struct Parser {
+    /// By full name, the place in `named`.
+    places: HashMap<String, usize>,
+    pub(super) named: Vec<Type>,
+    pub(super) cost: Cost,
+}
+
+impl Parser {
+    pub(super) fn new() -> Self {
+        Self { places: HashMap::new(), named: Vec::new(), cost: Cost::up_to(MAX_PARSED_BYTES) }
+    }
+
+    /// Parses a schema, and remembers the types that it defines. `serde_json` limits the depth to 128.
+    pub(super) fn parse(&mut self, text: &str) -> Outcome {
+        Cost::up_to(MAX_SYNTAX_BYTES).add(text.bytes().map(tree_bytes).sum())?;
+        self.any(&serde_json::from_str(text).map_err(SchemaError::new)?, "")
+    }
+
+    fn any(&mut self, schema: &Value, namespace: &str) -> Outcome {
+        self.cost.add(ITEM_BYTES)?;
+        let kind = match schema.get("type").unwrap_or(schema) {
+            Value::String(kind) => kind.as_str(),
+            Value::Array(variants) => return self.union(variants, namespace),
+            Value::Object(_) => return self.any(&schema["type"], namespace).map(|it| logical(it, schema)),
+            _ => return Err(lacks("a type")),
+        };
+        Ok(match (kind, schema.is_object()) {
+            ("null", _) => Type::Null,
+            ("boolean", _) => Type::Boolean,
+            ("int" | "long", _) => Type::Long,
+            ("float", _) => Type::Float,
+            ("double", _) => Type::Double,
+            ("string", _) => Type::Bytes(None, Meaning::Text),
+            ("bytes", _) => logical(Type::Bytes(None, Meaning::Binary), schema),
+            ("array", true) => Type::Array(Box::new(self.any(&schema["items"], namespace)?)),
+            ("map", true) => Type::Map(Box::new(self.any(&schema["values"], namespace)?)),
+            ("record" | "enum" | "fixed", true) => self.define(kind, schema, namespace)?,
+            (name, _) => self.find(name, namespace)?,
+        })
+    }
+
+    fn union(&mut self, variants: &[Value], namespace: &str) -> Outcome {
+        let variant = |schema| match self.any(schema, namespace)? {
+            Type::Union(_) => Err(SchemaError::new("it has a union in a union")),
+            other => Ok(other),
+        };
+        variants.iter().map(variant).collect::<Outcome<_>>().map(Type::Union)
+    }
+
+    fn define(&mut self, kind: &str, schema: &Value, namespace: &str) -> Outcome {
+        let name = schema["name"].as_str().ok_or_else(|| lacks("the name of a type"))?;
+        let name = self.full_name(name, schema["namespace"].as_str().unwrap_or(namespace))?;
+        let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
+        // A record may refer to itself, so it needs its place first.
+        let place = self.named.len();
+        self.named.push(Type::Null);
+        self.places.insert(name.clone(), place);
+        let missing = |key: &str| lacks(&format!("the {key} of {name}"));
+        let list = |key: &str| schema[key].as_array().ok_or_else(|| missing(key));
+        self.named[place] = match kind {
+            "record" => {
+                let field = |it: &Value| Ok((self.quoted(&it["name"])?, self.any(&it["type"], namespace)?));
+                Type::Record(list("fields")?.iter().map(field).collect::<Outcome<_>>()?)
+            }
+            "enum" => Type::Enum(list("symbols")?.iter().map(|it| self.quoted(it)).collect::<Outcome<_>>()?),
+            _ => {
+                let size = schema["size"].as_u64().ok_or_else(|| missing("size"))?;
+                logical(Type::Bytes(Some(size as usize), Meaning::Binary), schema)
+            }
+        };
+        Ok(Type::Named(place))
+    }
+
+    fn find(&mut self, name: &str, namespace: &str) -> Outcome {
+        let name = self.full_name(name, namespace)?;
+        let place = self.places.get(&name).ok_or_else(|| lacks(&format!("the definition of {name}")))?;
+        Ok(Type::Named(*place))
+    }
+
+    fn full_name(&mut self, name: &str, namespace: &str) -> Outcome<String> {
+        self.cost.add(2 * (namespace.len() + name.len()))?;
+        Ok(match name.contains('.') || namespace.is_empty() {
+            true => name.strip_prefix('.').unwrap_or(name).to_owned(),
+            false => [namespace, name].join("."),
+        })
+    }
+
+    fn quoted(&mut self, name: &Value) -> Outcome<String> {
+        let json = name.is_string().then(|| name.to_string()).ok_or_else(|| lacks("a name"))?;
+        self.cost.add(ITEM_BYTES + json.capacity())?;
+        Ok(json)
+    }
+}
+
+/// The most memory that a byte of JSON adds to its tree.
+fn tree_bytes(byte: u8) -> usize {
+    match byte {
+        b'{' => 640,
+        b'[' | b',' => 128,
+        _ => 2,
+    }
+}
+
+/// Gives bytes their logical type. Avro demands that an invalid one is ignored.
+fn logical(plain: Type, schema: &Value) -> Type {
+    let Type::Bytes(size, Meaning::Binary) = plain else { return plain };
+    let precision = schema["precision"].as_i64().filter(|precision| *precision > 0);
+    let scale = schema.get("scale").map_or(Some(0), Value::as_i64);
+    let meaning = match (schema["logicalType"].as_str(), size, scale) {
+        (Some("decimal"), _, Some(scale @ 0..)) if Some(scale) <= precision => Meaning::Decimal { scale },
+        (Some("big-decimal"), None, _) => Meaning::BigDecimal,
+        (Some("uuid"), None | Some(16), _) => Meaning::Uuid,
+        _ => Meaning::Binary,
+    };
+    Type::Bytes(size, meaning)
+}
+
+fn lacks(what: &str) -> SchemaError {
+    SchemaError::new(format_args!("it lacks {what}"))
+}
