@@ -46,3 +46,5 @@ pub use console::search_record;
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};
 #[doc(hidden)]
 pub use pattern::match_pattern;
+#[doc(hidden)]
+pub use wire::guard::responses::{RESPONSE_CHECKS, ResponseCheck};

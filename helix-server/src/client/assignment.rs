@@ -5,30 +5,66 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::error::ClientError;
 use super::topics::TopicPartition;
 
 /// Each partition has a copy of its topic's name, and no valid one is longer.
 const MAX_NAME_BYTES: usize = 249;
 const NO_USER_DATA: i32 = -1;
+/// The memory for the subscriptions or assignments of one group.
+const MAX_GROUP_BYTES: usize = 256 << 20;
+/// What a topic or partition takes besides its name.
+const ENTRY_BYTES: usize = 96;
 
-/// The topics in a subscription, if it is one.
-pub(crate) fn read_subscription(mut bytes: &[u8]) -> Option<BTreeSet<String>> {
-    let _version = bytes.try_get_i16().ok()?;
-    (0..bytes.try_get_i32().ok()?).map(|_| take_name(&mut bytes)).collect()
+/// Reads the members of one group. Other kinds of groups, such as Kafka Connect's, have their own formats,
+/// which count as empty.
+#[derive(Default)]
+pub(crate) struct MemberReader {
+    bytes: usize,
 }
 
-/// The partitions in an assignment, if it is one. Other kinds of groups, such as Kafka Connect's, have their
-/// own.
-pub(crate) fn read_assignment(mut bytes: &[u8]) -> Option<Vec<TopicPartition>> {
-    let _version = bytes.try_get_i16().ok()?;
-    let mut partitions = Vec::new();
-    for _ in 0..bytes.try_get_i32().ok()? {
-        let topic = take_name(&mut bytes)?;
-        for _ in 0..bytes.try_get_i32().ok()? {
-            partitions.push((topic.clone(), bytes.try_get_i32().ok()?));
-        }
+impl MemberReader {
+    pub(crate) fn subscription(&mut self, bytes: &[u8]) -> Result<BTreeSet<String>, ClientError> {
+        let topics = self.topics(bytes);
+        self.check().map(|()| topics.unwrap_or_default())
     }
-    Some(partitions)
+
+    pub(crate) fn assignment(&mut self, bytes: &[u8]) -> Result<Vec<TopicPartition>, ClientError> {
+        let partitions = self.partitions(bytes);
+        self.check().map(|()| partitions.unwrap_or_default())
+    }
+
+    fn topics(&mut self, mut bytes: &[u8]) -> Option<BTreeSet<String>> {
+        let _version = bytes.try_get_i16().ok()?;
+        (0..bytes.try_get_i32().ok()?).map(|_| self.counted(take_name(&mut bytes)?)).collect()
+    }
+
+    fn partitions(&mut self, mut bytes: &[u8]) -> Option<Vec<TopicPartition>> {
+        let _version = bytes.try_get_i16().ok()?;
+        let mut partitions = Vec::new();
+        for _ in 0..bytes.try_get_i32().ok()? {
+            let topic = take_name(&mut bytes)?;
+            for _ in 0..bytes.try_get_i32().ok()? {
+                partitions.push((self.counted(topic.clone())?, bytes.try_get_i32().ok()?));
+            }
+        }
+        Some(partitions)
+    }
+
+    fn counted(&mut self, name: String) -> Option<String> {
+        self.bytes += ENTRY_BYTES + name.len();
+        self.check().ok().map(|()| name)
+    }
+
+    fn check(&self) -> Result<(), ClientError> {
+        if self.bytes > MAX_GROUP_BYTES {
+            return Err(ClientError::Usage(format!(
+                "the group's members name more than {} MiB of topics and partitions; check its consumers",
+                MAX_GROUP_BYTES >> 20
+            )));
+        }
+        Ok(())
+    }
 }
 
 fn take_name(bytes: &mut &[u8]) -> Option<String> {
@@ -73,9 +109,12 @@ pub(super) fn assign_ranges(
     partition_counts: &BTreeMap<String, usize>,
 ) -> Vec<Vec<TopicPartition>> {
     let mut assigned = vec![Vec::new(); subscriptions.len()];
+    let mut subscribers: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
+    for (at, topics) in subscriptions.iter().enumerate() {
+        topics.iter().for_each(|topic| subscribers.entry(topic).or_default().push(at));
+    }
     for (topic, count) in partition_counts {
-        let readers: Vec<usize> =
-            (0..subscriptions.len()).filter(|at| subscriptions[*at].contains(topic)).collect();
+        let readers = subscribers.remove(topic).unwrap_or_default();
         let mut partitions = (0..).map(|index| (topic.clone(), index));
         for (place, reader) in readers.iter().enumerate() {
             let share = count / readers.len() + usize::from(place < count % readers.len());
@@ -93,18 +132,27 @@ mod tests {
     fn assignments_of_consumers_are_read_and_others_ignored() {
         let bytes = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x05\xFF\xFF\xFF\xFF";
         let partitions = [("t".to_owned(), 0), ("t".to_owned(), 5)];
-        assert_eq!(read_assignment(bytes).unwrap(), partitions);
+        let mut reader = MemberReader::default();
+        assert_eq!(reader.assignment(bytes).unwrap(), partitions);
         assert_eq!(write_assignment(&partitions), bytes[..]);
         for other in [&b""[..], b"\0\0\xFF", b"\0\0\x7F\xFF\xFF\xFF"] {
-            assert_eq!((read_assignment(other), read_subscription(other)), (None, None));
+            assert_eq!((reader.partitions(other), reader.topics(other)), (None, None));
         }
+    }
+
+    #[test]
+    fn the_members_of_a_group_share_one_limit() {
+        let assignment = write_assignment(&vec![("t".repeat(249), 0); 2]);
+        let mut reader = MemberReader { bytes: MAX_GROUP_BYTES - 1000 };
+        reader.assignment(&assignment).unwrap();
+        assert!(reader.assignment(&assignment).unwrap_err().to_string().contains("256 MiB"));
     }
 
     #[test]
     fn each_partition_goes_to_one_subscriber() {
         let names = ["a".to_owned(), "b".to_owned()];
-        let subscriptions =
-            [2, 1].map(|count| read_subscription(&write_subscription(&names[..count])).unwrap());
+        let subscriptions = [2, 1]
+            .map(|count| MemberReader::default().subscription(&write_subscription(&names[..count])).unwrap());
         let counts = [("a", 3), ("b", 1), ("c", 1)].map(|(name, count)| (name.to_owned(), count));
         let of = |topic: &str, index| (topic.to_owned(), index);
         let expected = [vec![of("a", 0), of("a", 1), of("b", 0)], vec![of("a", 2)]];

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     ApiVersionsResponse, DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
     TopicName,
 };
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Connection;
 use super::error::{ClientError, check};
@@ -21,6 +21,7 @@ use super::retry::Retry;
 use super::settings::Settings;
 use crate::config::HostPort;
 use crate::ops::transaction_report::shell_word;
+use crate::wire::guard::responses::Guarded;
 
 /// How long [`Cluster::each`] waits for a node.
 const BRIEF_TIMEOUT: Duration = Duration::from_secs(5);
@@ -93,7 +94,7 @@ impl Cluster {
     }
 
     /// Sends a request that every node can answer, and that may be sent twice.
-    pub(crate) async fn any<R: Request>(
+    pub(crate) async fn any<R: Guarded>(
         &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
@@ -112,7 +113,7 @@ impl Cluster {
     }
 
     /// Sends a request to one node.
-    pub(crate) async fn node<R: Request>(
+    pub(crate) async fn node<R: Guarded>(
         &mut self,
         node: i32,
         request: &R,
@@ -126,7 +127,7 @@ impl Cluster {
 
     /// Sends these nodes a request each, all at once. It waits only briefly, and only once, for a silent
     /// node.
-    pub(crate) async fn each<R: Request>(
+    pub(crate) async fn each<R: Guarded>(
         &mut self,
         requests: Vec<(i32, R)>,
         versions: RangeInclusive<i16>,
@@ -189,7 +190,7 @@ impl Cluster {
     }
 
     /// Sends a request to the controller, again if another node has become the controller.
-    pub(crate) async fn controller<R: Request>(
+    pub(crate) async fn controller<R: Guarded>(
         &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
@@ -300,7 +301,7 @@ impl Cluster {
     }
 
     /// Sends a request to the coordinator of a group, again if the group moves to another one.
-    pub(crate) async fn group<R: Request>(
+    pub(crate) async fn group<R: Guarded>(
         &mut self,
         group: &str,
         request: &R,
@@ -311,7 +312,7 @@ impl Cluster {
     }
 
     /// The same for any key, with the node that has responded.
-    pub(super) async fn coordinated<R: Request>(
+    pub(super) async fn coordinated<R: Guarded>(
         &mut self,
         key: Key<'_>,
         request: &R,

@@ -6,12 +6,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
-};
-use kafka_protocol::protocol::{
-    Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer,
-};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use kafka_protocol::protocol::{StrBytes, encode_request_header_into_buffer};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,13 +18,14 @@ use super::error::ClientError;
 use super::settings::Settings;
 use super::{login, tls};
 use crate::config::HostPort;
+use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
 /// How long a connection, with TLS and login, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a response may take. It is longer than any timeout in our requests.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longer responses can't come from a broker that answers our requests.
-const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// The memory of a decoded response besides its own bytes: enough for a million partitions.
+const MAX_DECODED_BYTES: usize = 512 << 20;
 const CLIENT_ID: &str = "helix-cli";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
@@ -103,7 +100,7 @@ impl Connection {
     }
 
     /// Sends a request in the highest version that the broker knows, and waits for the response.
-    pub(super) async fn call<R: Request>(
+    pub(super) async fn call<R: Guarded>(
         &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
@@ -127,7 +124,7 @@ impl Connection {
     }
 
     /// Sends a request, and returns the response without its header.
-    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
+    async fn exchange<R: Guarded>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
         let frame = encode(version, request, id)
@@ -135,19 +132,18 @@ impl Connection {
         let exchanged = timeout(RESPONSE_TIMEOUT, async {
             self.stream.write_all(&frame).await?;
             self.stream.flush().await?;
-            read(&mut self.stream).await
+            read(&mut self.stream, max_response_bytes(R::KEY)).await
         });
         let timed_out = |_| Err(io::Error::new(io::ErrorKind::TimedOut, "no response"));
         let mut response = exchanged.await.unwrap_or_else(timed_out).map_err(|error| self.broken(&error))?;
-        let header = ResponseHeader::decode(&mut response, R::Response::header_version(version));
-        match header {
-            Ok(header) if header.correlation_id == id => Ok(response),
+        match take_header::<R>(version, &mut response) {
+            Some(answered) if answered == id => Ok(response),
             _ => Err(self.unreadable("it does not answer the request")),
         }
     }
 
-    fn decode<R: Request>(&self, version: i16, mut body: Bytes) -> Result<R::Response, ClientError> {
-        R::Response::decode(&mut body, version).map_err(|error| self.unreadable(&error.to_string()))
+    fn decode<R: Guarded>(&self, version: i16, body: Bytes) -> Result<R::Response, ClientError> {
+        decode_body::<R>(version, body, MAX_DECODED_BYTES).map_err(|reason| self.unreadable(&reason))
     }
 
     fn unreadable(&self, reason: &str) -> ClientError {
@@ -187,7 +183,7 @@ async fn connect(address: &HostPort, settings: &Settings) -> Result<Box<dyn Stre
 }
 
 /// Encodes a request with its length in front.
-fn encode<R: Request>(version: i16, request: &R, correlation_id: i32) -> Result<BytesMut, String> {
+fn encode<R: Guarded>(version: i16, request: &R, correlation_id: i32) -> Result<BytesMut, String> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
@@ -202,12 +198,22 @@ fn encode<R: Request>(version: i16, request: &R, correlation_id: i32) -> Result<
     Ok(frame)
 }
 
+/// Longer responses can't come from a broker that answers our requests.
+fn max_response_bytes(key: i16) -> usize {
+    match ApiKey::try_from(key) {
+        Ok(ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => 1 << 20,
+        // A broker sends the first batch whole, whatever limit the request has.
+        Ok(ApiKey::Fetch) => 1 << 30,
+        _ => 256 << 20,
+    }
+}
+
 /// Reads a response with its header. Memory grows with the bytes that arrive, not with the length in front.
-async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+async fn read(stream: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> io::Result<Bytes> {
     let mut prefix = [0; 4];
     stream.read_exact(&mut prefix).await?;
     let length = u32::from_be_bytes(prefix) as usize;
-    if length > MAX_RESPONSE_BYTES {
+    if length > max_bytes {
         let reason = match &prefix {
             [21, 3, ..] => "this port uses TLS: set security.protocol=SSL or SASL_SSL in --command-config",
             b"HTTP" => "this port speaks HTTP, not Kafka's protocol",
@@ -226,6 +232,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::api_versions_response::ApiVersion;
+    use kafka_protocol::messages::{FetchRequest, MetadataRequest};
     use kafka_protocol::protocol::Encodable;
     use tokio::io::duplex;
 
@@ -273,12 +280,41 @@ mod tests {
         assert!(error.contains("does not answer the request"), "{error}");
     }
 
+    /// Reads a response that consists of these numbers, and then of zeros.
+    async fn answered<R: Guarded + Default>(
+        version: i16,
+        numbers: &[u32],
+        zeros: u32,
+    ) -> Result<R::Response, ClientError> {
+        let head = [4 + 4 * numbers.len() as u32 + zeros, 0];
+        let start: Vec<u8> = head.iter().chain(numbers).flat_map(|number| number.to_be_bytes()).collect();
+        let bytes = io::Cursor::new(start).chain(io::Cursor::new(vec![0; zeros as usize]));
+        let mut connection = connection(tokio::io::join(bytes, tokio::io::sink()));
+        let body = connection.exchange(version, &R::default()).await?;
+        connection.decode::<R>(version, body)
+    }
+
+    #[tokio::test]
+    async fn huge_responses_pass_unless_their_lengths_lie() {
+        let error = answered::<MetadataRequest>(0, &[0x7FFF_FFFF], 0).await.unwrap_err().to_string();
+        assert!(error.contains("brokers reaches past the end"), "{error}");
+        let metadata = answered::<MetadataRequest>(0, &[0, 1, 0, 200_000], 200_000 * 18).await.unwrap();
+        assert_eq!(metadata.topics[0].partitions.len(), 200_000);
+        // One topic without a name, and one partition.
+        let fetch = [0, 1, 0, 1 << 16, 0, 0, 0, 0, 0, 0, 300 << 20];
+        let fetched = answered::<FetchRequest>(4, &fetch, 300 << 20).await.unwrap();
+        assert_eq!(fetched.responses[0].partitions[0].records.as_ref().unwrap().len(), 300 << 20);
+    }
+
     #[tokio::test]
     async fn other_protocols_are_recognised() {
         for (answer, text) in
             [(&b"HTTP/1.1 400"[..], "HTTP"), (&[21, 3, 3, 0, 2, 2, 40], "TLS"), (&[0xFF; 8], "too long")]
         {
-            let error = read(&mut &*answer).await.unwrap_err().to_string();
+            let error = read(&mut &*answer, max_response_bytes(ApiKey::ApiVersions as i16))
+                .await
+                .unwrap_err()
+                .to_string();
             assert!(error.contains(text), "{error}");
         }
     }

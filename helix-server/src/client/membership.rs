@@ -13,9 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-use super::assignment::{
-    assign_ranges, read_assignment, read_subscription, write_assignment, write_subscription,
-};
+use super::assignment::{MemberReader, assign_ranges, write_assignment, write_subscription};
 use super::cluster::{Cluster, text};
 use super::committed;
 use super::error::{ClientError, check};
@@ -74,7 +72,8 @@ impl Membership {
             .with_generation_id(self.generation)
             .with_assignments(assign(cluster, joined.members).await?);
         let synced = cluster.group(&self.group, &request, 0..=3, |it| it.error_code).await?;
-        self.check(synced.error_code).map(|()| read_assignment(&synced.assignment).unwrap_or_default())
+        self.check(synced.error_code)?;
+        MemberReader::default().assignment(&synced.assignment)
     }
 
     /// Sends a heartbeat if one is due. Returns whether the member still has its partitions.
@@ -138,8 +137,9 @@ async fn assign(
     mut members: Vec<JoinGroupResponseMember>,
 ) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
     members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
+    let mut reader = MemberReader::default();
     let subscriptions: Vec<BTreeSet<String>> =
-        members.iter().map(|member| read_subscription(&member.metadata).unwrap_or_default()).collect();
+        members.iter().map(|member| reader.subscription(&member.metadata)).collect::<Result<_, _>>()?;
     let names: BTreeSet<String> = subscriptions.iter().flatten().cloned().collect();
     let topics = cluster.metadata(Some(&Vec::from_iter(names))).await?.topics;
     let counts =

@@ -4,21 +4,23 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Request};
+use kafka_protocol::messages::ApiKey;
 
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::net::direct::DirectError;
 use crate::peers::codec::user_call::UserRequest;
+use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
 /// How long another node may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The memory of a decoded response besides its own bytes.
+const MAX_DECODED_BYTES: usize = 128 << 20;
 
 impl Viewer {
     /// Sends a request to a node, which may be this one.
-    pub(super) async fn call_on<Q: Request>(
+    pub(super) async fn call_on<Q: Guarded>(
         &self,
         node: NodeId,
         version: i16,
@@ -32,7 +34,7 @@ impl Viewer {
     }
 
     /// Sends a request to this node.
-    pub(super) async fn call<Q: Request>(&self, version: i16, request: &Q) -> Result<Q::Response, Refusal> {
+    pub(super) async fn call<Q: Guarded>(&self, version: i16, request: &Q) -> Result<Q::Response, Refusal> {
         let (key, body) = encode(version, request)?;
         let response =
             self.client.call(key, version, body, Vec::new()).await.map_err(|error| match error {
@@ -50,7 +52,7 @@ impl Viewer {
         })
     }
 
-    async fn forward<Q: Request>(
+    async fn forward<Q: Guarded>(
         &self,
         node: NodeId,
         version: i16,
@@ -76,15 +78,16 @@ impl Viewer {
     }
 }
 
-fn encode<Q: Request>(version: i16, request: &Q) -> Result<(ApiKey, Bytes), Refusal> {
+fn encode<Q: Guarded>(version: i16, request: &Q) -> Result<(ApiKey, Bytes), Refusal> {
     let key = ApiKey::try_from(Q::KEY).map_err(|()| Refusal::invalid("unknown request"))?;
     let mut body = BytesMut::new();
     request.encode(&mut body, version).map_err(|error| Refusal::invalid(error.to_string()))?;
     Ok((key, body.freeze()))
 }
 
-fn decode<Q: Request>(key: ApiKey, version: i16, mut response: Bytes) -> Result<Q::Response, Refusal> {
-    let malformed = || Refusal::unavailable(format!("the response to {key:?} can't be read"));
-    ResponseHeader::decode(&mut response, key.response_header_version(version)).map_err(|_| malformed())?;
-    Q::Response::decode(&mut response, version).map_err(|_| malformed())
+fn decode<Q: Guarded>(key: ApiKey, version: i16, mut response: Bytes) -> Result<Q::Response, Refusal> {
+    let unreadable =
+        |reason: &str| Refusal::unavailable(format!("the response to {key:?} can't be read: {reason}"));
+    take_header::<Q>(version, &mut response).ok_or_else(|| unreadable("its header is malformed"))?;
+    decode_body::<Q>(version, response, MAX_DECODED_BYTES).map_err(|reason| unreadable(&reason))
 }

@@ -24,6 +24,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::credentials::TARGET,
         targets::coordinator_records::TARGET,
         targets::node_files::TARGET,
+        targets::responses::TARGET,
         targets::schemas::TARGET,
         targets::command_input::TARGET,
         targets::searches::TARGET,

@@ -59,6 +59,11 @@ fn coordinator_records() {
 }
 
 #[test]
+fn responses() {
+    replay(&targets::responses::TARGET);
+}
+
+#[test]
 fn schemas() {
     replay(&targets::schemas::TARGET);
 }

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
     DescribeGroupsResponse, GroupId,
 };
 
-use crate::client::assignment::read_assignment;
+use crate::client::assignment::MemberReader;
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::client::topics::TopicPartition;
@@ -61,11 +61,12 @@ pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<Group
         |response: &DescribeGroupsResponse| response.groups.first().map_or(0, |first| first.error_code);
     let response = cluster.group(group, &request, 0..=6, code).await?;
     let mut state = GroupState { state: DEAD.to_owned(), ..GroupState::default() };
+    let mut reader = MemberReader::default();
     for described in response.groups.iter().filter(|described| described.error_code != GROUP_ID_NOT_FOUND) {
         check(&format!("group {group}"), described.error_code, described.error_message.as_ref())?;
         state.state = described.group_state.as_str().to_owned();
         for member in &described.members {
-            state.add(of_classic(member), read_assignment(&member.member_assignment).unwrap_or_default());
+            state.add(of_classic(member), reader.assignment(&member.member_assignment)?);
         }
     }
     if state.is_dead() {

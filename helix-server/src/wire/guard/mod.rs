@@ -1,4 +1,4 @@
-//! The guard checks each request before the decoder.
+//! The guard checks each request and each response before the decoder.
 //!
 //! The decoder (`kafka-protocol`) allocates whatever array length a client claims before it reads the first
 //! element. So twelve bytes can request 154 GB and abort the process. The guard therefore walks the request
@@ -11,6 +11,7 @@ pub(crate) mod configs;
 pub(crate) mod describe;
 pub(crate) mod groups;
 pub(crate) mod log;
+pub(crate) mod responses;
 mod schema;
 pub(crate) mod security;
 mod texts;
@@ -69,7 +70,7 @@ pub enum GuardError {
         max: i16,
     },
     /// The request ends in the middle of a field.
-    #[error("field {field} reaches past the end of the request")]
+    #[error("field {field} reaches past the end of the message")]
     Truncated {
         /// Name of the field.
         field: &'static str,

@@ -16,6 +16,8 @@ pub(super) struct Field {
     pub(super) kind: Kind,
     /// Whether the decoder accepts null.
     pub(super) nullable: bool,
+    /// Whether readers copy it for each element of the next array.
+    pub(super) is_copied: bool,
     pub(super) since: i16,
     pub(super) until: i16,
 }
@@ -52,7 +54,7 @@ impl Schema {
 
 impl Field {
     pub(super) const fn new(name: &'static str, kind: Kind) -> Self {
-        Self { name, kind, nullable: false, since: 0, until: i16::MAX }
+        Self { name, kind, nullable: false, is_copied: false, since: 0, until: i16::MAX }
     }
 
     pub(super) const fn nullable(mut self) -> Self {
@@ -103,6 +105,11 @@ pub(super) const fn uuid(name: &'static str) -> Field {
 
 pub(super) const fn text(name: &'static str) -> Field {
     Field::new(name, Kind::Text)
+}
+
+/// The name of a topic in a response. Readers copy it for each partition.
+pub(super) const fn topic(name: &'static str) -> Field {
+    Field { is_copied: true, ..text(name) }
 }
 
 pub(super) const fn blob(name: &'static str) -> Field {

@@ -20,6 +20,8 @@ pub(super) struct Walker<'a> {
     flexible: bool,
     decoded_bytes: usize,
     max_decoded_bytes: usize,
+    /// What each element of the next array in this structure takes besides itself.
+    copied_bytes: usize,
     /// The edits that make every text valid UTF-8, in the order of the request. `None` if texts are not
     /// checked.
     edits: Option<Vec<Edit>>,
@@ -28,7 +30,16 @@ pub(super) struct Walker<'a> {
 impl<'a> Walker<'a> {
     pub(super) fn new(bytes: &'a [u8], version: i16, flexible: bool, max_decoded_bytes: usize) -> Self {
         let (total_bytes, edits) = (bytes.len(), None);
-        Self { total_bytes, rest: bytes, version, flexible, decoded_bytes: 0, max_decoded_bytes, edits }
+        Self {
+            total_bytes,
+            rest: bytes,
+            version,
+            flexible,
+            decoded_bytes: 0,
+            max_decoded_bytes,
+            copied_bytes: 0,
+            edits,
+        }
     }
 
     /// Also checks texts and collects the edits for [`Self::into_edits`].
@@ -62,9 +73,14 @@ impl<'a> Walker<'a> {
     fn structure(&mut self, schema: &'static Schema) -> Result<(), GuardError> {
         for field in schema.fields {
             if field.is_in(self.version) {
+                let at = self.position();
                 self.value(&field.kind, field.name, field.nullable)?;
+                if field.is_copied {
+                    self.copied_bytes = self.position() - at;
+                }
             }
         }
+        self.copied_bytes = 0;
         if self.flexible { self.tagged_fields(schema) } else { Ok(()) }
     }
 
@@ -124,7 +140,8 @@ impl<'a> Walker<'a> {
         if needed > self.rest.len() {
             return Err(GuardError::Truncated { field });
         }
-        self.charge(count.saturating_mul(decoded_bytes))?;
+        let element_bytes = decoded_bytes + std::mem::take(&mut self.copied_bytes);
+        self.charge(count.saturating_mul(element_bytes))?;
         if let Kind::Fixed(_) = element {
             return self.skip(needed, field);
         }
@@ -177,7 +194,7 @@ impl<'a> Walker<'a> {
             let size_at = self.position();
             let size = self.varint(schema.name)? as usize;
             if size > self.rest.len() {
-                return Err(bad("reaches past the end of the request"));
+                return Err(bad("reaches past the end of the message"));
             }
             match schema.tagged.iter().find(|(known, _)| *known == tag) {
                 Some((_, field)) if field.is_in(self.version) => {
