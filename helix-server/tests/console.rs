@@ -170,6 +170,10 @@ async fn other_sites_can_ask_nothing_and_changes_are_off() {
     assert_eq!(status(&[JSON, &own, "Sec-Fetch-Site: cross-site"]).await, 403);
     assert_eq!(status(&[&own, "Content-Type: text/plain"]).await, 415, "a form");
 
+    for (host, status) in [("Host: logs.example", 200), ("Host: attacker.example", 421)] {
+        assert_eq!(exchange(&node, "POST", "/admin/acls/missing", &[JSON, host], "").await.status, status);
+    }
+
     let page = exchange(&node, "GET", "/", &[&own], "").await;
     assert!(page.status == 200 && page.body.starts_with("<!doctype html>"));
     assert!(page.headers.contains("content-security-policy: default-src 'none'; script-src 'self'"));

@@ -14,7 +14,6 @@ mod changes;
 mod client;
 mod configs;
 mod described_groups;
-mod doorway;
 mod events;
 mod group_survey;
 mod groups;
@@ -50,11 +49,11 @@ use crate::config::ServerConfig;
 use crate::env::Env;
 use crate::log_limit::LogLimit;
 use crate::ops::metrics::Metrics;
+use crate::ops::origin_check::OriginCheck;
 use crate::ops::readiness::ReadinessCheck;
 use crate::schemas::Registry;
 use crate::security::listener::Security;
 pub(crate) use alarms::Affected;
-use doorway::Doorway;
 use messages::Readers;
 pub use messages::fuzzed::search_record;
 pub(crate) use open_addresses::OpenAddresses;
@@ -75,7 +74,7 @@ pub(crate) struct Console {
     /// The node has caught up with the metadata. Until then its users and ACLs may be old, or missing.
     has_caught_up: AtomicBool,
     open_addresses: OpenAddresses,
-    doorway: Doorway,
+    origin_check: OriginCheck,
     sessions: Sessions,
     readers: Readers,
     password_checks: Budget,
@@ -99,7 +98,7 @@ impl Console {
             services: OnceLock::new(),
             has_caught_up: AtomicBool::new(false),
             open_addresses,
-            doorway: Doorway::of(config),
+            origin_check: OriginCheck::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
             readers: Readers::new(Registry::of_config(&config.broker).map(|it| it.with_env(env))),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),

@@ -67,6 +67,12 @@ impl Refusal {
     }
 }
 
+impl From<(StatusCode, String)> for Refusal {
+    fn from((status, reason): (StatusCode, String)) -> Self {
+        Self { status, reason }
+    }
+}
+
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         let body = serde_json::json!({ "error": self.reason }).to_string();

@@ -44,9 +44,9 @@ impl Console {
         let mut router = Router::new();
         for asset in assets::ASSETS {
             let serve = move |State(console): State<Arc<Self>>, headers: HeaderMap| async move {
-                match console.doorway.check_host(&headers) {
+                match console.origin_check.check_host(&headers) {
                     Ok(()) => assets::response(asset),
-                    Err(refusal) => refusal.into_response(),
+                    Err(refusal) => Refusal::from(refusal).into_response(),
                 }
             };
             router = router.route(asset.0, get(serve));
@@ -66,7 +66,7 @@ async fn answer(
 ) -> Response {
     let Origin::Network(from) = origin else { return StatusCode::NOT_FOUND.into_response() };
     let answered = async {
-        console.doorway.check_request(&headers)?;
+        console.origin_check.check_request(&headers)?;
         match &*call {
             "login" => with_cookie(console.log_in(read(&body)?, from, arrived_on).await?),
             "logout" => with_cookie(console.log_out(&headers)),

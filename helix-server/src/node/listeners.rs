@@ -21,6 +21,7 @@ use crate::net::listener::{self, Door};
 use crate::ops::admin_socket::{self, ADMIN_SOCKET, SocketFile};
 use crate::ops::http::{self, HttpState};
 use crate::ops::https::HttpListener;
+use crate::ops::origin_check::OriginCheck;
 use crate::security::listener::Security;
 use crate::watch;
 
@@ -75,6 +76,7 @@ pub trait Listeners: Send {
 pub(super) struct TcpListeners {
     kafka: Vec<BoundPort>,
     http: Option<TcpListener>,
+    origin_check: OriginCheck,
     data_dir: PathBuf,
 }
 
@@ -87,6 +89,7 @@ impl TcpListeners {
         Ok(Self {
             kafka,
             http: Some(BoundPort::bind(&config.http_listen, "--http-listen").await?.listen()?),
+            origin_check: OriginCheck::of(config),
             data_dir: config.data_dir.clone(),
         })
     }
@@ -164,6 +167,7 @@ impl Listeners for TcpListeners {
         let listener = self.http.take().map(|listener| {
             HttpListener::new(listener, tls, open_files::max_http_connections(open_files::limit()))
         });
+        let names = self.origin_check.clone();
         let admin = listen_for_admin(&self.data_dir);
         Box::pin(async move {
             let stopped = |mut stop: watch::Receiver<bool>| async move {
@@ -171,7 +175,8 @@ impl Listeners for TcpListeners {
             };
             let network = async {
                 if let Some(listener) = listener
-                    && let Err(error) = http::serve(listener, state.clone(), stopped(stop.clone())).await
+                    && let Err(error) =
+                        http::serve_as(names, listener, state.clone(), stopped(stop.clone())).await
                 {
                     error!(%error, "the HTTP server failed");
                 }

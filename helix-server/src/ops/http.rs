@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::connect_info::Connected;
-use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::serve::{IncomingStream, Listener};
@@ -22,6 +23,7 @@ use tokio::sync::oneshot;
 
 use super::metrics::Metrics;
 use super::missing_acls::{LEFT_OUT_PATH, MISSING_ACLS_PATH};
+use super::origin_check::{OriginCheck, Refusal, is_from_command};
 use super::readiness::{Readiness, ReadinessCheck};
 use crate::ops::force_election::{RECOVER_PATH, RecoverRequest, RecoverResponse};
 use crate::security::authorizer::DenialLog;
@@ -154,15 +156,32 @@ pub async fn serve<L: Listener<Addr: fmt::Debug>>(
 where
     Caller: for<'a> Connected<IncomingStream<'a, L>>,
 {
+    serve_as(OriginCheck::new([]), listener, state, stop).await
+}
+
+/// The same for a node that has more names than its machine.
+pub(crate) async fn serve_as<L: Listener<Addr: fmt::Debug>>(
+    names: OriginCheck,
+    listener: L,
+    state: HttpState,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<()>
+where
+    Caller: for<'a> Connected<IncomingStream<'a, L>>,
+{
     let console = state.console.clone();
+    let admin = Router::new()
+        .route(RECOVER_PATH, post(recover))
+        .route(MISSING_ACLS_PATH, denials(DenialLog::missing))
+        .route(LEFT_OUT_PATH, denials(DenialLog::left_out))
+        .route_layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
+        .route_layer(from_fn_with_state(AdminCheck { names, is_secured: state.is_secured }, only_admins));
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
         .route("/health/can-stop", get(can_stop))
-        .route(RECOVER_PATH, post(recover).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES)))
-        .route(MISSING_ACLS_PATH, denials(DenialLog::missing))
-        .route(LEFT_OUT_PATH, denials(DenialLog::left_out))
+        .merge(admin)
         .with_state(state)
         .merge(console)
         .into_make_service_with_connect_info::<Caller>();
@@ -207,52 +226,58 @@ struct Health {
     warnings: Vec<String>,
 }
 
-/// Whether a request may come from an administrator. Forced elections, for example, can lose data. So only
-/// the node's own machine may send such requests, and no page in a browser: it could not send this content
-/// type without asking first.
-fn check_admin(origin: Origin, state: &HttpState, headers: &HeaderMap) -> Result<(), Refusal> {
-    if state.is_secured && matches!(origin, Origin::Network(_)) {
-        return Err((StatusCode::NOT_FOUND, "use the admin socket: name the node by --data-dir DIR"));
-    }
-    if !origin.is_local() {
-        return Err((
-            StatusCode::FORBIDDEN,
-            "ask on the node's own machine, with --data-dir or at a loopback address",
-        ));
-    }
-    if headers.get(header::CONTENT_TYPE).is_none_or(|kind| kind != JSON_TYPE) {
-        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, "the request must be application/json"));
-    }
-    Ok(())
+/// Decides whether a request may come from an administrator. Forced elections, for example, can lose data. So
+/// only the node's own machine may send such requests, and no page of another site.
+#[derive(Clone)]
+struct AdminCheck {
+    names: OriginCheck,
+    is_secured: bool,
 }
 
-type Refusal = (StatusCode, &'static str);
+impl AdminCheck {
+    fn check(&self, origin: Origin, request: &Request) -> Result<(), Refusal> {
+        let refused = |status, reason: &str| Err((status, reason.to_owned()));
+        let (headers, is_network) = (request.headers(), matches!(origin, Origin::Network(_)));
+        if self.is_secured && is_network {
+            return refused(StatusCode::NOT_FOUND, "use the admin socket: name the node by --data-dir DIR");
+        }
+        if !origin.is_local() {
+            let reason = "ask on the node's own machine, with --data-dir or at a loopback address";
+            return refused(StatusCode::FORBIDDEN, reason);
+        }
+        if is_network && !is_from_command(request.version(), headers) {
+            self.names.check_request(headers)?;
+        }
+        if headers.get(header::CONTENT_TYPE).is_none_or(|kind| kind != JSON_TYPE) {
+            return refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the request must be application/json");
+        }
+        Ok(())
+    }
+}
+
+async fn only_admins(
+    State(admin): State<AdminCheck>,
+    ConnectInfo(caller): ConnectInfo<Caller>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Err(refusal) = admin.check(caller.origin, &request) else { return next.run(request).await };
+    // Closing a socket with unread bytes resets the connection.
+    let _body = axum::body::to_bytes(request.into_body(), MAX_REQUEST_BYTES).await;
+    refusal.into_response()
+}
 
 /// The route for a list of rights that clients have lacked.
 fn denials(list: fn(&DenialLog) -> Vec<String>) -> MethodRouter<HttpState> {
     // The body is read although it is empty: closing a socket with unread bytes resets the connection.
-    let answer = move |ConnectInfo(caller): ConnectInfo<Caller>,
-                       State(state): State<HttpState>,
-                       headers: HeaderMap,
-                       _body: Bytes| async move {
-        if let Err(refusal) = check_admin(caller.origin, &state, &headers) {
-            return refusal.into_response();
-        }
+    let answer = move |State(state): State<HttpState>, _body: Bytes| async move {
         let lines = serde_json::to_string(&list(&state.denials)).expect("texts can be written as JSON");
         ([(header::CONTENT_TYPE, JSON_TYPE)], lines).into_response()
     };
-    post(answer).layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
+    post(answer)
 }
 
-async fn recover(
-    ConnectInfo(Caller { origin, .. }): ConnectInfo<Caller>,
-    State(state): State<HttpState>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Response {
-    if let Err(refusal) = check_admin(origin, &state, &headers) {
-        return refusal.into_response();
-    }
+async fn recover(State(state): State<HttpState>, body: Bytes) -> Response {
     let request = match serde_json::from_slice::<RecoverRequest>(&body) {
         Ok(request) => request,
         Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
@@ -378,7 +403,7 @@ mod tests {
         let server = start().await;
         let recover_request = |content_type: &str, body: &str| {
             format!(
-                "POST /admin/recover HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\
+                "POST /admin/recover HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
                  Content-Type: {content_type}\r\n\
                  Content-Length: {}\r\n\r\n{body}",
                 body.len()
@@ -397,6 +422,28 @@ mod tests {
         );
         server.stop.send(()).expect("it serves");
         server.serving.await.expect("it does not panic").expect("it ends well");
+    }
+
+    #[tokio::test]
+    async fn admin_routes_refuse_other_sites_and_serve_commands_under_any_name() {
+        let (server, body) = (start().await, r#"{"groups":"all","force":true}"#);
+        for path in [RECOVER_PATH, MISSING_ACLS_PATH, LEFT_OUT_PATH] {
+            for (head, status) in [
+                ("1.1\r\nHost: 127.0.0.1:9644", "200"),
+                ("1.0\r\nHost: alias.example", "200"),
+                ("1.1\r\nHost: other.example", "421"),
+                ("1.0\r\nHost: other.example\r\nOrigin: http://other.example", "421"),
+                ("1.1\r\nHost: localhost\r\nOrigin: http://other.example", "403"),
+                ("1.0\r\nHost: localhost\r\nSec-Fetch-Site: cross-site", "403"),
+            ] {
+                let request = format!(
+                    "POST {path} HTTP/{head}\r\nConnection: close\r\nContent-Type: {JSON_TYPE}\r\n\
+                     Content-Length: {}\r\n\r\n{body}",
+                    body.len()
+                );
+                assert_eq!(&exchange(server.address, &request).await[9..12], status, "{request}");
+            }
+        }
     }
 
     #[test]

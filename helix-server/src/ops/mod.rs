@@ -13,5 +13,6 @@ pub mod logging;
 pub mod metrics;
 pub mod missing_acls;
 pub mod move_report;
+pub(crate) mod origin_check;
 pub mod readiness;
 pub mod transaction_report;
