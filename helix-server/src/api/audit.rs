@@ -23,6 +23,7 @@ use crate::ids::NodeId;
 use crate::ops::journal::Happening;
 use crate::ops::move_report::DrainAction;
 use crate::secrets::is_secret;
+use crate::security::acl::ResourceKind;
 
 /// The longest client id, value or list that is logged, in characters. Clients may send thousands.
 const MAX_LOGGED: usize = 200;
@@ -137,7 +138,8 @@ impl Administrative for CreateAclsRequest {
                 principal,
                 resource,
                 operation = acl.operation,
-                permission = acl.permission_type
+                permission = acl.permission_type,
+                resource_type = kind(acl.resource_type)
             );
         }
     }
@@ -155,7 +157,8 @@ impl Administrative for DeleteAclsRequest {
                 principal,
                 resource,
                 operation = acl.operation,
-                permission = acl.permission_type
+                permission = acl.permission_type,
+                resource_type = kind(acl.resource_type)
             );
         }
     }
@@ -381,12 +384,20 @@ impl Administrative for IncrementalAlterConfigsRequest {
 }
 
 fn subject(resource_type: i8, name: &str) -> String {
-    match (resource_type, name) {
-        (configs::TOPIC, name) => format!("topic {name}"),
-        (configs::BROKER_LOGGER, name) => format!("log levels of broker {name}"),
-        (_, "") => "all brokers".to_owned(),
-        (_, name) => format!("broker {name}"),
+    match resource_type {
+        configs::TOPIC => format!("topic {name}"),
+        configs::BROKER if name.is_empty() => "all brokers".to_owned(),
+        configs::BROKER => format!("broker {name}"),
+        configs::BROKER_LOGGER => format!("log levels of broker {name}"),
+        configs::CLIENT_METRICS => format!("client metrics {name}"),
+        configs::GROUP => format!("group {}", shortened(name)),
+        other => format!("resource {name} of type {other}"),
     }
+}
+
+/// The kind of an ACL's resource. Topics, groups and transactional ids can have the same names.
+fn kind(code: i8) -> String {
+    ResourceKind::of_code(code).map_or_else(|| code.to_string(), |kind| format!("{kind:?}"))
 }
 
 fn assignment(name: &str, operator: &str, value: Option<&str>) -> String {
@@ -415,6 +426,19 @@ fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_type_of_resource_is_named_as_what_it_is() {
+        assert_eq!(
+            configs::TYPES.map(|code| subject(code, "1")),
+            ["topic 1", "broker 1", "log levels of broker 1", "client metrics 1", "group 1"]
+        );
+        assert_eq!(
+            [subject(configs::BROKER, ""), subject(64, "1")],
+            ["all brokers", "resource 1 of type 64"]
+        );
+        assert_eq!([kind(2), kind(3)], ["Topic", "Group"]);
+    }
 
     #[test]
     fn long_texts_are_cut_and_secrets_hidden() {
