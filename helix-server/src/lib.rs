@@ -41,7 +41,7 @@ pub mod watch;
 pub mod wire;
 
 #[doc(hidden)]
-pub use console::search_record;
+pub use console::{prepare_search, search_record};
 #[doc(hidden)]
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};
 #[doc(hidden)]

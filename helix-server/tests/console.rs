@@ -5,6 +5,8 @@
 mod changes;
 #[path = "console/consumer_groups.rs"]
 mod consumer_groups;
+#[path = "console/limits.rs"]
+mod limits;
 #[path = "console/paging.rs"]
 mod paging;
 mod support;

@@ -93,7 +93,7 @@ pub(super) async fn set_user(viewer: &Viewer, new: NewUser) -> Result<Vec<String
         let mut salt = vec![0; SALT_BYTES];
         aws_lc_rs::rand::fill(&mut salt).map_err(|_| Refusal::unavailable("there are no random numbers"))?;
         let (password, used) = (new.password.clone(), salt.clone());
-        let salted = viewer.blocking(move || hash.salted(&password, &used, DEFAULT_ITERATIONS)).await?;
+        let salted = viewer.blocking(move |_| hash.salted(&password, &used, DEFAULT_ITERATIONS)).await?;
         let credential = ScramCredentialUpsertion::default()
             .with_name(new.user.clone().into())
             .with_mechanism(scram_code(hash))

@@ -14,10 +14,11 @@ use kafka_protocol::protocol::StrBytes;
 use serde::Deserialize;
 
 use super::configs::TOPIC;
+use super::question;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::config::units::plain_value;
-use crate::controller::internal_topics;
+use crate::controller::internal_topics::{self, GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 
 const CREATE_VERSION: i16 = 7;
 const DELETE_VERSION: i16 = 6;
@@ -41,7 +42,7 @@ pub(super) struct NewTopic {
     partitions: i32,
     #[serde(default = "default_number")]
     replicas: i32,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "question::short_map")]
     configs: BTreeMap<String, String>,
 }
 
@@ -88,6 +89,7 @@ pub(super) async fn delete_topic(viewer: &Viewer, old: &OldTopic) -> Result<(), 
 #[serde(deny_unknown_fields)]
 pub(super) struct NewConfigs {
     topic: String,
+    #[serde(deserialize_with = "question::short_map")]
     configs: BTreeMap<String, Option<String>>,
     /// Only checks them.
     #[serde(default)]
@@ -147,7 +149,11 @@ pub(super) async fn add_partitions(viewer: &Viewer, new: &NewPartitions) -> Resu
 /// Refuses to change an internal topic, on which all groups or all transactions depend.
 fn check_topic(viewer: &Viewer, topic: &str) -> Result<(), Refusal> {
     viewer.check_changes()?;
-    if viewer.image.topic_named(topic).is_some_and(|topic| internal_topics::is_internal(topic)) {
+    let is_internal = match viewer.sees_topic(topic) {
+        true => viewer.image.topic_named(topic).is_some_and(|topic| internal_topics::is_internal(topic)),
+        false => [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic),
+    };
+    if is_internal {
         return Err(Refusal::denied(format!(
             "{topic} is an internal topic, which the console doesn't change: use helix-server topics if you must"
         )));

@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
-use crate::net::direct::DirectError;
+use crate::net::direct::{DirectError, OVER_QUOTA};
 use crate::peers::codec::user_call::UserRequest;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
@@ -39,6 +39,7 @@ impl Viewer {
         let response =
             self.client.call(key, version, body, Vec::new()).await.map_err(|error| match error {
                 DirectError::Malformed(error) => Refusal::invalid(error.to_string()),
+                DirectError::OverQuota(_) => Refusal::over_quota(error.to_string()),
                 DirectError::Unserved | DirectError::Dropped => Refusal::unavailable(error.to_string()),
             })?;
         decode::<Q>(key, version, response.chunks.concat().into())
@@ -72,8 +73,10 @@ impl Viewer {
             limit_ms: RESPONSE_TIMEOUT.as_millis() as u32,
         };
         let response = self.broker().parts.user_calls.call(node, request, body).await;
-        let response =
-            response.map_err(|error| Refusal::unavailable(format!("node {node} doesn't answer: {error}")))?;
+        let response = response.map_err(|error| match error.to_string().split_once(OVER_QUOTA) {
+            Some((_, advice)) => Refusal::over_quota(format!("{OVER_QUOTA}{advice}")),
+            None => Refusal::unavailable(format!("node {node} doesn't answer: {error}")),
+        })?;
         decode::<Q>(key, version, response)
     }
 }

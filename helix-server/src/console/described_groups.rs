@@ -7,29 +7,41 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId,
     consumer_group_describe_response as consumer, describe_groups_response as classic,
 };
+use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
-use super::members;
+use super::members::{self, Assignment};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
+use crate::ops::transaction_report::shell_word;
 
 const CLASSIC_VERSION: i16 = 5;
 const CONSUMER_VERSION: i16 = 1;
 /// What DescribeGroups says of a group that does not exist, or has the consumer protocol.
 const DEAD: &str = "Dead";
 
-/// Partitions by topic.
-type Assignment = BTreeMap<String, Vec<i32>>;
-
 #[derive(Debug)]
 pub(super) struct Described {
     pub(super) state: String,
     pub(super) protocol: &'static str,
     pub(super) members: Vec<Member>,
+    /// Members name topics that the user may not see, whether or not those exist.
+    pub(super) has_hidden_topics: bool,
 }
 
 impl Described {
+    /// Leaves out the topics that the user may not see.
+    fn new(viewer: &Viewer, state: &str, protocol: &'static str, mut members: Vec<Member>) -> Self {
+        let mut has_hidden_topics = false;
+        for assignment in members.iter_mut().flat_map(|it| [&mut it.assignment, &mut it.target]).flatten() {
+            let named = assignment.len();
+            assignment.retain(|topic, _| viewer.sees_topic(topic));
+            has_hidden_topics |= assignment.len() < named;
+        }
+        Self { state: state.to_owned(), protocol, members, has_hidden_topics }
+    }
+
     pub(super) fn is_dead(&self) -> bool {
         self.state == DEAD
     }
@@ -70,19 +82,37 @@ pub(super) async fn describe(
     let groups = viewer.call_on(node, CLASSIC_VERSION, &request).await?.groups;
     let dead = groups.iter().filter(|group| group.group_state.as_str() == DEAD);
     let request = ConsumerGroupDescribeRequest::default()
-        .with_group_ids(dead.map(|group| group.group_id.clone()).collect());
+        .with_group_ids(dead.map(|group| GroupId(group.group_id.to_string().into())).collect());
     let mut all: BTreeMap<_, _> =
-        groups.into_iter().map(|group| (group.group_id.to_string(), of_classic(group))).collect();
+        groups.into_iter().map(|group| (group.group_id.to_string(), of_classic(viewer, group))).collect();
     if !request.group_ids.is_empty() && viewer.broker().has_consumer_groups() {
         let groups = viewer.call_on(node, CONSUMER_VERSION, &request).await?.groups.into_iter();
         let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
-        all.extend(found.map(|group| (group.group_id.to_string(), of_consumer(group))));
+        all.extend(found.map(|group| (group.group_id.to_string(), of_consumer(viewer, group))));
     }
     Ok(all)
 }
 
-fn of_classic(group: classic::DescribedGroup) -> Result<Described, Refusal> {
+/// The memory for a member without its partitions.
+fn member_bytes(id: &str, instance: Option<&StrBytes>, client: &str) -> usize {
+    size_of::<Member>() + id.len() + instance.map_or(0, |id| id.len()) + client.len()
+}
+
+fn check_size(viewer: &Viewer, group: &str, bytes: usize) -> Result<(), Refusal> {
+    if viewer.members.admits(bytes) {
+        return Ok(());
+    }
+    let command = format!("helix-server groups describe {}", shell_word(group));
+    Err(Refusal::too_large(format!("the group is too large for the console: use {command}")))
+}
+
+fn of_classic(viewer: &Viewer, group: classic::DescribedGroup) -> Result<Described, Refusal> {
     Refusal::check(group.error_code, group.error_message.as_deref())?;
+    let bytes = group.members.iter().map(|it| {
+        member_bytes(&it.member_id, it.group_instance_id.as_ref(), &it.client_id)
+            + members::assignment_bytes(&it.member_assignment)
+    });
+    check_size(viewer, &group.group_id, bytes.sum())?;
     let members = group.members.into_iter().map(|member| Member {
         id: member.member_id.to_string(),
         instance: member.group_instance_id.map(|id| id.to_string()),
@@ -92,11 +122,17 @@ fn of_classic(group: classic::DescribedGroup) -> Result<Described, Refusal> {
         assignment: members::assignment(&member.member_assignment),
         target: None,
     });
-    Ok(Described { state: group.group_state.to_string(), protocol: "classic", members: members.collect() })
+    Ok(Described::new(viewer, &group.group_state, "classic", members.collect()))
 }
 
-fn of_consumer(group: consumer::DescribedGroup) -> Result<Described, Refusal> {
+fn of_consumer(viewer: &Viewer, group: consumer::DescribedGroup) -> Result<Described, Refusal> {
     Refusal::check(group.error_code, group.error_message.as_deref())?;
+    let bytes = group.members.iter().map(|it| {
+        let topics = it.assignment.topic_partitions.iter().chain(&it.target_assignment.topic_partitions);
+        member_bytes(&it.member_id, it.instance_id.as_ref(), &it.client_id)
+            + topics.map(|it| members::topic_bytes(&it.topic_name, it.partitions.len())).sum::<usize>()
+    });
+    check_size(viewer, &group.group_id, bytes.sum())?;
     let by_topic = |assignment: consumer::Assignment| {
         Some(
             assignment
@@ -115,5 +151,5 @@ fn of_consumer(group: consumer::DescribedGroup) -> Result<Described, Refusal> {
         assignment: by_topic(member.assignment),
         target: by_topic(member.target_assignment),
     });
-    Ok(Described { state: group.group_state.to_string(), protocol: "consumer", members: members.collect() })
+    Ok(Described::new(viewer, &group.group_state, "consumer", members.collect()))
 }

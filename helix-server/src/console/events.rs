@@ -32,7 +32,7 @@ pub(super) struct Row {
 
 /// Takes events with the oldest first, and returns the newest first. Several nodes report the same outage,
 /// which appears once.
-pub(super) fn rows(events: Vec<Event>, with_changes: bool) -> Vec<Row> {
+pub(super) fn rows(events: Vec<Event>, with_changes: bool, sees_topic: impl Fn(&str) -> bool) -> Vec<Row> {
     let (mut down_since_ms, mut is_member) = (BTreeMap::<NodeId, i64>::new(), BTreeMap::new());
     let row = |Event { at_ms, node, what }| {
         let mut back = |node| {
@@ -62,7 +62,9 @@ pub(super) fn rows(events: Vec<Event>, with_changes: bool) -> Vec<Row> {
             }
             Happening::Elected(count, names) => {
                 let title = format!("Node {node} became the leader of {}", plural(count, "partition"));
-                (Kind::Election, title, names)
+                let mut named = names.split([',', ' ']).filter_map(|partition| partition.rsplit_once('-'));
+                let is_seen = named.all(|(topic, _)| sees_topic(topic));
+                (Kind::Election, title, if is_seen { names } else { String::new() })
             }
             Happening::Changed { .. } if !with_changes => return None,
             Happening::Changed { action, details, user, host } => {
@@ -103,6 +105,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_election_names_no_hidden_topic() {
+        let mut won = crate::console::Affected::default();
+        (0..20).for_each(|number| won.add(if number == 1 { "a-b" } else { "a" }, number));
+        let event = Event { at_ms: 0, node: NodeId(1), what: Happening::Elected(20, won.names()) };
+        let detail =
+            |seen: &[&str]| rows(vec![event.clone()], false, |it| seen.contains(&it)).remove(0).detail;
+        assert_eq!([detail(&["a", "a-b"]), detail(&["a"])], [won.names(), String::new()]);
+    }
+
+    #[test]
     fn an_outage_appears_once_and_changes_only_for_administrators() {
         let event = |seconds: i64, node, what| Event { at_ms: 1000 * seconds, node: NodeId(node), what };
         let details = vec![("operation".to_owned(), "3".to_owned())];
@@ -115,7 +127,7 @@ mod tests {
             event(45, 1, Happening::Changed { action, details, user, host }),
         ];
         let texts = |with_changes| -> Vec<String> {
-            let rows = rows(events.clone(), with_changes).into_iter();
+            let rows = rows(events.clone(), with_changes, |_| true).into_iter();
             rows.map(|row| format!("{}: {}", row.title, row.detail)).collect()
         };
         let expected = [

@@ -13,7 +13,6 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ids::NodeId;
-use crate::security::acl::{Operation, ResourceKind};
 
 const LIST_VERSION: i16 = 4;
 const OFFSETS_VERSION: i16 = 8;
@@ -123,18 +122,17 @@ async fn committed(viewer: &Viewer, node: NodeId, ids: &[String]) -> ByGroup<BTr
     Ok(groups.collect())
 }
 
-/// The offsets of those of these topics that exist. They are unknown where the user may not see them.
+/// The offsets of those of these topics that exist and that the user may see.
 pub(super) async fn extents(viewer: &Viewer, topics: BTreeSet<&String>) -> BTreeMap<String, Extents> {
-    let existing: Vec<_> = topics.into_iter().filter_map(|name| viewer.image.topic_named(name)).collect();
-    let seen =
-        existing.iter().filter(|topic| viewer.sees(Operation::Describe, ResourceKind::Topic, &topic.name));
-    let wanted: Partitions = seen.map(|topic| (topic.name.clone(), offsets::numbers(topic))).collect();
+    let existing = topics.into_iter().filter_map(|name| viewer.image.topic_named(name));
+    let seen: Vec<_> = existing.filter(|topic| viewer.sees_topic(&topic.name)).collect();
+    let wanted: Partitions = seen.iter().map(|topic| (topic.name.clone(), offsets::numbers(topic))).collect();
     let (oldest, newest) = tokio::join!(
         offsets::find(viewer, &wanted, Spot::Oldest),
         offsets::find(viewer, &wanted, Spot::Newest)
     );
     let ends = offsets::records_ends(viewer, newest.clone()).await;
-    let all = existing.into_iter().map(|topic| {
+    let all = seen.into_iter().map(|topic| {
         let extent = |number| {
             let key = (topic.name.clone(), number);
             Some(Extent { oldest: *oldest.get(&key)?, newest: *newest.get(&key)?, end: *ends.get(&key)? })

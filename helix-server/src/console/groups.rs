@@ -35,6 +35,8 @@ pub(super) struct GroupRow {
     members: Option<usize>,
     #[serde(flatten)]
     lag: Lag,
+    /// The lag leaves out topics that the user may not see.
+    has_hidden_topics: bool,
     /// The partitions of the topics that it reads.
     partitions: Option<usize>,
     is_stuck: bool,
@@ -49,6 +51,8 @@ pub(super) struct Group {
     coordinator: NodeId,
     #[serde(flatten)]
     lag: Lag,
+    /// The lag leaves out topics that the user may not see.
+    has_hidden_topics: bool,
     members: Vec<Member>,
     offsets: Page<OffsetRow>,
     topics: Vec<String>,
@@ -114,7 +118,8 @@ pub(super) async fn consumers(viewer: &Viewer, question: &ConsumersQuestion) -> 
             !commits.is_empty()
         })
     });
-    Ok(Groups { list: Page::of(by_lag(rows(viewer, groups).await), question.page), missing })
+    let list = Page::of(by_lag(rows(viewer, groups).await), question.page);
+    Ok(Groups { list: list.map(|row| GroupRow { has_hidden_topics: false, ..row }), missing })
 }
 
 /// An unknown lag may be the largest.
@@ -136,6 +141,7 @@ async fn rows(viewer: &Viewer, groups: Vec<Surveyed>) -> Vec<GroupRow> {
         GroupRow {
             protocol: described.as_ref().map(|it| it.protocol),
             members: described.as_ref().map(|it| it.members.len()),
+            has_hidden_topics: described.as_ref().is_some_and(|it| it.has_hidden_topics),
             state: described.map(|it| it.state),
             lag: commits.as_ref().map(|it| total_lag(it, &extents)).unwrap_or_default(),
             partitions: commits.as_ref().map(|it| read(it).map(|(.., all)| all.partitions.len()).sum()),
@@ -194,6 +200,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
         protocol: described.protocol,
         coordinator,
         lag: total_lag(&commits, &extents),
+        has_hidden_topics: described.has_hidden_topics,
         members: described.members,
         offsets,
         topics: extents.into_keys().collect(),

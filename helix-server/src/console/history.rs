@@ -58,7 +58,7 @@ pub(super) async fn show(viewer: &Viewer, question: &HistoryQuestion) -> Result<
     // Changes name users, their addresses and settings. Who may alter the cluster can grant themselves all
     // that.
     let has_changes = viewer.sees(Operation::Alter, ResourceKind::Cluster, CLUSTER);
-    let mut events = events::rows(all.events, has_changes);
+    let mut events = events::rows(all.events, has_changes, |topic| viewer.sees_topic(topic));
     events.truncate(question.max_events.unwrap_or(usize::MAX));
     let moments = if question.without_graphs { Vec::new() } else { moments(&all.samples, now_ms) };
     Ok(History { interval_ms: SAMPLE_INTERVAL_MS, moments, events, has_changes, silent })

@@ -1,32 +1,80 @@
 //! Decodes which partitions the members of a group have. Members may send any bytes.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Buf;
 
-/// Partitions by topic, as consumers encode their assignment: a version, then topics with their partitions.
-/// `None` if the bytes are something else.
-pub(super) fn assignment(mut bytes: &[u8]) -> Option<BTreeMap<String, Vec<i32>>> {
-    let mut assigned: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+/// The memory for the members of one group, and for all members in one answer.
+const MAX_GROUP_BYTES: usize = 4 << 20;
+const MAX_ANSWER_BYTES: usize = 16 << 20;
+/// What a topic of an assignment takes besides its name and partitions.
+const TOPIC_BYTES: usize = 128;
+
+/// Partitions by topic.
+pub(super) type Assignment = BTreeMap<String, Vec<i32>>;
+
+/// The memory that members take in one answer.
+#[derive(Debug, Default)]
+pub(super) struct Allowance(AtomicUsize);
+
+impl Allowance {
+    /// Counts the members of a group, if they fit.
+    pub(super) fn admits(&self, bytes: usize) -> bool {
+        bytes <= MAX_GROUP_BYTES && self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_ANSWER_BYTES
+    }
+}
+
+/// The memory for one topic of an assignment.
+pub(super) const fn topic_bytes(name: &str, partitions: usize) -> usize {
+    TOPIC_BYTES + name.len() + partitions * size_of::<i32>()
+}
+
+/// The memory that [`assignment`] would take.
+pub(super) fn assignment_bytes(bytes: &[u8]) -> usize {
+    let mut sum = 0;
+    for_each_topic(bytes, |name, partitions| sum += topic_bytes(name, partitions.len()));
+    sum
+}
+
+/// `None` if the bytes are not the assignment of a consumer.
+pub(super) fn assignment(bytes: &[u8]) -> Option<Assignment> {
+    let mut assigned = Assignment::new();
+    for_each_topic(bytes, |name, partitions| {
+        assigned
+            .entry(name.to_owned())
+            .or_default()
+            .extend(partitions.iter().copied().map(i32::from_be_bytes));
+    })?;
+    Some(assigned)
+}
+
+/// Consumers encode a version, then topics with their partitions.
+fn for_each_topic(mut bytes: &[u8], mut visit: impl FnMut(&str, &[[u8; 4]])) -> Option<()> {
     if bytes.is_empty() {
-        return Some(assigned);
+        return Some(());
     }
     let _version = bytes.try_get_i16().ok()?;
     for _ in 0..bytes.try_get_i32().ok()? {
         let length = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
-        let (topic, rest) = bytes.split_at_checked(length)?;
-        let partitions = assigned.entry(std::str::from_utf8(topic).ok()?.to_owned()).or_default();
-        bytes = rest;
-        for _ in 0..bytes.try_get_i32().ok()? {
-            partitions.push(bytes.try_get_i32().ok()?);
-        }
+        let name = std::str::from_utf8(bytes.split_off(..length)?).ok()?;
+        let count = usize::try_from(bytes.try_get_i32().ok()?).unwrap_or(0);
+        visit(name, bytes.split_off(..count.checked_mul(4)?)?.as_chunks().0);
     }
-    Some(assigned)
+    Some(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn assignments_count_with_what_they_expand_to() {
+        let many = [&[0, 1, 0, 1, 0, 0][..], &[0, 1, b't', 0, 0, 0, 0].repeat(1 << 16)].concat();
+        let allowance = Allowance::default();
+        assert!(!allowance.admits(assignment_bytes(&many)));
+        assert_eq!((0..9).filter(|_| allowance.admits(MAX_GROUP_BYTES)).count(), 4);
+    }
 
     #[test]
     fn malformed_assignments_are_recognised() {

@@ -5,10 +5,11 @@
 //! client connection (`client`), so users have the same rights here. Lists come from the node's own view of
 //! the cluster and leave out what the user may not see.
 //!
-//! The console has no tasks of its own. The past comes from the node's journal, which `node::recorder` fills.
+//! The console does no background work. The past comes from the node's journal, which `node::recorder` fills.
 
 mod access;
 mod alarms;
+mod answer;
 mod assets;
 mod changes;
 mod client;
@@ -27,6 +28,7 @@ mod offsets;
 mod open_addresses;
 mod overview;
 mod pages;
+mod question;
 mod refusal;
 pub(crate) mod reports;
 mod resets;
@@ -35,6 +37,7 @@ mod sessions;
 mod stuck;
 mod topics;
 mod transactions;
+mod turns;
 mod usage;
 mod viewer;
 mod words;
@@ -55,9 +58,10 @@ use crate::schemas::Registry;
 use crate::security::listener::Security;
 pub(crate) use alarms::Affected;
 use messages::Readers;
-pub use messages::fuzzed::search_record;
+pub use messages::fuzzed::{prepare_search, search_record};
 pub(crate) use open_addresses::OpenAddresses;
 use sessions::Sessions;
+use turns::Turns;
 
 /// Passwords that are checked at the same time. Each check takes milliseconds of processor time.
 const MAX_PASSWORD_CHECKS: usize = 2;
@@ -77,6 +81,8 @@ pub(crate) struct Console {
     origin_check: OriginCheck,
     sessions: Sessions,
     readers: Readers,
+    long_questions: Turns,
+    group_surveys: Turns,
     password_checks: Budget,
     refused_logins: LogLimit,
 }
@@ -100,7 +106,12 @@ impl Console {
             open_addresses,
             origin_check: OriginCheck::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
-            readers: Readers::new(Registry::of_config(&config.broker).map(|it| it.with_env(env))),
+            readers: Readers::new(
+                Registry::of_config(&config.broker).map(|it| it.with_env(env)),
+                config.broker.memory_bytes,
+            ),
+            long_questions: Turns::new(config.broker.memory_bytes),
+            group_surveys: Turns::new(config.broker.memory_bytes),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),
         })

@@ -72,7 +72,7 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     let broker = viewer.broker();
     let surveyed = Arc::clone(viewer);
     // Counting ten thousand partitions takes milliseconds.
-    let mut survey = viewer.blocking(move || survey(&surveyed)).await?;
+    let mut survey = viewer.blocking(move |_| survey(&surveyed)).await?;
     let sees_cluster = viewer.sees_cluster();
     let (nodes, blocking, stalls, moves) = tokio::join!(
         nodes(viewer, &survey.places, sees_cluster),
@@ -109,6 +109,7 @@ async fn moves(viewer: &Viewer) -> Option<MoveReport> {
         return None;
     }
     let mut report = viewer.broker().move_report().await;
+    report.moves.retain(|one| viewer.sees_topic(&one.topic));
     report.moves.truncate(MAX_MOVES);
     Some(report)
 }

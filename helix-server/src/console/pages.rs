@@ -1,6 +1,6 @@
 //! Long lists are answered page by page.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Rows of a page.
 const PAGE_ROWS: usize = 50;
@@ -9,7 +9,8 @@ const PAGE_ROWS: usize = 50;
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Wanted {
-    /// A part of the name, in any case.
+    /// A part of the name, in lower case.
+    #[serde(deserialize_with = "lower_case")]
     pub(super) filter: String,
     /// The number of the page, from 0 on.
     pub(super) page: usize,
@@ -29,9 +30,13 @@ pub(super) enum Order {
     Lag,
 }
 
+fn lower_case<'de, D: Deserializer<'de>>(text: D) -> Result<String, D::Error> {
+    Ok(String::deserialize(text)?.trim().to_lowercase())
+}
+
 impl Wanted {
     pub(super) fn names(&self, name: &str) -> bool {
-        self.filter.is_empty() || name.to_lowercase().contains(&self.filter.trim().to_lowercase())
+        self.filter.is_empty() || name.to_lowercase().contains(&self.filter)
     }
 }
 
@@ -76,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_filter_ignores_case() {
-        let wanted = Wanted { filter: " Ord".to_owned(), ..Wanted::default() };
+        let wanted: Wanted = serde_json::from_str(r#"{"filter": " Ord"}"#).unwrap();
         assert!(wanted.names("my-ORDERS") && !wanted.names("payments"));
         assert!(Wanted::default().names("anything"));
     }

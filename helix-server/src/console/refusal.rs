@@ -4,6 +4,9 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kafka_protocol::ResponseError;
 
+/// A reason may quote the question, and its response takes no turn.
+const MAX_REASON_CHARS: usize = 8 << 10;
+
 /// A refused question or change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refusal {
@@ -30,6 +33,14 @@ impl Refusal {
 
     pub(super) fn unavailable(reason: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+
+    pub(super) fn over_quota(reason: impl Into<String>) -> Self {
+        Self::new(StatusCode::TOO_MANY_REQUESTS, reason)
+    }
+
+    pub(super) fn too_large(reason: impl Into<String>) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
     }
 
     pub(super) fn no_response() -> Self {
@@ -75,7 +86,8 @@ impl From<(StatusCode, String)> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let body = serde_json::json!({ "error": self.reason }).to_string();
+        let reason: String = self.reason.chars().take(MAX_REASON_CHARS).collect();
+        let body = serde_json::json!({ "error": reason }).to_string();
         (self.status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
     }
 }

@@ -5,23 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::Router;
-use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, State};
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use bytes::Bytes;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
+use super::answer::Answer;
+use super::question::{self, SHORT_BYTES, read};
 use super::refusal::Refusal;
+use super::turns::Turns;
 use super::viewer::Viewer;
 use super::{Console, access, assets, changes, groups, history, messages, overview, resets, topics, writing};
 use crate::ids::NodeId;
 use crate::ops::http::{Caller, Origin};
 use crate::security::principal::Principal;
-
-/// The longest question, which may hold a message to write.
-const MAX_QUESTION_BYTES: usize = 2 << 20;
 
 /// What the page has to know before anything else.
 #[derive(Serialize)]
@@ -51,9 +50,7 @@ impl Console {
             };
             router = router.route(asset.0, get(serve));
         }
-        router
-            .route("/console/api/{call}", post(answer).layer(DefaultBodyLimit::max(MAX_QUESTION_BYTES)))
-            .with_state(Arc::clone(self))
+        router.route("/console/api/{call}", post(answer)).with_state(Arc::clone(self))
     }
 }
 
@@ -62,35 +59,31 @@ async fn answer(
     ConnectInfo(Caller { origin, arrived_on }): ConnectInfo<Caller>,
     Path(call): Path<String>,
     headers: HeaderMap,
-    body: Bytes,
+    mut body: Body,
 ) -> Response {
     let Origin::Network(from) = origin else { return StatusCode::NOT_FOUND.into_response() };
     let answered = async {
         console.origin_check.check_request(&headers)?;
         match &*call {
-            "login" => with_cookie(console.log_in(read(&body)?, from, arrived_on).await?),
+            "login" => {
+                let given = read(&question::receive(&mut body, SHORT_BYTES).await?)?;
+                with_cookie(console.log_in(given, from, arrived_on).await?)
+            }
             "logout" => with_cookie(console.log_out(&headers)),
-            _ => console.answer(&call, console.user(&headers, from, arrived_on).await?, &body, from).await,
+            _ => {
+                console.answer(&call, console.user(&headers, from, arrived_on).await?, &mut body, from).await
+            }
         }
     };
-    answered.await.unwrap_or_else(Refusal::into_response)
+    let response = answered.await.unwrap_or_else(Refusal::into_response);
+    question::skip(&mut body).await;
+    response
 }
 
 fn with_cookie(cookie: HeaderValue) -> Result<Response, Refusal> {
-    let mut response = written(&())?;
+    let mut response = Answer::of(&())?.into_response();
     response.headers_mut().insert(header::SET_COOKIE, cookie);
     Ok(response)
-}
-
-/// Reads a question.
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    serde_json::from_slice(body).map_err(|error| Refusal::invalid(error.to_string()))
-}
-
-fn written<T: Serialize>(answer: &T) -> Result<Response, Refusal> {
-    let text = serde_json::to_string(answer).map_err(|error| Refusal::unavailable(error.to_string()))?;
-    let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
-    Ok((headers, text).into_response())
 }
 
 impl Console {
@@ -98,17 +91,18 @@ impl Console {
         &self,
         call: &str,
         user: Option<Principal>,
-        body: &[u8],
+        body: &mut Body,
         from: SocketAddr,
     ) -> Result<Response, Refusal> {
         if call == "welcome" {
-            return written(&Welcome {
+            let welcome = Answer::of(&Welcome {
                 node: self.config.node_id,
                 release: env!("CARGO_PKG_VERSION"),
                 user: user.map(|user| user.name().to_owned()),
                 may_change: self.config.broker.console_changes,
                 is_cut_off: self.services().is_ok_and(|services| services.broker.is_cut_off()),
             });
+            return welcome.map(Answer::into_response);
         }
         let services = self.services()?;
         // The overview explains why a node does not catch up.
@@ -118,39 +112,63 @@ impl Console {
             ));
         }
         let viewer = Arc::new(Viewer::new(services, user.unwrap_or_default(), from));
+        let _long = match question::is_short(body) {
+            true => None,
+            false => Some(self.long_questions.take_after(viewer.name(), async {}).await),
+        };
+        let body = question::receive(body, question::max_bytes(call)).await?;
+        let Some(queue) = self.queue(call, &body)? else {
+            viewer.wait_for_quota().await;
+            return self.show(call, &viewer, &body).await.map(Answer::into_response);
+        };
+        let turn = queue.take(&viewer).await;
+        Ok(self.show(call, &viewer, &body).await?.send_in(turn, &self.env))
+    }
+
+    /// Where a question waits, if clients decide what it costs: by their records, or by their groups.
+    fn queue(&self, call: &str, body: &[u8]) -> Result<Option<&Turns>, Refusal> {
+        Ok(match call {
+            "messages" => Some(&self.readers.to_show(&read(body)?).turns),
+            "export" | "republish" => Some(&self.readers.searches.turns),
+            "consumers" | "groups" | "group" | "preview-reset" | "reset-offsets" => Some(&self.group_surveys),
+            _ => None,
+        })
+    }
+
+    async fn show(&self, call: &str, viewer: &Arc<Viewer>, body: &[u8]) -> Result<Answer, Refusal> {
         match call {
-            "overview" => written(&overview::show(self, &viewer).await?),
-            "history" => written(&history::show(&viewer, &read(body)?).await?),
-            "disks" => written(&topics::disks(&viewer, read(body)?).await?),
-            "topics" => written(&topics::list(&viewer, &read(body)?).await),
-            "topic" => written(&topics::show(&viewer, &read(body)?).await?),
-            "consumers" => written(&groups::consumers(&viewer, &read(body)?).await?),
-            "messages" => written(&messages::show(&self.readers, &viewer, &read(body)?).await?),
-            "export" => written(&messages::export(&self.readers, &viewer, &read(body)?).await?),
-            "groups" => written(&groups::list(&viewer, &read(body)?).await),
-            "group" => written(&groups::show(&viewer, &read(body)?).await?),
-            "users" => written(&access::users(&viewer, &read(body)?)?),
-            "acls" => written(&access::acls(&viewer, &read(body)?)?),
+            "overview" => Answer::of(&overview::show(self, viewer).await?),
+            "history" => Answer::of(&history::show(viewer, &read(body)?).await?),
+            "disks" => Answer::of(&topics::disks(viewer, read(body)?).await?),
+            "topics" => Answer::of(&topics::list(viewer, &read(body)?).await),
+            "topic" => Answer::of(&topics::show(viewer, &read(body)?).await?),
+            "consumers" => Answer::of(&groups::consumers(viewer, &read(body)?).await?),
+            "messages" => messages::show(&self.readers, viewer, &read(body)?).await,
+            "export" => messages::export(&self.readers, viewer, &read(body)?).await,
+            "groups" => Answer::of(&groups::list(viewer, &read(body)?).await),
+            "group" => Answer::of(&groups::show(viewer, &read(body)?).await?),
+            "users" => Answer::of(&access::users(viewer, &read(body)?)?),
+            "acls" => Answer::of(&access::acls(viewer, &read(body)?)?),
             // The futures of changes would make that of every question large.
-            _ => Box::pin(self.change(call, &viewer, body)).await,
+            _ => Box::pin(self.change(call, viewer, body)).await,
         }
     }
 
-    async fn change(&self, call: &str, viewer: &Viewer, body: &[u8]) -> Result<Response, Refusal> {
+    async fn change(&self, call: &str, viewer: &Viewer, body: &[u8]) -> Result<Answer, Refusal> {
         match call {
-            "create-topic" => written(&changes::create_topic(viewer, read(body)?).await?),
-            "alter-topic" => written(&changes::alter_topic(viewer, read(body)?).await?),
-            "add-partitions" => written(&changes::add_partitions(viewer, &read(body)?).await?),
-            "delete-topic" => written(&changes::delete_topic(viewer, &read(body)?).await?),
-            "produce" => written(&writing::produce(viewer, read(body)?).await?),
-            "republish" => written(&writing::republish(&self.readers, viewer, &read(body)?).await?),
-            "preview-reset" => written(&resets::preview(viewer, &read(body)?).await?),
-            "reset-offsets" => written(&resets::reset(viewer, &read(body)?).await?),
-            "delete-group" => written(&resets::delete_group(viewer, read(body)?).await?),
-            "set-user" => written(&access::set_user(viewer, read(body)?).await?),
-            "delete-user" => written(&access::delete_user(viewer, &read(body)?).await?),
-            "create-acl" => written(&access::create_acl(viewer, read(body)?).await?),
-            "delete-acl" => written(&access::delete_acl(viewer, read(body)?).await?),
+            "create-topic" => Answer::of(&changes::create_topic(viewer, read(body)?).await?),
+            "alter-topic" => Answer::of(&changes::alter_topic(viewer, read(body)?).await?),
+            "add-partitions" => Answer::of(&changes::add_partitions(viewer, &read(body)?).await?),
+            "delete-topic" => Answer::of(&changes::delete_topic(viewer, &read(body)?).await?),
+            "produce" => Answer::of(&writing::produce(viewer, read(body)?).await?),
+            "republish" => Answer::of(&writing::republish(&self.readers, viewer, &read(body)?).await?),
+            "preview-reset" => Answer::of(&resets::preview(viewer, &read(body)?).await?),
+            "reset-offsets" => Answer::of(&resets::reset(viewer, &read(body)?).await?),
+            "delete-group" => Answer::of(&resets::delete_group(viewer, read(body)?).await?),
+            "set-user" => Answer::of(&access::set_user(viewer, read(body)?).await?),
+            "delete-user" => Answer::of(&access::delete_user(viewer, &read(body)?).await?),
+            "create-acl" => Answer::of(&access::create_acl(viewer, read(body)?).await?),
+            "delete-acl" => Answer::of(&access::delete_acl(viewer, read(body)?).await?),
             _ => Err(Refusal::unknown(format!("there is no question {call:?}"))),
         }
     }

@@ -42,7 +42,8 @@ async fn confirmed(viewer: &Viewer, node: NodeId, mut stalls: Vec<Stall>) -> Vec
     if !ids.is_empty() {
         let groups = describe(viewer, node, &ids).await.unwrap_or_default();
         let is_read = |group: &Described, stall: &Stall| {
-            group.topics().next().is_none() || group.reader(&stall.topic, stall.partition).is_some()
+            (group.topics().next().is_none() && !group.has_hidden_topics)
+                || group.reader(&stall.topic, stall.partition).is_some()
         };
         stalls.retain(|stall| groups.get(&stall.group).into_iter().flatten().any(|it| is_read(it, stall)));
     }

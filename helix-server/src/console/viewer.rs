@@ -1,8 +1,12 @@
 //! A user who looks at the console, with the rights that they have over Kafka.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use tokio::time::Instant;
+
+use super::members::Allowance;
 use super::refusal::Refusal;
 use crate::api::Services;
 use crate::broker::Broker;
@@ -13,15 +17,28 @@ use crate::net::direct::DirectClient;
 use crate::security::acl::{AccessRequest, CLUSTER, Operation, ResourceKind};
 use crate::security::authorizer::{self, Decision};
 use crate::security::principal::Principal;
+use crate::security::quota::QuotaKey;
 
 /// The client id of the console's requests.
 const CLIENT_ID: &str = "helix-console";
+/// The longest delay for a user who has used up `request_percentage`. The page waits 12 seconds.
+const MAX_THROTTLE: Duration = Duration::from_secs(5);
+
+/// Tells work on another thread whether its result is still awaited.
+pub(super) struct Awaited(pub(super) Weak<()>);
+
+impl Awaited {
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.0.strong_count() == 0
+    }
+}
 
 /// One question's user, and the cluster as it was when they asked.
 pub(super) struct Viewer {
     pub(super) services: Arc<Services>,
     pub(super) client: DirectClient,
     pub(super) image: Arc<ClusterImage>,
+    pub(super) members: Allowance,
     config: Arc<BrokerConfig>,
 }
 
@@ -30,7 +47,7 @@ impl Viewer {
         let host = format!("/{}", from.ip().to_canonical());
         let client = DirectClient::of_user(Arc::clone(&services), user, host, CLIENT_ID.to_owned());
         let (image, config) = (services.broker.image(), services.broker.config());
-        Self { services, client, image, config }
+        Self { services, client, image, members: Allowance::default(), config }
     }
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
@@ -40,6 +57,12 @@ impl Viewer {
     /// This node.
     pub(super) fn node(&self) -> NodeId {
         self.broker().node()
+    }
+
+    /// Tells users apart. Without a login, each address counts as one.
+    pub(super) fn name(&self) -> &str {
+        let session = self.client.session();
+        if session.principal == Principal::default() { &session.host } else { session.principal.name() }
     }
 
     fn decide(&self, request: &AccessRequest<'_>) -> Decision {
@@ -91,21 +114,40 @@ impl Viewer {
         self.check(Operation::Describe, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// Runs work that takes long on a thread where it holds up no request.
+    /// Runs work that takes long on a thread where it holds up no request. It counts for the user's quota.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> T + Send + 'static,
+        work: impl FnOnce(&Awaited) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        self.broker()
-            .env()
-            .spawn_blocking(work)
-            .await
-            .map_err(|error| Refusal::unavailable(error.to_string()))
+        let (broker, user) = (Arc::clone(self.broker()), self.client.session().principal.clone());
+        let waiting = Arc::new(());
+        let awaited = Awaited(Arc::downgrade(&waiting));
+        let done = self.broker().env().spawn_blocking(move || {
+            let began = Instant::now();
+            let result = work(&awaited);
+            broker.charge(QuotaKey::RequestTime, &user, CLIENT_ID, 100.0 * began.elapsed().as_secs_f64());
+            result
+        });
+        done.await.map_err(|error| Refusal::unavailable(error.to_string()))
+    }
+
+    /// Holds back a user who has used up `request_percentage`, like a connection.
+    pub(super) async fn wait_for_quota(&self) {
+        let debt = self.client.charge(QuotaKey::RequestTime, 0.0);
+        if !debt.is_zero() {
+            self.broker().metrics().client_throttled();
+            tokio::time::sleep(debt.min(MAX_THROTTLE)).await;
+        }
+    }
+
+    /// Whether the user may know of a topic with this name.
+    pub(super) fn sees_topic(&self, name: &str) -> bool {
+        self.sees(Operation::Describe, ResourceKind::Topic, name)
     }
 
     /// The topics that the user may see.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.image.topics().filter(|topic| self.sees(Operation::Describe, ResourceKind::Topic, &topic.name))
+        self.image.topics().filter(|topic| self.sees_topic(&topic.name))
     }
 
     /// A topic that the user has named.

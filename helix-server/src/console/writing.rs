@@ -8,6 +8,7 @@ use kafka_protocol::messages::{ProduceRequest, TopicName};
 use serde::{Deserialize, Serialize};
 
 use super::messages::{self, Readers};
+use super::question;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::config::StoredCompression;
@@ -28,7 +29,7 @@ pub(super) struct NewMessage {
     partition: Option<i32>,
     key: Option<String>,
     value: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "question::short_map")]
     headers: BTreeMap<String, String>,
 }
 

@@ -2,6 +2,7 @@
 //! requests take the same path as those of a connection after their frames have been read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -10,11 +11,15 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::measured::{Measured, charge_produced};
-use super::throttle::Throttle;
+use super::throttle::{LONGEST_TOLD, Throttle};
 use crate::api::{Outcome, PendingOutcome, Request, RequestError, Response, Services, Session, table};
 use crate::budget::Permit;
 use crate::security::principal::Principal;
+use crate::security::quota::QuotaKey;
 use crate::watch;
+
+/// Other nodes learn only the text of an error.
+pub(crate) const OVER_QUOTA: &str = "you have used up your quota producer_byte_rate";
 
 /// A client of a node in the same process.
 pub struct DirectClient {
@@ -34,6 +39,8 @@ pub(crate) enum DirectError {
     Malformed(#[from] RequestError),
     #[error("the node has dropped the request")]
     Dropped,
+    #[error("{OVER_QUOTA}: try again in {} s", .0.as_secs() + 1)]
+    OverQuota(Duration),
 }
 
 impl DirectClient {
@@ -80,10 +87,28 @@ impl DirectClient {
         body: Bytes,
         permits: Vec<Permit>,
     ) -> Result<Response, DirectError> {
+        if api_key == ApiKey::Produce {
+            self.check_produce_quota()?;
+        }
         match self.start(api_key, version, body, permits).await?.await {
             Outcome::Response(response) => Ok(response),
             Outcome::Silent | Outcome::Close => Err(DirectError::Dropped),
         }
+    }
+
+    /// Counts what the client has used of a quota. Returns how long it has to wait now.
+    pub(crate) fn charge(&self, key: QuotaKey, amount: f64) -> Duration {
+        self.services.broker.charge(key, &self.session.principal, &self.session.client_id, amount)
+    }
+
+    /// A caller makes one request and can't be held back afterwards, so the rule for new connections applies.
+    fn check_produce_quota(&self) -> Result<(), DirectError> {
+        let wait = self.charge(QuotaKey::ProducedBytes, 0.0).saturating_sub(LONGEST_TOLD);
+        if wait.is_zero() {
+            return Ok(());
+        }
+        self.services.broker.metrics().client_throttled();
+        Err(DirectError::OverQuota(wait))
     }
 
     async fn start(

@@ -18,7 +18,7 @@ const LONGEST_WITH_HEARTBEATS: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(15);
 
 /// The longest wait that a producer is told. Up to this debt, a producer without a turn may send one request.
-const LONGEST_TOLD: Duration = Duration::from_secs(60);
+pub(super) const LONGEST_TOLD: Duration = Duration::from_secs(60);
 /// How often a waiting producer looks whether its quota has changed.
 const RECHECK: Duration = Duration::from_secs(1);
 

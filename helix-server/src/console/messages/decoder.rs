@@ -18,6 +18,7 @@ const MAX_LACKING: usize = 16;
 pub(super) enum Undecoded {
     NoRegistry,
     NotLoaded,
+    TooSlow,
     Failed(String),
 }
 
@@ -26,6 +27,7 @@ impl Undecoded {
         match self {
             Self::NoRegistry => "no schema registry is set (helix.console.schema.registry.url)",
             Self::NotLoaded => "the schema registry hasn't answered yet",
+            Self::TooSlow => "this page takes too long to decode, so open the message",
             Self::Failed(reason) => reason,
         }
     }
@@ -40,6 +42,8 @@ pub(super) struct Decoder {
     recent: [Option<(u32, Found)>; 2],
     lacking: BTreeSet<u32>,
     json: Vec<u8>,
+    /// It decodes nothing more.
+    pub(super) is_late: bool,
 }
 
 /// The id of the schema. Registries count from 1, and small numbers begin like an id of 0.
@@ -54,6 +58,9 @@ impl Decoder {
 
     /// The format of the schema with this id, and the bytes as JSON.
     pub(super) fn decode(&mut self, id: u32, bytes: &[u8]) -> Result<(&'static str, &[u8]), Undecoded> {
+        if self.is_late {
+            return Err(Undecoded::TooSlow);
+        }
         let is_wanted = |slot: &Option<(u32, _)>| slot.as_ref().is_some_and(|(known, _)| *known == id);
         if !is_wanted(&self.recent[0]) {
             self.recent.swap(0, 1);
@@ -75,15 +82,20 @@ impl Decoder {
         cached.ok_or(Undecoded::NotLoaded)?.map_err(|error| Undecoded::Failed(error.to_string()))
     }
 
-    /// Loads the schemas that it has lacked, and returns whether there were any. After `patience` they go on
-    /// loading for the next question.
-    pub(super) async fn load_lacking(&mut self, env: &Env, patience: Duration) -> bool {
-        let lacking = std::mem::take(&mut self.lacking);
-        let Some(registry) = self.registry.clone().filter(|_| !lacking.is_empty()) else { return false };
+    /// Frees its memory, and keeps only what it lacks.
+    pub(super) fn emptied(self) -> Self {
+        Self { lacking: self.lacking, ..Self::new(self.registry) }
+    }
+
+    pub(super) fn lacks_schemas(&self) -> bool {
+        !self.lacking.is_empty()
+    }
+
+    /// Loads the schemas that it has lacked. After `patience` they go on loading for the next question.
+    pub(super) async fn load_lacking(self, env: &Env, patience: Duration) {
+        let Self { registry: Some(registry), lacking, .. } = self else { return };
         let loading =
             env.spawn(async move { drop(join_all(lacking.iter().map(|id| registry.schema(*id))).await) });
         let _late = tokio::time::timeout(patience, loading).await;
-        self.recent = Default::default();
-        true
     }
 }

@@ -1,14 +1,15 @@
-//! Decides which messages a search finds. It looks at the stored bytes, and decodes only what may match.
+//! Decides which messages a search finds. It looks at the stored bytes.
 
 use memchr::memmem::Finder;
 use serde::Deserialize;
 use serde_json::{Number, Value};
 
 use super::decoder::{Decoder, Undecoded, schema_id};
-use super::shown;
-use crate::partition::batch::BatchHeader;
-use crate::partition::batch::codec::Record;
+use super::field::Field;
+use super::{found, shown};
 use crate::partition::batch::thin::StoredRecord;
+
+const MAX_SEARCH_BYTES: usize = 64 << 10;
 
 /// Where a search looks.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
@@ -30,8 +31,8 @@ pub(super) enum Filter {
     All,
     Text(Text),
     Key { text: String, quoted: String, number: Option<i64> },
-    Header { name: String, value: Option<String>, hint: Box<Finder<'static>> },
-    Field { path: String, value: String, number: Option<Number>, hint: Box<Finder<'static>> },
+    Header { name: String, value: Option<String> },
+    Field { field: Field, hint: Box<Finder<'static>> },
 }
 
 /// A text in any case.
@@ -82,6 +83,7 @@ impl Filter {
         let parts = search.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
         Ok(match scope {
             _ if search.is_empty() => Self::All,
+            _ if search.len() > MAX_SEARCH_BYTES => return Err("the search is longer than 64 KiB"),
             Scope::Text => Self::Text(Text::new(search)),
             Scope::Key => {
                 let quoted = Value::from(search).to_string();
@@ -89,67 +91,41 @@ impl Filter {
             }
             Scope::Header => {
                 let (name, value) = parts.map_or((search.trim(), None), |(name, value)| (name, Some(value)));
-                let hint = Box::new(finder(value.unwrap_or(name)));
-                Self::Header { name: name.to_owned(), value: value.map(str::to_owned), hint }
+                Self::Header { name: name.to_owned(), value: value.map(str::to_owned) }
             }
             Scope::Field => {
                 let parts = parts.filter(|(path, _)| !path.is_empty());
                 let (path, value) = parts.ok_or("write the field and its value like this: customer.id=42")?;
                 let value = serde_json::from_str::<String>(value).unwrap_or_else(|_| value.to_owned());
-                let number = value.parse::<Number>().ok();
-                let hint = Box::new(finder(certain_part(&value, number.is_some())));
-                Self::Field { path: path.trim_start_matches("$.").to_owned(), value, number, hint }
+                let hint = Box::new(finder(certain_part(&value, value.parse::<Number>().is_ok())));
+                Self::Field { field: Field::new(path.trim_start_matches("$."), value), hint }
             }
         })
     }
 
-    /// The decoded record, if it matches.
-    pub(super) fn find(
-        &self,
-        batch: &BatchHeader,
-        stored: &StoredRecord<'_>,
-        work: &mut Workspace,
-    ) -> Option<Record> {
-        let decoded = |is_match: bool| if is_match { stored.decode(batch) } else { None };
+    pub(super) fn matches(&self, stored: &StoredRecord<'_>, work: &mut Workspace) -> bool {
         match self {
-            Self::All => decoded(true),
+            Self::All => true,
             Self::Text(text) => {
                 let fields = [stored.key, stored.value];
-                let is_number = text.number.is_some()
-                    && fields.iter().flatten().any(|it| shown::number(it) == text.number);
-                let candidate = decoded(text.is_in(stored.encoded, &mut work.lower_case));
-                candidate.filter(|record| text.is_in_record(record, &mut work.lower_case)).or_else(|| {
-                    let mut is_inside =
-                        |field| work.test_decoded(field, |json, spare| text.is_in(json, spare));
-                    decoded(is_number || is_inside(stored.key) || is_inside(stored.value))
-                })
+                text.is_in_record(stored, &mut work.lower_case)
+                    || (text.number.is_some()
+                        && fields.iter().flatten().any(|it| shown::number(it) == text.number))
+                    || fields.iter().any(|it| work.test_decoded(*it, |json, spare| text.is_in(json, spare)))
             }
-            Self::Key { text, quoted, number } => decoded(stored.key.is_some_and(|key| {
+            Self::Key { text, quoted, number } => stored.key.is_some_and(|key| {
                 key == text.as_bytes()
                     || (number.is_some() && shown::number(key) == *number)
                     || work.test_decoded(Some(key), |json, _| {
                         json == text.as_bytes() || json == quoted.as_bytes()
                     })
-            })),
-            Self::Header { name, value, hint } => {
-                decoded(hint.find(stored.encoded).is_some()).filter(|record| {
-                    let has = |found: &Option<_>| {
-                        value
-                            .as_ref()
-                            .is_none_or(|it| found.as_ref().is_some_and(|found: &bytes::Bytes| found == it))
-                    };
-                    record.headers.iter().any(|(known, found)| known == name && has(found))
-                })
-            }
-            Self::Field { path, value, number, hint } => {
-                let is_wanted = |found: &Value| is_equal(found, value, number.as_ref());
-                let test = |json: &[u8]| {
-                    hint.find(json).is_some()
-                        && serde_json::from_slice(json).is_ok_and(|json| has_field(&json, path, &is_wanted))
-                };
-                decoded(
-                    work.test_decoded(stored.value, |json, _| test(json)) || stored.value.is_some_and(test),
-                )
+            }),
+            Self::Header { name, value } => stored.headers().any(|(known, found)| {
+                known == name.as_bytes() && value.as_ref().is_none_or(|it| found == Some(it.as_bytes()))
+            }),
+            Self::Field { field, hint } => {
+                let test = |json: &[u8]| hint.find(json).is_some() && field.is_in(json);
+                work.test_decoded(stored.value, |json, _| test(json)) || stored.value.is_some_and(test)
             }
         }
     }
@@ -172,15 +148,15 @@ impl Text {
         lower_case.make_ascii_lowercase();
         self.spellings.iter().any(|spelling| spelling.find(lower_case).is_some())
             || self.beyond_ascii.as_ref().is_some_and(|text| {
-                !bytes.is_ascii() && String::from_utf8_lossy(bytes).to_lowercase().contains(text)
+                let mut parts = bytes.utf8_chunks().map(|chunk| chunk.valid());
+                !bytes.is_ascii() && parts.any(|part| !part.is_ascii() && part.to_lowercase().contains(text))
             })
     }
 
     /// The stored bytes also have lengths and offsets, which must not match.
-    fn is_in_record(&self, record: &Record, lower_case: &mut Vec<u8>) -> bool {
-        let names = record.headers.iter().map(|(name, _)| name.as_bytes());
-        let values = record.headers.iter().map(|(_, value)| value).chain([&record.key, &record.value]);
-        names.chain(values.filter_map(Option::as_deref)).any(|field| self.is_in(field, lower_case))
+    fn is_in_record(&self, stored: &StoredRecord<'_>, lower_case: &mut Vec<u8>) -> bool {
+        self.is_in(stored.encoded, lower_case)
+            && found::fields(stored).any(|field| self.is_in(field, lower_case))
     }
 }
 
@@ -202,41 +178,6 @@ fn certain_part(value: &str, is_number: bool) -> &str {
     runs.max_by_key(|run| run.len()).unwrap_or_default()
 }
 
-/// Follows names that are joined by dots. In a list, a number chooses an element; otherwise any may match.
-fn has_field(json: &Value, path: &str, is_wanted: &impl Fn(&Value) -> bool) -> bool {
-    let inside = |name: &str, inner: &Value| match path.strip_prefix(name) {
-        Some("") => has_field(inner, "", is_wanted),
-        Some(rest) => rest.strip_prefix('.').is_some_and(|rest| has_field(inner, rest, is_wanted)),
-        None => false,
-    };
-    match json {
-        // Trying both readings would take exponential time in nested lists.
-        Value::Array(all) => {
-            let (first, rest) = path.split_once('.').unwrap_or((path, ""));
-            match first.parse().ok().and_then(|at: usize| all.get(at)) {
-                Some(chosen) => has_field(chosen, rest, is_wanted),
-                None => all.iter().any(|one| has_field(one, path, is_wanted)),
-            }
-        }
-        _ if path.is_empty() => is_wanted(json),
-        Value::Object(fields) => fields.iter().any(|(name, inner)| inside(name, inner)),
-        _ => false,
-    }
-}
-
-fn is_equal(found: &Value, text: &str, number: Option<&Number>) -> bool {
-    match (found, number) {
-        (Value::String(found), _) => found == text,
-        (Value::Number(found), Some(number)) if found.is_f64() || number.is_f64() => {
-            found.as_f64() == number.as_f64()
-        }
-        (Value::Number(found), Some(number)) => found == number,
-        (Value::Bool(found), _) => text.parse() == Ok(*found),
-        (Value::Null, _) => text == "null",
-        _ => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -244,7 +185,7 @@ mod tests {
 
     use super::*;
     use crate::config::StoredCompression;
-    use crate::partition::batch::codec::{Sequence, encode};
+    use crate::partition::batch::codec::{Record, Sequence, encode};
     use crate::partition::batch::{BatchError, thin};
 
     fn finds(scope: Scope, search: &str, key: &[u8], value: &[u8]) -> (bool, Option<(usize, Undecoded)>) {
@@ -255,11 +196,10 @@ mod tests {
             Sequence::NONE,
             StoredCompression::Lz4,
         );
-        let (header, mut work, mut found) =
-            (BatchHeader::parse(&batch).unwrap(), Workspace::default(), false);
+        let (mut work, mut found) = (Workspace::default(), false);
         let Ok(filter) = Filter::new(scope, search) else { return (false, None) };
         let visited = thin::for_each_record::<BatchError>(&batch, |stored| {
-            found = filter.find(&header, &stored, &mut work).is_some();
+            found = filter.matches(&stored, &mut work);
             Ok(())
         });
         visited.unwrap();

@@ -1,31 +1,82 @@
-//! The entry of the fuzz target for searches.
+//! The entries of the fuzz target for searches.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::filter::{Filter, Scope, Workspace};
-use super::shown::Message;
+use super::found::{Form, Limits};
+use super::scan::{Fetched, Window};
+use super::selection::Direction;
+use super::shown::{Cut, Message};
 use crate::config::StoredCompression;
+use crate::console::answer::Answer;
+use crate::console::viewer::Awaited;
 use crate::partition::batch::codec::{Record, Sequence, encode};
-use crate::partition::batch::{BatchError, BatchHeader, thin};
+use crate::partition::batch::export;
 
 /// Searches in each scope for `search`, in a record that has it as its key, and shows the record.
 ///
 /// # Panics
 /// If a search for the key or for text misses the record.
 pub fn search_record(search: &str, value: &[u8]) {
-    let [key, value] = [search.as_bytes(), value].map(|bytes| Some(Bytes::copy_from_slice(bytes)));
-    let headers = vec![("h".to_owned(), value.clone())];
-    let record = Record { key, value, headers, ..Record::default() };
-    let batch = encode(std::slice::from_ref(&record), Sequence::NONE, StoredCompression::Lz4);
-    let (header, mut work) = (BatchHeader::parse(&batch).expect("a new batch"), Workspace::default());
-    for scope in [Scope::Text, Scope::Key, Scope::Header, Scope::Field] {
-        let Ok(filter) = Filter::new(scope, search) else { continue };
-        let visited = thin::for_each_record::<BatchError>(&batch, |stored| {
-            let found = filter.find(&header, &stored, &mut work);
-            assert!(found.is_some() || matches!(scope, Scope::Header | Scope::Field), "{scope:?}");
-            Ok(())
-        });
-        visited.expect("a new batch");
+    prepare_search(search, value, 0)();
+}
+
+/// Stores such a record with further, empty headers. Returns what the console does with it, so that its cost can
+/// be measured alone.
+#[doc(hidden)]
+pub fn prepare_search<'a>(search: &'a str, value: &[u8], empty_headers: usize) -> impl FnOnce() + use<'a> {
+    const HEADER_BYTES: usize = 16 << 10;
+    let fields = [search.as_bytes(), value, &value[..value.len().min(HEADER_BYTES)]];
+    let [key, value, header] = fields.map(|bytes| Some(Bytes::copy_from_slice(bytes)));
+    let mut headers = vec![("h".to_owned(), header)];
+    headers.resize(1 + empty_headers, Default::default());
+    let batch = encode(
+        &[Record { key, value, headers, ..Record::default() }],
+        Sequence::NONE,
+        StoredCompression::Zstd(1),
+    );
+    move || {
+        for scope in [Scope::Text, Scope::Key, Scope::Header, Scope::Field] {
+            let Ok(filter) = Filter::new(scope, search) else { continue };
+            let form = match scope {
+                Scope::Text => Form::Shown,
+                Scope::Key => Form::Exported,
+                Scope::Header | Scope::Field => Form::Copied,
+            };
+            assert!(answer(&batch, &filter, form) || form == Form::Copied, "{scope:?}");
+        }
     }
-    drop(Message::of(0, &record, search.len(), &mut work.decoder));
+}
+
+/// Returns whether the answer has the record, or names it as too large.
+fn answer(batch: &Bytes, filter: &Filter, form: Form) -> bool {
+    let (parts, limits) =
+        (vec![Fetched { batches: batch.clone(), aborted: Vec::new() }], Limits::new(0, form));
+    let window = Window {
+        parts,
+        offsets: 0..1,
+        direction: Direction::Forwards,
+        limit: 1,
+        limits,
+        time: Duration::MAX,
+    };
+    let caller = Arc::new(());
+    let mut scanned = window.scan(filter, &mut Workspace::default(), &Awaited(Arc::downgrade(&caller)));
+    let Some(found) = scanned.found.pop_front() else { return false };
+    match (found.record, form) {
+        (Some(record), Form::Shown) => {
+            for is_whole in [false, true] {
+                drop(Answer::of(&Message::of(0, &record, Cut::new(is_whole, 1), &mut Default::default())));
+            }
+        }
+        (Some(record), Form::Exported) => {
+            let line = export::to_json("t", 0, &record).to_string();
+            drop(Answer::of(&line));
+        }
+        _ => {}
+    }
+    true
 }

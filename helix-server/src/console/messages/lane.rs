@@ -22,8 +22,10 @@ const FETCH_VERSION: i16 = 12;
 const RACK: &str = "helix-console";
 /// The size that windows grow to. Scanning one takes a millisecond or two.
 const WINDOW_BYTES: i64 = 1 << 20;
-/// A window that turns out larger than this is given up for a smaller one.
-const MAX_WINDOW_BYTES: i64 = 4 * WINDOW_BYTES;
+/// A list reads more partitions at a time, and needs little of each.
+const LIST_WINDOW_BYTES: i64 = WINDOW_BYTES / 4;
+/// A window that turns out this many times as large is given up for a smaller one.
+const MAX_EXCESS: i64 = 2;
 /// Each window has this many times the offsets of the last, until it has its size.
 const GROWTH: i64 = 8;
 /// The guess before the first fetch.
@@ -86,16 +88,17 @@ impl Lane {
         is_greedy: bool,
     ) -> Result<Option<(Range<i64>, Vec<Fetched>)>, Refusal> {
         let is_forwards = source.direction == Direction::Forwards;
+        let window_bytes = if is_greedy { WINDOW_BYTES } else { LIST_WINDOW_BYTES };
         let span = self.span.min(self.left(source.direction));
         let wanted = if is_forwards { self.edge..self.edge + span } else { self.edge - span..self.edge };
         let (mut parts, mut bytes, mut covered) = (Vec::new(), 0, wanted.start..wanted.start);
         let mut first = i64::MAX;
         while covered.end < wanted.end && (parts.is_empty() || !is_forwards) {
-            if bytes > MAX_WINDOW_BYTES {
+            if bytes > MAX_EXCESS * window_bytes {
                 self.span = (span / GROWTH).min(wanted.end - covered.end).max(1);
                 return Ok(None);
             }
-            let guess = (wanted.end - covered.end).saturating_mul(self.bytes_per_offset).min(WINDOW_BYTES);
+            let guess = (wanted.end - covered.end).saturating_mul(self.bytes_per_offset).min(window_bytes);
             let Some(part) = self.fetch(source, covered.end, guess + guess / 8).await? else {
                 return Ok(None);
             };
@@ -107,7 +110,7 @@ impl Lane {
             parts.push(part);
         }
         // Compaction leaves gaps, which may be far wider than a window.
-        let widest = if first >= wanted.end { i64::MAX } else { WINDOW_BYTES / self.bytes_per_offset };
+        let widest = if first >= wanted.end { i64::MAX } else { window_bytes / self.bytes_per_offset };
         self.span = span.saturating_mul(GROWTH).min(widest).max(1);
         let offsets = match source.direction {
             Direction::Forwards => wanted.start..covered.end.min(self.extent.end),

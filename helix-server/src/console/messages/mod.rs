@@ -5,9 +5,12 @@
 //! The node keeps nothing in between, so a search stops when the page stops asking.
 
 mod decoder;
+mod field;
 mod filter;
+mod found;
 pub(super) mod fuzzed;
 mod lane;
+mod readers;
 mod reading;
 mod scan;
 mod selection;
@@ -18,28 +21,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::alarms::Affected;
+use super::answer::Answer;
 use super::offsets::{self, Spot};
 use super::refusal::Refusal;
-use super::viewer::Viewer;
+use super::viewer::{Awaited, Viewer};
+use crate::config::topic::TopicConfig;
 use crate::controller::image::TopicImage;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
 use crate::security::acl::Operation;
-use decoder::Decoder;
 use filter::{Filter, Scope};
+use found::{Form, Found, TooLarge};
 use lane::{Lane, Source};
-pub(super) use reading::Readers;
+pub(super) use readers::Readers;
 use reading::{Reading, Tally};
 use selection::Direction;
-use shown::Message;
+use shown::{Cut, Message};
 
 /// Messages in an answer: for the page, and for a file.
 const MAX_MESSAGES: usize = 200;
 const MAX_EXPORTED: usize = 5000;
-/// The most of one value that an answer holds.
-const WHOLE_BYTES: usize = 4 << 20;
+/// How long schemas are applied to the messages of a page. The rest appear as they are stored.
+const DECODE_TIME: Duration = Duration::from_secs(1);
 /// How long a list waits for schemas. After that it shows their ids, and the page asks again.
 const SCHEMA_PATIENCE: Duration = Duration::from_millis(300);
 /// The edge of a partition that couldn't be asked yet. It begins at the question's `start` once it can.
@@ -110,6 +116,8 @@ struct Coverage {
     read_bytes: usize,
     /// Batches that can't be shown.
     unreadable: usize,
+    /// Messages that belong on the page, or couldn't be searched.
+    too_large: Vec<TooLarge>,
     /// Keys and values whose fields couldn't be searched, and why.
     undecoded: Option<(usize, String)>,
     /// Why partitions are missing.
@@ -118,32 +126,40 @@ struct Coverage {
 
 /// Messages in some form, the oldest first.
 #[derive(Debug, Serialize)]
-pub(super) struct Messages<T> {
+struct Messages<'a, T> {
     messages: Vec<T>,
     #[serde(flatten)]
-    coverage: Coverage,
+    coverage: &'a Coverage,
 }
+
+/// Records with their partitions.
+type Records = Vec<(i32, Record)>;
 
 pub(super) async fn show(
     readers: &Readers,
     viewer: &Viewer,
     question: &MessagesQuestion,
-) -> Result<Messages<Message>, Refusal> {
-    let Messages { messages, coverage } = read(readers, viewer, question, MAX_MESSAGES).await?;
-    let (found, limit_bytes) =
-        (Arc::new(messages), if question.whole { WHOLE_BYTES } else { shown::EXCERPT_BYTES });
-    let present = |mut decoder: Decoder| {
-        let found = Arc::clone(&found);
-        viewer.blocking(move || {
-            let shown = found.iter().map(|(at, record)| Message::of(*at, record, limit_bytes, &mut decoder));
-            (shown.collect(), decoder)
+) -> Result<Answer, Refusal> {
+    let page = Arc::new(read(readers, viewer, question, Form::Shown).await?);
+    let cut = Cut::new(question.whole, page.0.len());
+    let present = || {
+        let (page, mut decoder) = (Arc::clone(&page), readers.decoder());
+        readers.to_show(question).run(viewer, move |awaited| {
+            let ((records, coverage), began) = (&*page, Instant::now());
+            let messages = records.iter().map(|(at, record)| {
+                decoder.is_late = awaited.is_abandoned() || began.elapsed() > DECODE_TIME;
+                Message::of(*at, record, cut, &mut decoder)
+            });
+            (Answer::of(&Messages { messages: messages.collect(), coverage }), decoder.emptied())
         })
     };
-    let (mut messages, mut decoder) = present(readers.decoder()).await?;
-    if decoder.load_lacking(viewer.broker().env(), SCHEMA_PATIENCE).await {
-        (messages, _) = present(decoder).await?;
+    let (answer, decoder) = present().await?;
+    if !decoder.lacks_schemas() {
+        return answer;
     }
-    Ok(Messages { messages, coverage })
+    drop(answer);
+    decoder.load_lacking(viewer.broker().env(), SCHEMA_PATIENCE).await;
+    present().await?.0
 }
 
 /// The same as lines that `helix-server produce` reads back.
@@ -151,13 +167,14 @@ pub(super) async fn export(
     readers: &Readers,
     viewer: &Viewer,
     question: &MessagesQuestion,
-) -> Result<Messages<String>, Refusal> {
-    let Messages { messages, coverage } = read(readers, viewer, question, MAX_EXPORTED).await?;
+) -> Result<Answer, Refusal> {
+    let (records, coverage) = read(readers, viewer, question, Form::Exported).await?;
     let topic = question.topic.clone();
-    let lines = move || {
-        messages.iter().map(|(at, record)| export::to_json(&topic, *at, record).to_string()).collect()
+    let answer = move |_: &Awaited| {
+        let lines = records.into_iter().map(|(at, record)| export::to_json(&topic, at, &record).to_string());
+        Answer::of(&Messages { messages: lines.collect(), coverage: &coverage })
     };
-    Ok(Messages { messages: viewer.blocking(lines).await?, coverage })
+    readers.searches.run(viewer, answer).await?
 }
 
 /// The record at exactly this place.
@@ -169,11 +186,17 @@ pub(super) async fn record_at(
     let (topic, partition, start) = (topic.to_owned(), Some(partition), Start::Offset(offset));
     let question =
         MessagesQuestion { topic, partition, start, uncommitted: true, ..MessagesQuestion::default() };
-    let mut found = read(readers, viewer, &question, 1).await?;
-    if let Some(reason) = found.coverage.missing.pop() {
+    let (mut records, mut coverage) = read(readers, viewer, &question, Form::Copied).await?;
+    if let Some(reason) = coverage.missing.pop() {
         return Err(Refusal::unavailable(reason));
     }
-    let record = found.messages.pop().map(|(_, record)| record).filter(|record| record.offset == offset);
+    if let Some(large) = coverage.too_large.pop().filter(|large| large.offset == offset) {
+        return Err(Refusal::too_large(large.reason));
+    }
+    if records.is_empty() && coverage.is_cut_short {
+        return Err(Refusal::unavailable("the message couldn't be read in time: try again"));
+    }
+    let record = records.pop().map(|(_, record)| record).filter(|record| record.offset == offset);
     record.ok_or_else(|| Refusal::unknown(format!("there is no message at offset {offset}")))
 }
 
@@ -181,8 +204,8 @@ async fn read(
     readers: &Readers,
     viewer: &Viewer,
     question: &MessagesQuestion,
-    max_messages: usize,
-) -> Result<Messages<(i32, Record)>, Refusal> {
+    form: Form,
+) -> Result<(Records, Coverage), Refusal> {
     let topic = viewer.topic(Operation::Read, &question.topic)?;
     let numbers = offsets::chosen(&topic, question.partition)?;
     let filter = Arc::new(Filter::new(question.scope, &question.search).map_err(Refusal::invalid)?);
@@ -193,7 +216,14 @@ async fn read(
         (None, None, _) => (Direction::Forwards, None),
     };
     let source = Source { viewer, topic: &topic.name, direction, is_committed_only: !question.uncommitted };
-    let reading = Reading { readers, source, filter, limit: question.limit.clamp(1, max_messages) };
+    let (pool, max_messages) = match form {
+        Form::Shown => (readers.to_show(question), MAX_MESSAGES),
+        Form::Exported => (&readers.searches, MAX_EXPORTED),
+        Form::Copied => (&readers.searches, 1),
+    };
+    let (limit, limits) = (question.limit.clamp(1, max_messages), readers.limits(form));
+    let max_batch_bytes = TopicConfig::resolve(&topic.configs, &viewer.broker().config()).max_message_bytes;
+    let reading = Reading { readers, pool, limits, max_batch_bytes, source, filter, limit };
     let (mut lanes, held_back) = begin(&reading, &topic, &numbers, question.start, given).await;
     let begun: BTreeSet<i32> = lanes.iter().map(|lane| lane.number).collect();
     let why = |number: &i32| {
@@ -204,7 +234,7 @@ async fn read(
     if lanes.is_empty() {
         return Err(Refusal::unavailable(reasons(&topic.name, &tally.missing).join("; ")));
     }
-    let messages = reading.run(&mut lanes, &mut tally).await.into_messages();
+    let (records, too_large) = separate(reading.run(&mut lanes, &mut tally).await.into_messages(), question);
     let kept =
         |number: &i32| (*number, given.and_then(|edges| edges.get(number)).copied().unwrap_or(NOT_BEGUN));
     let edges = |edge: fn(i64, i64) -> i64| -> Edges {
@@ -224,10 +254,22 @@ async fn read(
         searched: tally.searched,
         read_bytes: tally.read_bytes,
         unreadable: tally.unreadable,
+        too_large,
         undecoded: tally.undecoded.map(|(count, why)| (count, why.reason().to_owned())),
         missing: reasons(&topic.name, &tally.missing),
     };
-    Ok(Messages { messages, coverage })
+    Ok((records, coverage))
+}
+
+fn separate(page: Vec<(i32, Found)>, question: &MessagesQuestion) -> (Records, Vec<TooLarge>) {
+    let (mut records, mut too_large) = (Vec::new(), Vec::new());
+    for (at, found) in page {
+        match found.record {
+            Some(record) => records.push((at, record)),
+            None => too_large.push(TooLarge::new(&question.topic, at, found.offset, question.uncommitted)),
+        }
+    }
+    (records, too_large)
 }
 
 /// A lane for each partition whose offsets are known, and the offsets that open transactions hold back.

@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use super::decoder::{Decoder, Undecoded};
 use super::filter::{Filter, Workspace};
+use super::found::Limits;
 use super::lane::{Lane, Source};
+use super::readers::{Pool, Readers};
 use super::scan::{Scanned, Window};
 use super::selection::{Direction, Rank, Selection};
-use crate::budget::Budget;
 use crate::console::refusal::Refusal;
-use crate::schemas::Registry;
+use crate::console::viewer::Awaited;
 
 /// A search answers after this time, so that the page can show its progress and stop it.
 const SEARCH_TIME: Duration = Duration::from_millis(500);
@@ -24,30 +26,14 @@ const LIST_TIME: Duration = Duration::from_secs(4);
 /// Partitions that are read at a time: large windows for a search, small ones for a list.
 const SEARCH_LANES: usize = 3;
 const LIST_LANES: usize = 8;
-/// Searches leave this many cores to the broker for each one that they use.
-const CORES_PER_SCAN: usize = 4;
+/// Fewer are read at a time if a batch of each could be more than this.
+const ROUND_BYTES: usize = 9 << 20;
+/// After this time a scan leaves its thread to others.
+const SCAN_TIME: Duration = Duration::from_millis(200);
+/// An answer that is this late drops the windows that it has not scanned yet.
+const GRACE: Duration = Duration::from_secs(1);
 /// How long a search waits for schemas. The registry's client gives up earlier.
 const SCHEMA_PATIENCE: Duration = Duration::from_secs(4);
-
-/// What all who read messages on a node share.
-pub(in crate::console) struct Readers {
-    registry: Option<Arc<Registry>>,
-    /// Windows that are in memory, and those of them that are being scanned.
-    windows: Budget,
-    scans: Budget,
-}
-
-impl Readers {
-    pub(in crate::console) fn new(registry: Option<Registry>) -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let scans = Budget::new((cores / CORES_PER_SCAN).max(1));
-        Self { registry: registry.map(Arc::new), windows: Budget::new(2 * LIST_LANES), scans }
-    }
-
-    pub(super) fn decoder(&self) -> Decoder {
-        Decoder::new(self.registry.clone())
-    }
-}
 
 /// The work of one answer, and what it has had to leave out.
 #[derive(Debug, Default)]
@@ -72,6 +58,9 @@ struct Step {
 
 pub(super) struct Reading<'a> {
     pub(super) readers: &'a Readers,
+    pub(super) pool: &'a Pool,
+    pub(super) limits: Limits,
+    pub(super) max_batch_bytes: usize,
     pub(super) source: Source<'a>,
     pub(super) filter: Arc<Filter>,
     pub(super) limit: usize,
@@ -101,6 +90,7 @@ impl Reading<'_> {
     pub(super) async fn run(&self, lanes: &mut [Lane], tally: &mut Tally) -> Selection {
         let (time, width) =
             if self.is_search() { (SEARCH_TIME, SEARCH_LANES) } else { (LIST_TIME, LIST_LANES) };
+        let width = (ROUND_BYTES / self.max_batch_bytes.max(1)).clamp(1, width);
         let (deadline, direction) = (Instant::now() + time, self.source.direction);
         let mut page = Selection::new(direction, self.limit);
         let mut idle: Vec<Option<&mut Lane>> = lanes.iter_mut().map(Some).collect();
@@ -117,15 +107,9 @@ impl Reading<'_> {
             while round.len() < width && queue.peek().is_some_and(|Reverse((rank, _))| page.wants(*rank)) {
                 round.extend(queue.pop().and_then(|Reverse((_, at))| Some((at, idle[at].take()?))));
             }
-            let steps: Vec<_> = round.iter_mut().map(|(_, lane)| self.step(lane)).collect();
-            for (step, (at, lane)) in join_all(steps).await.into_iter().zip(round) {
-                match step {
-                    Ok(step) => {
-                        step.into_iter().for_each(|step| take(direction, step, lane, &mut page, tally));
-                        queue.extend(entry(at, lane));
-                    }
-                    Err(refusal) => drop(tally.missing.insert(lane.number, refusal.reason)),
-                }
+            self.read_round(&mut round, deadline + GRACE, &mut page, tally).await;
+            for (at, lane) in round {
+                queue.extend(entry(at, lane).filter(|_| !tally.missing.contains_key(&lane.number)));
                 idle[at] = Some(lane);
             }
         }
@@ -135,32 +119,57 @@ impl Reading<'_> {
         page
     }
 
+    /// Reads a window of each lane. The page takes each result at once, so that they don't pile up.
+    async fn read_round(
+        &self,
+        round: &mut [(usize, &mut Lane)],
+        deadline: Instant,
+        page: &mut Selection,
+        tally: &mut Tally,
+    ) {
+        let mut steps = FuturesUnordered::new();
+        for (_, lane) in round {
+            steps.push(async move { (self.step(lane).await, lane) });
+        }
+        while let Some((step, lane)) = steps.next().await {
+            match step {
+                Ok(Some(step)) => {
+                    take(self.source.direction, step, lane, page, tally);
+                    if Instant::now() >= deadline {
+                        return;
+                    }
+                }
+                Ok(None) => {}
+                Err(refusal) => drop(tally.missing.insert(lane.number, refusal.reason)),
+            }
+        }
+    }
+
     async fn step(&self, lane: &mut Lane) -> Result<Option<Step>, Refusal> {
-        let memory = self.readers.windows.acquire(1).await;
         let Some((offsets, parts)) = lane.next_window(&self.source, self.is_search()).await? else {
             return Ok(None);
         };
-        let (direction, bytes) = (self.source.direction, parts.iter().map(|part| part.batches.len()).sum());
-        let end = if direction == Direction::Forwards { offsets.end } else { offsets.start };
-        let window = Arc::new(Window { parts, offsets, direction, limit: self.limit });
-        let (mut scanned, mut work) = self.scan(&window, self.readers.decoder()).await?;
-        // A slow registry must not hold up others who read.
-        drop(memory);
-        if work.decoder.load_lacking(self.source.viewer.broker().env(), SCHEMA_PATIENCE).await {
-            (scanned, work) = self.scan(&window, work.decoder).await?;
+        let (direction, limit, limits) = (self.source.direction, self.limit, self.limits);
+        let window = Arc::new(Window { parts, offsets, direction, limit, limits, time: SCAN_TIME });
+        let (step, decoder) = self.scan(Arc::clone(&window)).await?;
+        if !decoder.lacks_schemas() {
+            return Ok(Some(step));
         }
-        Ok(Some(Step { edge: scanned.stopped_at.unwrap_or(end), scanned, bytes, undecoded: work.undecoded }))
+        drop(step);
+        decoder.load_lacking(self.source.viewer.broker().env(), SCHEMA_PATIENCE).await;
+        Ok(Some(self.scan(window).await?.0))
     }
 
-    async fn scan(&self, window: &Arc<Window>, decoder: Decoder) -> Result<(Scanned, Workspace), Refusal> {
-        let turn = self.readers.scans.acquire(1).await;
-        let (window, filter) = (Arc::clone(window), Arc::clone(&self.filter));
-        let scan = move || {
-            // The thread continues even if the user has stopped the search, so it holds the turn.
-            let (_turn, mut work) = (turn, Workspace::new(decoder));
-            (window.scan(&filter, &mut work), work)
+    async fn scan(&self, window: Arc<Window>) -> Result<(Step, Decoder), Refusal> {
+        let (filter, mut work) = (Arc::clone(&self.filter), Workspace::new(self.readers.decoder()));
+        let scan = move |awaited: &Awaited| {
+            let (scanned, offsets) = (window.scan(&filter, &mut work, awaited), &window.offsets);
+            let end = if window.direction == Direction::Forwards { offsets.end } else { offsets.start };
+            let bytes = window.parts.iter().map(|part| part.batches.len()).sum();
+            let edge = scanned.stopped_at.unwrap_or(end);
+            (Step { scanned, edge, bytes, undecoded: work.undecoded }, work.decoder.emptied())
         };
-        self.source.viewer.blocking(scan).await
+        self.pool.run(self.source.viewer, scan).await
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::partition::batch::codec::Record;
+use super::found::Found;
 
 /// A page is full with this many bytes, unless it is empty.
 pub(super) const MAX_PAGE_BYTES: usize = 4 << 20;
@@ -48,7 +48,7 @@ pub(super) type Rank = (i64, i64, i64);
 pub(super) struct Selection {
     direction: Direction,
     limit: usize,
-    kept: BTreeMap<Rank, (i32, Record)>,
+    kept: BTreeMap<Rank, (i32, Found)>,
     bytes: usize,
     /// The first message that didn't fit. Nothing after it may be kept.
     cutoff: Option<Rank>,
@@ -67,21 +67,21 @@ impl Selection {
         last.or(self.cutoff.as_ref()).is_none_or(|bound| rank < *bound)
     }
 
-    pub(super) fn offer(&mut self, time: i64, partition: i32, record: Record) {
+    pub(super) fn offer(&mut self, time: i64, partition: i32, found: Found) {
         let direction = self.direction;
-        let rank = direction.rank(time, partition, direction.edge_before(record.offset));
-        self.bytes += record.size();
-        self.kept.insert(rank, (partition, record));
-        while let Some((rank, (partition, record))) = self.pop_excess() {
-            self.bytes -= record.size();
+        let rank = direction.rank(time, partition, direction.edge_before(found.offset));
+        self.bytes += found.bytes;
+        self.kept.insert(rank, (partition, found));
+        while let Some((rank, (partition, found))) = self.pop_excess() {
+            self.bytes -= found.bytes;
             self.cutoff = Some(self.cutoff.map_or(rank, |cutoff| cutoff.min(rank)));
-            let edge = direction.edge_before(record.offset);
+            let edge = direction.edge_before(found.offset);
             let known = self.left_over.entry(partition).or_insert(edge);
             *known = std::cmp::min_by_key(*known, edge, |edge| direction.rising(*edge));
         }
     }
 
-    fn pop_excess(&mut self) -> Option<(Rank, (i32, Record))> {
+    fn pop_excess(&mut self) -> Option<(Rank, (i32, Found))> {
         let is_late =
             self.cutoff.zip(self.kept.keys().next_back()).is_some_and(|(cutoff, last)| *last > cutoff);
         let is_full = self.kept.len() > self.limit || (self.bytes > MAX_PAGE_BYTES && self.kept.len() > 1);
@@ -89,7 +89,7 @@ impl Selection {
     }
 
     /// The page, the oldest first.
-    pub(super) fn into_messages(self) -> Vec<(i32, Record)> {
+    pub(super) fn into_messages(self) -> Vec<(i32, Found)> {
         match self.direction {
             Direction::Forwards => self.kept.into_values().collect(),
             Direction::Backwards => self.kept.into_values().rev().collect(),
@@ -102,12 +102,12 @@ mod tests {
     use super::*;
 
     fn offer(page: &mut Selection, partition: i32, offset: i64, time_ms: i64, bytes: usize) {
-        let record = Record { offset, value: Some(vec![0; bytes].into()), ..Record::default() };
-        page.offer(page.direction.rising(time_ms), partition, record);
+        let found = Found { bytes, ..Found::too_large(offset, time_ms) };
+        page.offer(page.direction.rising(time_ms), partition, found);
     }
 
     fn places(page: Selection) -> Vec<(i32, i64)> {
-        page.into_messages().into_iter().map(|(partition, record)| (partition, record.offset)).collect()
+        page.into_messages().into_iter().map(|(partition, found)| (partition, found.offset)).collect()
     }
 
     #[test]

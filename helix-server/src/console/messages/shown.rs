@@ -7,7 +7,24 @@ use super::decoder::{Decoder, Undecoded, schema_id};
 use crate::partition::batch::codec::Record;
 
 /// Bytes of a value that a list shows. The rest comes on request.
-pub(super) const EXCERPT_BYTES: usize = 2048;
+const EXCERPT_BYTES: usize = 2048;
+/// The most of one value that an answer holds.
+const WHOLE_BYTES: usize = 4 << 20;
+
+/// How much of each value a page shows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cut {
+    stored_bytes: usize,
+    /// A schema can expand a value far beyond what the page has counted for it.
+    decoded_bytes: usize,
+}
+
+impl Cut {
+    pub(super) fn new(is_whole: bool, messages: usize) -> Self {
+        let stored_bytes = if is_whole { WHOLE_BYTES } else { EXCERPT_BYTES };
+        Self { stored_bytes, decoded_bytes: stored_bytes.min(WHOLE_BYTES / messages.max(1)) }
+    }
+}
 
 /// What a value looks like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -48,7 +65,7 @@ struct SchemaNote {
 }
 
 #[derive(Debug, Serialize)]
-pub(in crate::console) struct Message {
+pub(super) struct Message {
     partition: i32,
     offset: i64,
     timestamp_ms: i64,
@@ -58,30 +75,31 @@ pub(in crate::console) struct Message {
 }
 
 impl Message {
-    pub(super) fn of(partition: i32, record: &Record, limit_bytes: usize, decoder: &mut Decoder) -> Self {
+    pub(super) fn of(partition: i32, record: &Record, cut: Cut, decoder: &mut Decoder) -> Self {
         let headers = record.headers.iter().map(|(name, value)| {
-            (show(Some(name.as_bytes()), limit_bytes), show(value.as_deref(), limit_bytes))
+            (show(Some(name.as_bytes()), cut.stored_bytes), show(value.as_deref(), cut.stored_bytes))
         });
         Self {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: show_decoded(record.key.as_ref(), limit_bytes, decoder),
-            value: show_decoded(record.value.as_ref(), limit_bytes, decoder),
+            key: show_decoded(record.key.as_ref(), cut, decoder),
+            value: show_decoded(record.value.as_ref(), cut, decoder),
             headers: headers.collect(),
         }
     }
 }
 
 /// Shows a value through its schema, if it names one.
-fn show_decoded(value: Option<&Bytes>, limit: usize, decoder: &mut Decoder) -> Shown {
+fn show_decoded(value: Option<&Bytes>, cut: Cut, decoder: &mut Decoder) -> Shown {
+    let Cut { stored_bytes: limit, decoded_bytes } = cut;
     let value = value.map(|value| &value[..]);
     let Some((bytes, id)) = value.zip(value.and_then(schema_id)) else { return show(value, limit) };
     match decoder.decode(id, bytes) {
         Ok((format, json)) => {
             let schema = Some(SchemaNote { id, format: Some(format), problem: None, is_loading: false });
-            let text = String::from_utf8_lossy(&json[..json.len().min(limit)]).into_owned();
-            Shown { kind: Kind::Json, text, size: bytes.len(), is_cut: json.len() > limit, schema }
+            let text = String::from_utf8_lossy(&json[..json.len().min(decoded_bytes)]).into_owned();
+            Shown { kind: Kind::Json, text, size: bytes.len(), is_cut: json.len() > decoded_bytes, schema }
         }
         Err(why) => {
             let (problem, is_loading) = (Some(why.reason().to_owned()), why == Undecoded::NotLoaded);

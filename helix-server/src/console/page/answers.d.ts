@@ -145,6 +145,7 @@ export interface Disks {
 export interface Lag {
   lag: number | null;
   uncommitted: number;
+  has_hidden_topics: boolean;
   unknown: number;
 }
 export interface GroupRow extends Lag {
@@ -222,6 +223,7 @@ export interface Messages<One = Message> {
   held_back: number;
   searched: number;
   unreadable: number;
+  too_large: { partition: number; offset: number; reason: string }[];
   undecoded: [number, string] | null;
   missing: string[];
 }

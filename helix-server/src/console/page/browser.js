@@ -84,7 +84,8 @@ export class Browser {
           { ...this.question, ...edges, limit },
           busy.stop.signal,
         );
-        const isNew = known === null || (isReplacing && answer.messages.length > 0);
+        const isNew =
+          known === null || (isReplacing && answer.messages.length + answer.too_large.length > 0);
         this.known = isNew ? answer : joined(known, answer, isBackwards);
         isReplacing &&= !isNew;
         isFull = answer.is_end || !isSearch || answer.messages.length >= limit;

@@ -80,7 +80,10 @@ const OFFSETS = [
 /** @param {Group} group */
 const facts = (group) =>
   Object.entries({
-    Lag: group.offsets.total === 0 ? "no offsets" : atLeast(group.unknown, group.lag, count),
+    Lag:
+      group.offsets.total === 0 && !group.has_hidden_topics
+        ? "no offsets"
+        : atLeast(group.unknown + Number(group.has_hidden_topics), group.lag, count),
     State: group.state,
     Members: count(group.members.length),
     Protocol: group.protocol,
@@ -88,7 +91,8 @@ const facts = (group) =>
   }).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)));
 
 /** @param {Group} group */
-const caveats = ({ uncommitted, unknown }) => [
+const caveats = ({ uncommitted, unknown, has_hidden_topics: hasHidden }) => [
+  hasHidden && marked("warning", "Topics that you may not see are left out. "),
   uncommitted > 0 && `The lag includes ${plural(uncommitted, "message")} in partitions without a commit. `,
   unknown > 0 && marked("warning", `The lag of ${plural(unknown, "partition")} is unknown.`),
 ];

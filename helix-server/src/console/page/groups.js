@@ -23,7 +23,9 @@ const COLUMNS = [
     kind: "number",
     sort: "lag",
     cell: (row) =>
-      row.partitions === 0 ? marked("soft", "no offsets") : atLeast(row.unknown, row.lag, count),
+      row.partitions === 0 && !row.has_hidden_topics
+        ? marked("soft", "no offsets")
+        : atLeast(row.unknown + Number(row.has_hidden_topics), row.lag, count),
   },
   {
     title: "State",

@@ -25,11 +25,12 @@ export function message(main, page, topic, ...[, partition, offset]) {
   const around = messagesLink(topic, { partition, start: "offset", offset, uncommitted: "true" });
   /** @param {Message} found */
   const download = async (found) => {
-    const { messages } = await page.ask("export", {
+    const { messages, too_large: tooLarge } = await page.ask("export", {
       ...question,
       start: { offset: found.offset },
       uncommitted: true,
     });
+    if (tooLarge.length > 0) return show(body, h("p", { class: "warning" }, tooLarge[0].reason));
     save(`${topic}-${partition}-${found.offset}`, messages);
   };
   /**
@@ -89,7 +90,7 @@ export function message(main, page, topic, ...[, partition, offset]) {
     const none =
       all.unreadable > 0
         ? "This message is damaged or too large to read."
-        : "There is no message at this offset or after it.";
+        : (all.too_large[0]?.reason ?? "There is no message at this offset or after it.");
     const isRead = found && all.unreadable === 0;
     show(body, isRead ? render(found, committed.messages[0]?.offset === found.offset) : h("p", null, none));
     isDone = !found || !isLoading(found);

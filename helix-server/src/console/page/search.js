@@ -14,6 +14,8 @@ import { count, plural, sentence } from "./format.js";
 /** Characters of a file. The browser has to hold all of it. */
 const MAX_EXPORTED = 256 << 20;
 const EXPORT_STEP = 5000;
+/** So many of the messages that are too large are named. */
+const MAX_NAMED = 5;
 
 /**
  * The offsets between two sets of edges, in the partitions that both know.
@@ -46,6 +48,7 @@ export function joined(known, more, isBackwards) {
     newer: newer.newer,
     searched: known.searched + more.searched,
     unreadable: known.unreadable + more.unreadable,
+    too_large: [...known.too_large, ...more.too_large],
     undecoded: undecoded && [(known.undecoded?.[0] ?? 0) + (more.undecoded?.[0] ?? 0), undecoded[1]],
   };
 }
@@ -86,13 +89,13 @@ export function progress(known, isBackwards) {
  * @param {Question} question
  */
 export function extent(
-  { messages, older, newer, searched, missing, held_back: heldBack, unreadable },
+  { messages, older, newer, searched, missing, held_back: heldBack, unreadable, too_large: tooLarge },
   { search, partition },
 ) {
   const rest = [older > 0 && `${count(older)} older`, newer > 0 && `${count(newer)} newer`]
     .filter(Boolean)
     .join(" and ");
-  const isWhole = !rest && missing.length === 0 && heldBack === 0 && unreadable === 0;
+  const isWhole = !rest && missing.length === 0 && heldBack === 0 && unreadable + tooLarge.length === 0;
   const all = partition === null ? "the whole topic" : "the whole partition";
   if (!search)
     return `${plural(messages.length, "message")}. ${rest ? `Not shown: ${rest}.` : isWhole ? `That is ${all}.` : ""}`;
@@ -102,8 +105,10 @@ export function extent(
 }
 
 /** What the answers have had to leave out. @param {Messages<unknown>} known */
-export const gaps = ({ missing, held_back: heldBack, unreadable, undecoded }) => [
+export const gaps = ({ missing, held_back: heldBack, unreadable, undecoded, too_large: tooLarge }) => [
   ...missing.map(sentence),
+  ...tooLarge.slice(0, MAX_NAMED).map((one) => one.reason),
+  ...(tooLarge.length > MAX_NAMED ? [`${count(tooLarge.length)} messages are too large in all.`] : []),
   ...(heldBack > 0 ? [`An open transaction holds back ${plural(heldBack, "more offset")}.`] : []),
   ...(unreadable > 0
     ? [`${plural(unreadable, "batch is", "batches are")} damaged or too large to read.`]

@@ -1,0 +1,73 @@
+//! What all who read messages on a node share: its schemas, its memory and its cores.
+
+use std::sync::Arc;
+
+use super::MessagesQuestion;
+use super::decoder::Decoder;
+use super::found::{Form, Limits};
+use crate::budget::Budget;
+use crate::console::refusal::Refusal;
+use crate::console::turns::Turns;
+use crate::console::viewer::{Awaited, Viewer};
+use crate::schemas::Registry;
+
+/// Searches use one of this many cores, and so do lists.
+const CORES_PER_SCAN: usize = 4;
+
+pub(in crate::console) struct Readers {
+    registry: Option<Arc<Registry>>,
+    memory_bytes: usize,
+    lists: Pool,
+    /// Also for exports and copies.
+    pub(in crate::console) searches: Pool,
+}
+
+/// The questions of one kind that are in progress, and their threads.
+pub(in crate::console) struct Pool {
+    pub(in crate::console) turns: Turns,
+    threads: Budget,
+}
+
+impl Readers {
+    pub(in crate::console) fn new(registry: Option<Registry>, memory_bytes: usize) -> Self {
+        let (lists, searches) = (Pool::new(memory_bytes), Pool::new(memory_bytes));
+        Self { registry: registry.map(Arc::new), memory_bytes, lists, searches }
+    }
+
+    pub(in crate::console) fn to_show(&self, question: &MessagesQuestion) -> &Pool {
+        if question.search.is_empty() { &self.lists } else { &self.searches }
+    }
+
+    pub(super) fn decoder(&self) -> Decoder {
+        Decoder::new(self.registry.clone())
+    }
+
+    pub(super) fn limits(&self, form: Form) -> Limits {
+        Limits::new(self.memory_bytes, form)
+    }
+}
+
+impl Pool {
+    fn new(memory_bytes: usize) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let turns = Turns::new(memory_bytes);
+        // Each thread unpacks a batch, so the memory limits them too.
+        let threads = Budget::new((cores / CORES_PER_SCAN).clamp(1, turns.count() / 2));
+        Self { turns, threads }
+    }
+
+    /// Runs work that unpacks, decodes or escapes records.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        viewer: &Viewer,
+        work: impl FnOnce(&Awaited) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let thread = self.threads.acquire(1).await;
+        let work = move |awaited: &Awaited| {
+            // The thread takes a moment to notice that its caller is gone.
+            let _thread = thread;
+            work(awaited)
+        };
+        viewer.blocking(work).await
+    }
+}

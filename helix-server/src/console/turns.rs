@@ -1,0 +1,89 @@
+//! Limits how many costly questions are in progress, and so their memory.
+//!
+//! Each kind of question has its own queue, so searches don't delay lists. A user has one place in each queue
+//! and waits for that first, so many questions of one user count as one for the others.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::viewer::Viewer;
+use crate::budget::{Budget, Pause, Permit};
+
+/// Each queue serves one user at a time for so much of `helix.memory.bytes`, within these bounds.
+const MEMORY_BYTES_PER_TURN: usize = 512 << 20;
+const MIN_TURNS: usize = 2;
+const MAX_TURNS: usize = 8;
+
+/// A queue for one kind of question.
+pub(super) struct Turns {
+    all: Budget,
+    places: Mutex<BTreeMap<String, Weak<Budget>>>,
+}
+
+/// The right to work on a question, and to hold its answer.
+pub(super) struct Turn {
+    permits: [Permit; 2],
+    _place: Arc<Budget>,
+}
+
+impl Turns {
+    pub(super) fn new(memory_bytes: usize) -> Self {
+        let turns = (memory_bytes / MEMORY_BYTES_PER_TURN).clamp(MIN_TURNS, MAX_TURNS);
+        Self { all: Budget::new(turns), places: Mutex::default() }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.all.limit()
+    }
+
+    /// Waits for the user's quota and for a turn.
+    pub(super) async fn take(&self, viewer: &Viewer) -> Turn {
+        self.take_after(viewer.name(), viewer.wait_for_quota()).await
+    }
+
+    /// Waits for a turn. `delay` holds up only this user.
+    pub(super) async fn take_after(&self, user: &str, delay: impl Future<Output = ()>) -> Turn {
+        let place = self.place(user);
+        let own = place.acquire(1).await;
+        delay.await;
+        Turn { permits: [self.all.acquire(1).await, own], _place: place }
+    }
+
+    fn place(&self, user: &str) -> Arc<Budget> {
+        let mut places = self.places.lock();
+        places.retain(|_, place| place.strong_count() > 0);
+        let place = places.get(user).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Budget::new(1)));
+        places.insert(user.to_owned(), Arc::downgrade(&place));
+        place
+    }
+}
+
+impl Turn {
+    /// Ends the turn once another question waits for it.
+    pub(super) async fn give_way(self) {
+        let mut pauses = self.permits.each_ref().map(|permit| permit.budget().pause());
+        Pause::release_requested(&mut pauses).await;
+        drop(self);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn many_questions_of_one_user_take_one_turn() {
+        let turns = Turns::new(0);
+        let take = |user| Box::pin(turns.take_after(user, async {}));
+        let (first, mut second, mut carol) = (take("alice").await, take("alice"), take("carol"));
+        assert!(poll!(&mut second).is_pending());
+        let bob = poll!(take("bob"));
+        assert!(bob.is_ready() && poll!(&mut carol).is_pending());
+        drop(first);
+        assert!(poll!(&mut second).is_pending() && poll!(&mut carol).is_ready());
+    }
+}
