@@ -33,6 +33,8 @@ pub(super) enum Action {
     OffsetsCommitted(CommitReply),
     /// Answer a DeleteGroups.
     GroupDeleted(Reply<Result<(), GroupError>>),
+    /// Go on with a DeleteGroups that needs several writes.
+    PartDeleted(Reply<Result<(), GroupError>>),
     /// Answer an OffsetDelete.
     OffsetsDeleted(DeleteReply),
     /// Tell the coordinator of a transaction. The write belongs to no group.

@@ -7,6 +7,7 @@ use super::call::{
 use super::classic::membership::{Member, State};
 use super::consumer::members::Members;
 use super::continuation::{Action, Effects};
+use super::offsets::{admit_tombstones, keep_one_write};
 use super::undecided::Change;
 
 /// Kafka's name for the state of a group that it cannot tell.
@@ -95,8 +96,17 @@ impl Groups {
         }
         // Includes offsets that are being committed: once the client learns that the group is deleted, it
         // must not find them.
-        let mut change = Change::default();
-        group.expected_offsets().into_keys().for_each(|key| change.delete_offset(id, key.clone()));
+        let mut keys: Vec<_> = group.expected_offsets().into_keys().collect();
+        if let Err(error) = admit_tombstones(group, keys.iter().copied()) {
+            return reply.send(Err(error));
+        }
+        let count = keys.len();
+        keep_one_write(id, &mut keys);
+        let (mut change, has_more) = (Change::default(), keys.len() < count);
+        keys.into_iter().for_each(|key| change.delete_offset(id, key.clone()));
+        if has_more {
+            return group.write(change, Action::PartDeleted(reply), effects);
+        }
         group.write(change.group(id, None), Action::GroupDeleted(reply), effects);
     }
 }

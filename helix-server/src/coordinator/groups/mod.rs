@@ -309,7 +309,12 @@ impl Groups {
             (Action::MembersStored, error) => self.members_written(group, error.as_ref(), now, effects),
             (Action::OffsetsCommitted(reply), None) => reply.committed(),
             (Action::OffsetsCommitted(reply), Some(error)) => reply.refused(&error),
-            (Action::GroupDeleted(reply), error) => reply.send(error.map_or(Ok(()), Err)),
+            (Action::PartDeleted(reply), None) => {
+                group.consumers.parked.push(GroupCall::Delete(group.id.clone(), reply));
+            }
+            (Action::GroupDeleted(reply) | Action::PartDeleted(reply), error) => {
+                reply.send(error.map_or(Ok(()), Err));
+            }
             (Action::OffsetsDeleted(reply), None) => reply.deleted(),
             (Action::OffsetsDeleted(reply), Some(error)) => reply.refused(&error),
             // Expiry runs again later. If a group that became empty was not stored, the next coordinator

@@ -17,10 +17,12 @@ use super::group::Group;
 use super::undecided::Change;
 use crate::coordinator::fields;
 use crate::coordinator::machine::Now;
-use crate::partition::append_request::Role;
+use crate::partition::append_request::{AppendError, Role};
 
 /// The most bytes of tombstones in one write. A batch that is too large would fail in every check.
 const EXPIRY_BYTES: usize = 8 << 20;
+/// The most bytes of a request's tombstones for offsets that have a write in flight.
+const REPEATED_BYTES: usize = 64 << 10;
 
 impl Groups {
     pub(super) fn commit_offsets(
@@ -68,8 +70,9 @@ impl Groups {
         for new in request.offsets {
             let growth = growth(group, &new, request.transaction);
             let total = if growth == 0 { 0 } else { change.reserved_bytes + growth };
+            let may_retry = is_member || group.undecided.has_offset(&new.key);
             let refused =
-                self.check_offset(&group.id, &new).and_then(|()| space.admit(total, is_member)).err();
+                self.check_offset(&group.id, &new).and_then(|()| space.admit(total, may_retry)).err();
             if refused.is_none() {
                 change.reserved_bytes += growth;
                 let committed = CommittedOffset {
@@ -150,6 +153,9 @@ impl Groups {
             // The topics that such members read are unknown.
             None => return reply.send(Err(GroupError::NonEmptyGroup)),
         };
+        if let Err(error) = admit_tombstones(group, &request.keys) {
+            return reply.send(Err(error));
+        }
         let (mut change, mut results) = (Change::default(), Vec::new());
         for key in request.keys {
             let refused = subscribed.contains(&*key.topic).then_some(GroupError::GroupSubscribedToTopic);
@@ -177,13 +183,16 @@ impl Groups {
                 None => topics.iter().any(|topic| **topic == *key.topic),
             };
             let offsets = group.expected_offsets().into_iter();
-            let orphaned: Vec<&OffsetKey> = offsets
+            let orphaned: Vec<OffsetKey> = offsets
                 .filter(|(key, incarnation)| is_deleted(key, *incarnation))
-                .map(|(key, _)| key)
+                .map(|(key, _)| key.clone())
                 .collect();
-            let mut change = Change::default();
-            orphaned.into_iter().for_each(|key| change.delete_offset(&group.id, key.clone()));
-            if !change.is_empty() {
+            let largest = orphaned.iter().map(|key| tombstone_bytes(&group.id, key)).max().unwrap_or(1);
+            for keys in orphaned.chunks(EXPIRY_BYTES.div_ceil(largest)) {
+                let mut change = Change::default();
+                for key in keys {
+                    change.delete_offset(&group.id, key.clone());
+                }
                 group.write(change, Action::Expired, effects);
             }
         }
@@ -216,23 +225,37 @@ impl Groups {
     }
 }
 
-/// What an offset adds. One transaction at a time may replace a committed offset, even without room for both.
+/// What an offset adds. One write or transaction at a time may replace a committed offset, even without room for
+/// both. Each further one holds another record with the names of the group and the topic.
 fn growth(group: &Group, new: &NewOffset, transaction: Option<InTransaction>) -> usize {
     let NewOffset { key, metadata, .. } = new;
-    let is_further = transaction.is_some_and(|it| {
-        group.undecided.has_offset(key) || group.pending.has_other(key, it.permission.producer.id)
-    });
+    let is_further = group.undecided.has_offset(key)
+        || transaction.is_some_and(|it| group.pending.has_other(key, it.permission.producer.id));
     match group.offsets.get(key).filter(|_| !is_further) {
         Some(before) => key.bytes_with(metadata).saturating_sub(key.bytes_with(&before.metadata)),
         None => key.bytes_with(metadata) + group.id.len(),
     }
 }
 
-/// Leaves the rest to the next check.
-fn keep_one_write(group: &str, keys: &mut Vec<&OffsetKey>) {
+fn tombstone_bytes(group: &str, key: &OffsetKey) -> usize {
+    size_of::<OffsetKey>() + group.len() + key.topic.len()
+}
+
+/// Large deletions of the same offsets take turns: their records are far larger than their requests.
+pub(super) fn admit_tombstones<'a>(
+    group: &Group,
+    keys: impl IntoIterator<Item = &'a OffsetKey>,
+) -> Result<(), GroupError> {
+    let repeated = keys.into_iter().filter(|key| group.undecided.has_offset(key));
+    let bytes: usize = repeated.map(|key| tombstone_bytes(&group.id, key)).sum();
+    if bytes > REPEATED_BYTES { Err(GroupError::NotStored(AppendError::Overloaded)) } else { Ok(()) }
+}
+
+/// Leaves the rest to a later write.
+pub(super) fn keep_one_write(group: &str, keys: &mut Vec<&OffsetKey>) {
     let mut bytes = 0;
     keys.retain(|key| {
-        bytes += size_of::<OffsetKey>() + group.len() + key.topic.len();
+        bytes += tombstone_bytes(group, key);
         bytes <= EXPIRY_BYTES
     });
 }

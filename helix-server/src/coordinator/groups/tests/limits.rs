@@ -125,3 +125,37 @@ fn static_members_that_restart_in_a_rebalance_share_one_record() {
     world.commit();
     assert!(answers.into_iter().all(|answer| answer.now().is_ok()));
 }
+
+#[test]
+fn further_commits_of_a_known_offset_count_while_in_flight() {
+    let mut world = World::new();
+    world.commit_offset("", -1, offset("topic", 1));
+    world.commit();
+    world.limit_kib(1, 1024);
+    let [first, second] = [2, 3].map(|at| world.commit_offset("", -1, offset("topic", at)));
+    world.commit();
+    assert_eq!([first, second].map(|it| it.now().remove(0).1), [None, Some(MEMBER_WAITS)]);
+}
+
+#[test]
+fn deletions_may_be_larger_than_a_batch() {
+    let (mut world, topic) = (World::new(), "t".repeat(32_000));
+    world.limit_kib(1 << 20, 1 << 20);
+    let fill = |world: &mut World| {
+        for partition in 0..600 {
+            let new = NewOffset { key: OffsetKey { partition, ..key(&topic) }, ..offset("", 1) };
+            world.commit_offset("", -1, new);
+        }
+        world.commit();
+        assert_eq!(world.groups.groups[GROUP].offsets.len(), 600);
+    };
+    fill(&mut world);
+    world.step(|groups, _, effects| groups.delete_orphaned_offsets(std::slice::from_ref(&topic), effects));
+    world.commit();
+    assert!(world.groups.groups[GROUP].offsets.is_empty());
+    fill(&mut world);
+    let deleted = world.delete();
+    assert_eq!(world.delete().now(), Err(GroupError::NotStored(AppendError::Overloaded)));
+    world.commit();
+    assert_eq!((deleted.now(), world.config.limits.node.used()), (Ok(()), 0));
+}

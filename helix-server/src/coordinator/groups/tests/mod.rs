@@ -34,6 +34,7 @@ use super::consumer::call::Matched;
 use super::*;
 use crate::config::group::GroupSettings;
 use crate::controller::image::ClusterImage;
+use crate::coordinator::log::MAX_BATCH_BYTES;
 use crate::coordinator::machine::Write;
 use crate::partition::append_request::AppendError;
 
@@ -111,6 +112,9 @@ impl World {
     fn step(&mut self, action: impl FnOnce(&mut Groups, Now, &mut Effects)) {
         let mut effects = Effects::new();
         action(&mut self.groups, self.now, &mut effects);
+        for write in &effects.writes {
+            assert!(write.records.iter().map(LogRecord::len_bytes).sum::<usize>() <= MAX_BATCH_BYTES);
+        }
         self.writes.extend(effects.writes);
         self.matchings.extend(effects.sends);
     }
