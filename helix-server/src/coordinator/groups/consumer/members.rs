@@ -20,6 +20,9 @@ use crate::partition::append_request::AppendError;
 
 /// The most bytes of subscriptions in one write. The rest of a batch is for assignments.
 const MAX_SUBSCRIBED_BYTES: usize = 4 << 20;
+/// The same for keys. Further members expire after a pause: a write that is too large would bring all back.
+const MAX_KEY_BYTES: usize = 4 << 20;
+const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Member {
@@ -267,13 +270,27 @@ impl Members {
 
     /// Removes the members whose time is over.
     pub(super) fn expire(&mut self, group: &str, now: Now) {
+        let mut key_bytes: usize = self.changed.iter().map(|part| part.key_bytes(group)).sum();
         while let Some((_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now.instant).cloned() {
+            if key_bytes > MAX_KEY_BYTES {
+                self.postpone_first(now.instant + EXPIRY_PAUSE);
+                continue;
+            }
+            key_bytes += 2 * Part::Assignment(id.to_string()).key_bytes(group);
             let is_silent = self.all.get(&id).is_some_and(|member| member.session_until <= now.instant);
             let reason =
                 if is_silent { "no heartbeat" } else { "it has not given up its partitions in time" };
             tracing::info!(group, member = &*id, reason, "removing a member of a group");
             self.remove(&id, now);
         }
+    }
+
+    fn postpone_first(&mut self, until: Instant) {
+        let Some((_, id)) = self.deadlines.pop_first() else { return };
+        let Some(member) = self.all.get_mut(&id) else { return };
+        member.session_until = member.session_until.max(until);
+        member.rebalance_until = member.rebalance_until.map(|at| at.max(until));
+        self.deadlines.insert((member.deadline(), id));
     }
 
     pub(super) fn raise_epoch(&mut self, now: Now) {

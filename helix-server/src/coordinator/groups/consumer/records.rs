@@ -27,6 +27,17 @@ pub(in super::super) enum Part {
     Assignment(String),
 }
 
+impl Part {
+    /// About what its record takes without a value.
+    pub(super) fn key_bytes(&self, group: &str) -> usize {
+        let member = match self {
+            Self::Epochs | Self::Matches => 0,
+            Self::Subscription(id) | Self::Assignment(id) => id.len(),
+        };
+        size_of::<Self>() + group.len() + member
+    }
+}
+
 /// The epochs of a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Epochs {

@@ -159,3 +159,18 @@ fn deletions_may_be_larger_than_a_batch() {
     world.commit();
     assert_eq!((deleted.now(), world.config.limits.node.used()), (Ok(()), 0));
 }
+
+#[test]
+fn members_expire_although_their_keys_are_larger_than_a_batch() {
+    let mut world = World::with_topic();
+    world.limit_kib(1 << 20, 1 << 20);
+    for number in 0..9 {
+        world.beat(&mut Client::named(number.to_string().repeat(1 << 20).leak())).unwrap();
+    }
+    world.fail_over();
+    for _ in 0..9 {
+        world.wait_ms(60_000);
+        world.commit();
+    }
+    assert_eq!(world.listed().unwrap().0, "Empty");
+}
