@@ -161,6 +161,7 @@ impl From<&GroupError> for ResponseError {
             GroupError::OffsetMetadataTooLarge => Self::OffsetMetadataTooLarge,
             GroupError::InvalidRequest
             | GroupError::SubscriptionTooLarge
+            | GroupError::TooManyMatches
             | GroupError::TooManyProtocols { .. } => Self::InvalidRequest,
             // As in Kafka since 4.0. Older versions return INVALID_COMMIT_OFFSET_SIZE.
             GroupError::TooLarge(_) => Self::UnknownServerError,

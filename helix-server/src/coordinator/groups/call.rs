@@ -100,6 +100,8 @@ pub(crate) enum GroupError {
     ClassicGroup,
     #[error("the subscription is larger than 4 MiB: subscribe by pattern")]
     SubscriptionTooLarge,
+    #[error("the group's patterns match more than 12 MiB of names: use fewer different patterns")]
+    TooManyMatches,
     #[error(
         "the group has members of the classic protocol, and can't change to the consumer protocol: {0}. Stop them first, or set group.protocol=classic"
     )]

@@ -29,6 +29,9 @@ impl Members {
         }
         if let Some(subscription) = self.changed_subscription(request) {
             let matched = matched.filter(|it| !self.has_pattern(&it.matching.pattern));
+            if matched.as_ref().is_some_and(|it| !self.patterns.can_store(it)) {
+                return Err(GroupError::TooManyMatches);
+            }
             self.admit(id, &subscription, matched.as_ref().map_or(0, Matched::bytes), space)?;
             self.subscribe(id, subscription, now)?;
             if let Some(matched) = matched {

@@ -10,6 +10,9 @@ use super::records::Matches;
 use crate::coordinator::groups::space::TEXT_BYTES;
 use crate::pattern::{Alphabet, Expression, PatternError};
 
+/// All patterns of a group share one record with their topics. The rest of a batch is for its members.
+const MAX_RECORD_BYTES: usize = 12 << 20;
+
 #[derive(Debug, Default)]
 pub(super) struct Patterns {
     pub(super) matches: Matches,
@@ -35,6 +38,10 @@ impl Matched {
     }
 }
 
+fn record_bytes((pattern, topics): (&Pattern, &BTreeSet<String>)) -> usize {
+    [&pattern.text, &pattern.principal].into_iter().chain(topics).map(|text| text.len() + 2).sum()
+}
+
 /// As a value, and as a record.
 fn stored_bytes(pattern: &Pattern, topics: &BTreeSet<String>) -> usize {
     let names: usize = topics.iter().map(|name| TEXT_BYTES + 2 * name.len()).sum();
@@ -51,6 +58,14 @@ impl Patterns {
         let compiled = self.states.get(pattern).and_then(|state| state.compiled.as_ref());
         compiled.map_or(0, |it| it.bytes())
             + self.matches.get(pattern).map_or(0, |topics| stored_bytes(pattern, topics))
+    }
+
+    /// Whether the record can take this result.
+    pub(super) fn can_store(&self, matched: &Matched) -> bool {
+        let (pattern, Ok(topics)) = (&matched.matching.pattern, &matched.topics) else { return true };
+        let before = self.matches.get_key_value(pattern).map_or(0, record_bytes);
+        let growth = record_bytes((pattern, topics)).saturating_sub(before);
+        growth == 0 || self.matches.iter().map(record_bytes).sum::<usize>() + growth <= MAX_RECORD_BYTES
     }
 
     /// Whether the topics are as new as this client's rights.

@@ -14,12 +14,17 @@ use super::records::Part;
 use crate::config::assignment::Assignor;
 use crate::config::group::GroupSettings;
 use crate::controller::image::{ClusterImage, TopicImage};
+use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
+use crate::pattern::PatternError;
 
 /// How long a new coordinator waits for the metadata that its predecessor had. After an unclean recovery it
 /// may never come.
 const METADATA_PATIENCE: Duration = Duration::from_secs(60);
+/// What the assignors take for each pair of a subscription and a topic, and how many pairs need no room.
+const PAIR_BYTES: usize = 32;
+const FREE_PAIRS: usize = 500_000;
 
 impl Members {
     /// Metadata that is older than the target would take away partitions of new topics.
@@ -56,7 +61,12 @@ impl Members {
     }
 
     /// Takes the answer, unless the pattern has gone meanwhile.
-    pub(super) fn pattern_refreshed(&mut self, matched: Matched, space: &Space<'_>, now: Now) {
+    pub(super) fn pattern_refreshed(&mut self, mut matched: Matched, space: &Space<'_>, now: Now) {
+        if !self.patterns.can_store(&matched) {
+            let (group, error) = (format!("{:.200}", space.group), GroupError::TooManyMatches);
+            tracing::warn!(group, %error, "a pattern gains no topics");
+            matched.topics = Err(PatternError::TooLarge);
+        }
         let pattern = &matched.matching.pattern;
         if self.patterns.is_matching(pattern) {
             let growth = matched.bytes().saturating_sub(self.patterns.bytes_of(pattern));
@@ -99,8 +109,11 @@ impl Members {
         {
             return;
         }
-        self.freshness.topics_index = Some(cluster.metadata_index);
         self.freshness.next_at = now.instant + cluster.settings.assignment_interval;
+        if space.admit(self.matched_pairs().saturating_sub(FREE_PAIRS) * PAIR_BYTES, true).is_err() {
+            return self.drop_unused_patterns();
+        }
+        self.freshness.topics_index = Some(cluster.metadata_index);
         let (ids, problem) = self.problem(&cluster.image);
         let topics_checksum = checksum(&ids, &problem);
         if !has_changed && topics_checksum == self.epochs.topics_checksum {
@@ -120,6 +133,19 @@ impl Members {
         (epochs.target, epochs.metadata_index, epochs.topics_checksum) =
             (epochs.group, cluster.metadata_index, topics_checksum);
         self.changed.insert(Part::Epochs);
+    }
+
+    /// The group holds the topics of a pattern once, but the assignors for each list of names beside it.
+    fn matched_pairs(&self) -> usize {
+        let subscriptions = self.all.values().map(|member| &member.subscription);
+        // Equal lists are shared.
+        let classes: BTreeSet<_> =
+            subscriptions.filter_map(|it| Some((Arc::as_ptr(&it.topics), it.pattern.as_ref()?))).collect();
+        classes
+            .into_iter()
+            .filter_map(|(_, pattern)| self.patterns.matches.get(pattern))
+            .map(BTreeSet::len)
+            .sum()
     }
 
     /// The members in the assignors' order: a static member keeps its place when its id changes.

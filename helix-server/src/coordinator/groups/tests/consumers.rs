@@ -70,9 +70,7 @@ impl World {
             client_id: "client".to_owned(),
             client_host: "/127.0.0.1".to_owned(),
             rebalance_timeout_ms: Some(REBALANCE_MS),
-            topics: client
-                .pattern
-                .is_none()
+            topics: (client.pattern.is_none() || !client.more_topics.is_empty())
                 .then(|| Arc::new(client.more_topics.iter().cloned().chain(["topic".to_owned()]).collect())),
             matched: None,
             pattern: client

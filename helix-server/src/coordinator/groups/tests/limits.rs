@@ -174,3 +174,41 @@ fn members_expire_although_their_keys_are_larger_than_a_batch() {
     }
     assert_eq!(world.listed().unwrap().0, "Empty");
 }
+
+impl World {
+    /// Ends the only search with these topics.
+    fn find(&mut self, topics: impl IntoIterator<Item = String>) {
+        let matched =
+            Matched { matching: self.matchings.remove(0), topics: Ok(topics.into_iter().collect()) };
+        self.step(|groups, now, effects| groups.handle(GroupCall::Matched(matched), now, effects));
+        self.commit();
+    }
+}
+
+#[test]
+fn a_pattern_keeps_its_topics_if_more_do_not_fit_a_batch() {
+    let mut world = World::with_topic();
+    world.limit_kib(1 << 20, 1 << 20);
+    let [a] = world.settle([Client { pattern: Some(("to.*", "")), ..Client::named("a") }]);
+    world.create("other", Uuid::from_u128(2), 1);
+    world.send_beat(&a);
+    world.find(["t".repeat(MAX_BATCH_BYTES)]);
+    assert_eq!(world.settle([a])[0].owned.len(), 4);
+}
+
+#[test]
+fn the_topics_of_a_pattern_need_room_for_each_different_subscription() {
+    let mut world = World::with_topic();
+    world.limit_kib(4096, 1 << 20);
+    let client = |number: usize| Client {
+        pattern: Some(("to.*", "")),
+        more_topics: vec![number.to_string()],
+        ..Client::named(number.to_string().leak())
+    };
+    for number in 0..100 {
+        world.send_beat(&client(number));
+    }
+    world.find((0..10_000).map(|number| format!("to{number}")));
+    world.beat(&mut client(0)).unwrap();
+    assert_eq!(world.listed().unwrap().0, "Assigning");
+}
