@@ -489,10 +489,19 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             return Ok(Some(share));
         }
         let idle_limit = self.broker().config().connections_max_idle();
+        let (reader, reading) = (&mut self.reader, &mut self.reading);
+        let watch_client = async move {
+            if reader.reaches_end().await {
+                // Earlier requests stop waiting when their sender is gone.
+                *reading = watch::Sender::new(());
+            }
+            std::future::pending::<()>().await;
+        };
         let share = tokio::select! {
             biased;
             share = tokio::time::timeout(idle_limit, own.acquire(bytes)) => Some(share?),
             _ = self.stop.wait_for(|stop| *stop) => None,
+            () = watch_client => None,
         };
         self.reader.expect_more();
         Ok(share)

@@ -82,6 +82,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(true)
     }
 
+    /// Reads ahead until the client has closed the connection. Returns false if the buffer is full first.
+    pub(crate) async fn reaches_end(&mut self) -> bool {
+        !self.fill(BUFFER_BYTES).await.unwrap_or(false)
+    }
+
     /// Restarts the measurement of the rate: a request has begun, or there is memory again for the rest of
     /// it.
     pub fn expect_more(&mut self) {

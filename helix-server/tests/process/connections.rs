@@ -133,6 +133,19 @@ async fn a_large_request_behind_a_waiting_one_takes_no_memory_from_others() {
     node.end().await;
 }
 
+#[tokio::test]
+async fn a_connection_notices_its_end_while_a_request_waits_for_its_turn() {
+    let node = Node::alone(&[]);
+    let mut connection = node.connect_to(TOPIC).await;
+    connection.write_all(&endless_fetch(1000).repeat(2)).await.unwrap();
+    connection.shutdown().await.unwrap();
+    for _ in 0..2 {
+        within("a response", response(&mut connection)).await.unwrap();
+    }
+    assert_eq!(within("the end", response(&mut connection)).await, None);
+    node.end().await;
+}
+
 /// A produce request with an error for each of its partitions.
 fn produce_nothing(partitions: usize, padding_bytes: usize) -> Vec<u8> {
     let partition = PartitionProduceData::default().with_records(Some(vec![0; padding_bytes].into()));
