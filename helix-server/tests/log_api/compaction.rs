@@ -148,14 +148,15 @@ async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
 const AT_ONCE: [&str; 3] =
     ["log.cleanup.policy=compact,delete", "log.retention.ms=-1", "log.cleaner.delete.retention.ms=0"];
 
-/// Waits until no pass is due, and the state names a batch that stays whole.
+/// Waits until no pass is due, and the state names a batch of two records that stays whole.
 async fn until_kept(node: &Node, offset: i64) {
     until("a state that names the batch", async || {
         let mut describe = std::process::Command::new(env!("CARGO_BIN_EXE_helix-server"));
         let output =
             describe.args(["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        (text.contains("batch_kept") && text.contains(&format!("batch at offset {offset} "))).then_some(())
+        let (start, end) = (format!("batch at offset {offset} "), format!("before offset {} ", offset + 2));
+        (text.contains("batch_kept") && text.contains(&start) && text.contains(&end)).then_some(())
     })
     .await;
 }

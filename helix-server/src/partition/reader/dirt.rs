@@ -57,8 +57,9 @@ pub(crate) fn report(wal: &Wal, view: &PartitionView, level: Level) -> Option<Co
                 None => (state, reason.to_owned()),
                 Some((KeptBatch { offsets, reason: why }, _)) => {
                     let kept = format!(
-                        "the batch at offset {} stays whole, and so do all tombstones after it: {why}",
-                        offsets.start
+                        "the batch at offset {} stays whole, and so do all tombstones after it, until the \
+                         records before offset {} are deleted: {why}",
+                        offsets.start, offsets.end
                     );
                     if state == "clean" { ("batch_kept", kept) } else { (state, format!("{reason}; {kept}")) }
                 }
