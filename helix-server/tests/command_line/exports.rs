@@ -77,19 +77,35 @@ async fn records_are_decoded_with_a_registry_and_printed_without_one() {
     assert_eq!(down.ok(), record.repeat(2));
 }
 
+async fn write_large(connection: &mut tokio::net::TcpStream, batch: bytes::Bytes) {
+    let partition = PartitionProduceData::default().with_records(Some(batch));
+    let topic =
+        TopicProduceData::default().with_name(TopicName("large".into())).with_partition_data(vec![partition]);
+    let request =
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
+    let response: ProduceResponse = call(connection, ApiKey::Produce, 11, &request).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn a_group_is_told_how_to_pass_an_unreadable_batch() {
+    let cluster = Cluster::start(&["log.retention.ms=-1"]).await;
+    let mut connection = cluster.node.connect_to("large").await;
+    write_large(&mut connection, expanding(&["huge"], 1, 129, 0)).await;
+    write_large(&mut connection, expanding(&["next"], 1, 0, 0)).await;
+    let consume = "consume large --group GROUP --print key";
+    let error = cluster.run(consume).error();
+    cluster.run(error.split('`').nth(1).unwrap()).ok();
+    assert_eq!(cluster.run(consume).ok(), "next\n");
+    cluster.node.end().await;
+}
+
 #[tokio::test]
 async fn an_export_holds_one_record_and_none_of_its_json() {
     let cluster = Cluster::start(&["log.retention.ms=-1"]).await;
     let mut connection = cluster.node.connect_to("large").await;
     for batch in [expanding(&["headers"], 1, 0, 1), expanding(&["value"; 120], 1, 1, 0)] {
-        let partition = PartitionProduceData::default().with_records(Some(batch));
-        let topic = TopicProduceData::default()
-            .with_name(TopicName("large".into()))
-            .with_partition_data(vec![partition]);
-        let request =
-            ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
-        let response: ProduceResponse = call(&mut connection, ApiKey::Produce, 11, &request).await;
-        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        write_large(&mut connection, batch).await;
     }
     let mut consume = program(&["consume", "large", "--json", "-b", &cluster.node.kafka])
         .stdout(Stdio::piped())

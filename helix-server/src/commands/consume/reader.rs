@@ -154,6 +154,9 @@ impl<'a> Reader<'a> {
 
 fn unreadable((topic, index): &TopicPartition, header: &BatchHeader, error: &BatchError) -> Failure {
     let (first, next) = (header.base_offset, header.next_offset());
-    let hint = format!("to go on after it, use --partition {index} --from {next}");
+    let hint = format!(
+        "to go on after it, use --partition {index} --from {next}, or for a group \
+         `groups reset-offsets GROUP --topic {topic}:{index} --to {next} --execute`"
+    );
     Failure::new(format!("partition {index} of {topic} at offset {first}: {error}; {hint}"))
 }

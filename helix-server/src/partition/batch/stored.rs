@@ -71,9 +71,12 @@ impl<'a> StoredRecords<'a> {
         Ok(Self { stream: RecordStream::open(batch, allowance)?, spare: Vec::new() })
     }
 
-    /// The next record, with any offset: earlier releases stored compressed records that share one.
+    /// The next record, with any offset of its batch. Earlier releases stored compressed records that share one, or
+    /// claim one outside the batch, at which a reader would skip them or stop.
     pub(crate) fn next(&mut self) -> Result<Option<StoredRecord<'_>>, BatchError> {
-        let Some(record) = self.stream.next()? else { return Ok(None) };
+        let Some(mut record) = self.stream.next()? else { return Ok(None) };
+        let header = self.stream.header();
+        record.offset = record.offset.min(header.last_offset()).max(header.base_offset);
         match self.read(record, MAX_DECOMPRESSED_BYTES as usize)? {
             Visited::Whole(record) => Ok(Some(record)),
             Visited::TooLarge { .. } => {
@@ -119,4 +122,22 @@ pub(crate) fn for_each_within<E: From<BatchError>>(
         visit(records.read(record, max_record_bytes)?)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::BatchBuilder;
+    use super::*;
+
+    #[test]
+    fn offsets_stay_within_their_batch() {
+        // Empty records with the offset deltas -5 and 50.
+        let encoded = [12, 0, 0, 9, 0, 0, 0, 12, 0, 0, 100, 0, 0, 0];
+        let batch = BatchBuilder::new().base_offset(7).records(2).around(&encoded);
+        let allowance = Allowance::new(Effort::Command);
+        let mut records = StoredRecords::open(&batch, &allowance).unwrap();
+        for offset in [7, 8] {
+            assert_eq!(records.next().unwrap().unwrap().offset, offset);
+        }
+    }
 }

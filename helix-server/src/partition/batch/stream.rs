@@ -157,6 +157,10 @@ impl<'a> RecordStream<'a> {
         if is_end { Ok(()) } else { Err(self.malformed("bytes follow the last record")) }
     }
 
+    pub(super) const fn header(&self) -> &BatchHeader {
+        &self.header
+    }
+
     pub(super) const fn is_compressed(&self) -> bool {
         matches!(self.buffer, Cow::Owned(_))
     }
