@@ -22,6 +22,7 @@ pub mod founding;
 pub mod ids;
 pub mod levels;
 pub mod log_limit;
+mod long_work;
 #[cfg(test)]
 mod manual;
 pub mod net;

@@ -32,6 +32,7 @@ const LAYERS: &[&[&str]] = &[
         "ids",
         "levels",
         "log_limit",
+        "long_work",
         "manual",
         "pattern",
         "pieces",

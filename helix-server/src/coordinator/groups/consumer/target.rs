@@ -17,6 +17,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
+use crate::long_work;
 use crate::pattern::PatternError;
 
 /// How long a new coordinator waits for the metadata that its predecessor had. After an unclean recovery it
@@ -25,6 +26,8 @@ const METADATA_PATIENCE: Duration = Duration::from_secs(60);
 /// What the assignors take for each pair of a subscription and a topic, and how many pairs need no room.
 const PAIR_BYTES: usize = 32;
 const FREE_PAIRS: usize = 500_000;
+/// With many different subscriptions, a target can take seconds.
+const MANY_MEMBERS: usize = 50;
 
 impl Members {
     /// Metadata that is older than the target would take away partitions of new topics.
@@ -114,6 +117,15 @@ impl Members {
             return self.drop_unused_patterns();
         }
         self.freshness.topics_index = Some(cluster.metadata_index);
+        if self.all.len() < MANY_MEMBERS {
+            self.compute_target(cluster, space, now);
+        } else {
+            long_work::run(|| self.compute_target(cluster, space, now));
+        }
+    }
+
+    fn compute_target(&mut self, cluster: &Cluster, space: &Space<'_>, now: Now) {
+        let has_changed = self.epochs.group != self.epochs.target;
         let (ids, problem) = self.problem(&cluster.image);
         let topics_checksum = checksum(&ids, &problem);
         if !has_changed && topics_checksum == self.epochs.topics_checksum {
