@@ -63,6 +63,16 @@ fn avro_reads_what_apaches_library_writes() {
 }
 
 #[test]
+fn avro_knows_errors_and_types_without_a_namespace() {
+    let text = r#"{"type":"error","name":"shop.Failure","fields":[
+        {"name":"a","type":{"type":"enum","name":"E","namespace":"","symbols":["BARE"]}},
+        {"name":"b","type":"E"},
+        {"name":"c","type":{"type":"enum","name":"E","symbols":["OWN"]}},
+        {"name":"d","type":"E"}]}"#;
+    assert_eq!(avro(text, &[0; 4]).unwrap(), r#"{"a":"BARE","b":"BARE","c":"OWN","d":"OWN"}"#);
+}
+
+#[test]
 fn avro_has_its_corners() {
     let price = r#"{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}"#;
     assert_eq!(avro(price, &[4, 0x04, 0x1A]).unwrap(), "10.50");

@@ -49,7 +49,7 @@ impl Parser {
             ("bytes", _) => logical(Type::Bytes(None, Meaning::Binary), schema),
             ("array", true) => Type::Array(Box::new(self.any(&schema["items"], namespace)?)),
             ("map", true) => Type::Map(Box::new(self.any(&schema["values"], namespace)?)),
-            ("record" | "enum" | "fixed", true) => self.define(kind, schema, namespace)?,
+            ("record" | "error" | "enum" | "fixed", true) => self.define(kind, schema, namespace)?,
             (name, _) => self.find(name, namespace)?,
         })
     }
@@ -73,7 +73,7 @@ impl Parser {
         let missing = |key: &str| lacks(&format!("the {key} of {name}"));
         let list = |key: &str| schema[key].as_array().ok_or_else(|| missing(key));
         self.named[place] = match kind {
-            "record" => {
+            "record" | "error" => {
                 let field = |it: &Value| Ok((self.quoted(&it["name"])?, self.any(&it["type"], namespace)?));
                 Type::Record(list("fields")?.iter().map(field).collect::<Outcome<_>>()?)
             }
@@ -87,9 +87,10 @@ impl Parser {
     }
 
     fn find(&mut self, name: &str, namespace: &str) -> Outcome {
-        let name = self.full_name(name, namespace)?;
-        let place = self.places.get(&name).ok_or_else(|| lacks(&format!("the definition of {name}")))?;
-        Ok(Type::Named(*place))
+        let full_name = self.full_name(name, namespace)?;
+        // Java refers to a type without a namespace by its bare name, also from within a namespace.
+        let place = self.places.get(&full_name).or_else(|| self.places.get(name));
+        place.copied().map(Type::Named).ok_or_else(|| lacks(&format!("the definition of {full_name}")))
     }
 
     fn full_name(&mut self, name: &str, namespace: &str) -> Outcome<String> {
