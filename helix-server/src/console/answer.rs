@@ -1,4 +1,4 @@
-//! Sends answers. A long one keeps its turn until it has been sent, so clients that don't read pile none up.
+//! Sends answers. A long one counts until it has been sent, so clients that don't read pile none up.
 
 use std::convert::Infallible;
 use std::io;
@@ -15,7 +15,7 @@ use super::turns::Turn;
 use crate::env::Env;
 
 const CHUNK_BYTES: usize = 64 << 10;
-/// An answer that takes longer to send is broken off if another question needs its turn.
+/// An answer that takes longer to send is broken off if another question needs its memory.
 const SEND_TIME: Duration = Duration::from_secs(5);
 
 /// An answer in JSON. It is in chunks, so it grows without being copied and is freed while it is sent.
@@ -43,11 +43,12 @@ impl Answer {
         Ok(chunks)
     }
 
-    pub(super) fn send_in(self, turn: Turn, env: &Env) -> Response {
+    pub(super) fn send_in(self, mut turn: Turn, env: &Env) -> Response {
         let length: usize = self.0.iter().map(Vec::len).sum();
         if length <= CHUNK_BYTES {
             return self.into_response();
         }
+        turn.keep_only(length);
         let (sender, mut chunks) = mpsc::channel(1);
         // The server doesn't poll a body while its socket is full. The task ends with the connection.
         drop(env.spawn(self.feed(sender, turn)));
@@ -91,14 +92,14 @@ mod tests {
     use crate::console::turns::Turns;
 
     #[tokio::test(start_paused = true)]
-    async fn an_unread_answer_is_given_up_only_for_another_question() {
+    async fn an_unread_answer_is_given_up_only_for_lack_of_memory() {
         let (turns, env) = (Turns::new(0), Env::real());
-        let ask = async || {
-            Answer(vec![vec![0; CHUNK_BYTES]; 9]).send_in(turns.take_after("a", async {}).await, &env)
+        let ask = async |chunks| {
+            Answer(vec![vec![0; CHUNK_BYTES]; chunks]).send_in(turns.take_after("a", async {}).await, &env)
         };
-        let (unread, slow) = (ask().await, ask().await);
+        let (slow, unread, last) = (ask(200).await, ask(200).await, ask(9).await);
         tokio::time::sleep(9 * SEND_TIME).await;
-        for (answer, chunks) in [(unread, 1), (slow, 9)] {
+        for (answer, chunks) in [(slow, 200), (unread, 1), (last, 9)] {
             let body = axum::body::to_bytes(answer.into_body(), usize::MAX).await.unwrap();
             assert_eq!(body.len(), chunks * CHUNK_BYTES);
         }

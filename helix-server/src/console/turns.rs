@@ -15,23 +15,31 @@ use crate::budget::{Budget, Pause, Permit};
 const MEMORY_BYTES_PER_TURN: usize = 512 << 20;
 const MIN_TURNS: usize = 2;
 const MAX_TURNS: usize = 8;
+/// For each turn, answers of this size can be on their way without holding one.
+const UNSENT_BYTES_PER_TURN: usize = 12 << 20;
 
 /// A queue for one kind of question.
 pub(super) struct Turns {
     all: Budget,
+    unsent: Budget,
     places: Mutex<BTreeMap<String, Weak<Budget>>>,
 }
 
 /// The right to work on a question, and to hold its answer.
 pub(super) struct Turn {
-    permits: [Permit; 2],
+    permits: Vec<Permit>,
+    unsent: Budget,
     _place: Arc<Budget>,
 }
 
 impl Turns {
     pub(super) fn new(memory_bytes: usize) -> Self {
         let turns = (memory_bytes / MEMORY_BYTES_PER_TURN).clamp(MIN_TURNS, MAX_TURNS);
-        Self { all: Budget::new(turns), places: Mutex::default() }
+        Self {
+            all: Budget::new(turns),
+            unsent: Budget::new(turns * UNSENT_BYTES_PER_TURN),
+            places: Mutex::default(),
+        }
     }
 
     pub(super) fn count(&self) -> usize {
@@ -48,7 +56,7 @@ impl Turns {
         let place = self.place(user);
         let own = place.acquire(1).await;
         delay.await;
-        Turn { permits: [self.all.acquire(1).await, own], _place: place }
+        Turn { permits: vec![self.all.acquire(1).await, own], unsent: self.unsent.clone(), _place: place }
     }
 
     fn place(&self, user: &str) -> Arc<Budget> {
@@ -61,9 +69,16 @@ impl Turns {
 }
 
 impl Turn {
-    /// Ends the turn once another question waits for it.
+    /// Lets the next question begin, if there is memory for this answer while it is sent.
+    pub(super) fn keep_only(&mut self, answer_bytes: usize) {
+        if let Some(memory) = self.unsent.try_acquire(answer_bytes) {
+            self.permits = vec![memory];
+        }
+    }
+
+    /// Ends the turn once another question waits for what it holds.
     pub(super) async fn give_way(self) {
-        let mut pauses = self.permits.each_ref().map(|permit| permit.budget().pause());
+        let mut pauses: Vec<Pause> = self.permits.iter().map(|permit| permit.budget().pause()).collect();
         Pause::release_requested(&mut pauses).await;
         drop(self);
     }

@@ -31,14 +31,7 @@ async fn records_that_expand_too_far_are_named_and_their_neighbours_shown() {
     let sized = |offset, bytes| Record { value: Some(vec![0; bytes].into()), ..record(offset, 9, Some("k")) };
     let headers = (0..10_001).map(|name| (name.to_string().into(), None)).collect();
     let records = [sized(0, 5 << 20), Record { headers, ..sized(1, 1) }, sized(2, 2 << 20), sized(3, 50_000)];
-    let partition = PartitionProduceData::default().with_records(Some(batch(&records)));
-    let topic =
-        TopicProduceData::default().with_name(TopicName("t".into())).with_partition_data(vec![partition]);
-    let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
-    let response: ProduceResponse =
-        call(&mut node.connect_to("t").await, ApiKey::Produce, 11, &request).await;
-    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    store(&node, &records).await;
 
     // By offset, whether the answer names the record as too large.
     for (call, search, expected) in [
@@ -160,5 +153,24 @@ async fn the_pages_of_a_group_are_the_same_whether_or_not_a_hidden_topic_exists(
     assert_eq!(ask("admin", "create-topic", &json!({ "topic": "merger" })).await.status, 200);
     assert!(pages("admin").await.contains(r#""topics":["merger"]"#));
     assert_eq!(pages("alice").await, before);
+    node.end().await;
+}
+
+async fn store(node: &Node, records: &[Record]) {
+    let partition = PartitionProduceData::default().with_records(Some(batch(records)));
+    let topic =
+        TopicProduceData::default().with_name(TopicName("t".into())).with_partition_data(vec![partition]);
+    let request =
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
+    let response: ProduceResponse =
+        call(&mut node.connect_to("t").await, ApiKey::Produce, 11, &request).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn a_large_record_that_does_not_expand_is_shown() {
+    let node = Node::alone(&["helix.memory.bytes=201326592", "message.max.bytes=9000000"]);
+    store(&node, &[Record { value: Some(vec![b'v'; 5 << 20].into()), ..record(0, 9, None) }]).await;
+    assert_eq!(offsets(&answered(&node, "messages", json!({ "topic": "t" })).await["messages"]), [0]);
     node.end().await;
 }

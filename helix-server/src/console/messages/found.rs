@@ -10,6 +10,8 @@ use crate::partition::batch::thin::StoredRecord;
 const RECORD_SHARES: usize = 48;
 const MIN_RECORD_BYTES: usize = 4 << 20;
 const MAX_RECORD_BYTES: usize = 16 << 20;
+/// The same for a record that is no larger than its batch, which is in memory anyway.
+const PLAIN_SHARES: usize = 12;
 /// Its text, and the decompressor of its batch, may take this many times as much.
 const TEXT_FACTOR: usize = 3;
 const DECOMPRESSOR_FACTOR: usize = 6;
@@ -28,6 +30,7 @@ pub(super) enum Form {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) record_bytes: usize,
+    plain_bytes: usize,
     form: Form,
 }
 
@@ -50,7 +53,17 @@ impl Found {
 
 impl Limits {
     pub(super) fn new(memory_bytes: usize, form: Form) -> Self {
-        Self { record_bytes: (memory_bytes / RECORD_SHARES).clamp(MIN_RECORD_BYTES, MAX_RECORD_BYTES), form }
+        Self {
+            record_bytes: (memory_bytes / RECORD_SHARES).clamp(MIN_RECORD_BYTES, MAX_RECORD_BYTES),
+            plain_bytes: memory_bytes / PLAIN_SHARES,
+            form,
+        }
+    }
+
+    /// The limits for the records of a batch. The margin is for their decoded headers.
+    pub(super) fn in_batch(self, batch_bytes: usize) -> Self {
+        let plain_bytes = (batch_bytes + batch_bytes / 8).min(self.plain_bytes);
+        Self { record_bytes: self.record_bytes.max(plain_bytes), ..self }
     }
 
     pub(super) const fn decompressor_bytes(self) -> usize {

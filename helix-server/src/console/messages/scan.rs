@@ -190,8 +190,8 @@ impl Scan<'_> {
             scanned.found.push_back(Found::too_large(offsets.start, header.max_timestamp_ms));
             return Err(Stop::Unreadable);
         }
-        let mut began = None;
-        thin::for_each_within(&batch.bytes, window.limits.record_bytes, |visited| {
+        let (mut began, record_bytes) = (None, window.limits.in_batch(batch.bytes.len()).record_bytes);
+        thin::for_each_within(&batch.bytes, record_bytes, |visited| {
             let (offset, timestamp_ms, bytes, stored) = match visited {
                 Visited::Whole(it) => (it.offset, it.timestamp_ms, it.encoded.len(), Some(it)),
                 Visited::TooLarge { offset, timestamp_ms, bytes } => (offset, timestamp_ms, bytes, None),
@@ -209,12 +209,7 @@ impl Scan<'_> {
             }
             began.get_or_insert_with(Instant::now);
             let time_ms = if header.has_log_append_time() { header.max_timestamp_ms } else { timestamp_ms };
-            self.visit(
-                header,
-                (offset, time_ms),
-                stored.filter(|_| bytes <= window.limits.record_bytes),
-                scanned,
-            );
+            self.visit(header, (offset, time_ms), stored.filter(|_| bytes <= record_bytes), scanned);
             Ok(())
         })
     }
@@ -245,7 +240,8 @@ impl Scan<'_> {
         if stored.is_some_and(|stored| !self.filter.matches(&stored, self.work)) {
             return;
         }
-        let found = match stored.and_then(|stored| Some((stored, self.window.limits.weigh(&stored)?))) {
+        let limits = self.window.limits.in_batch(header.total_bytes());
+        let found = match stored.and_then(|stored| Some((stored, limits.weigh(&stored)?))) {
             None => Found::too_large(offset, time_ms),
             Some((stored, bytes)) => {
                 let Some(record) = stored.decode(header) else {
