@@ -220,6 +220,18 @@ fn schemas_that_expand_are_refused() {
 }
 
 #[test]
+fn long_texts_do_not_exhaust_the_stack() {
+    let reserving = |count| protobuf(&format!("message M {{ reserved '{}'; }}", "€".repeat(count)), &[]);
+    assert!(!reserving(340).unwrap_err().contains("1024 bytes"));
+    assert!(reserving(300_000).unwrap_err().contains("1024 bytes"));
+}
+
+#[test]
+fn a_proto_file_may_begin_with_a_byte_order_mark() {
+    protobuf("\u{FEFF}message M {}", &[]).unwrap();
+}
+
+#[test]
 fn public_imports_are_followed_once() {
     let file = |number: usize| {
         let imports = numbered("import public '$';", number - 1);

@@ -11,6 +11,8 @@ use crate::schemas::source::{MAX_DEPTH, SchemaError};
 /// What a token adds to the parser's trees, and what each level of nesting adds to that.
 const TOKEN_BYTES: usize = 640;
 const LEVEL_BYTES: usize = 16;
+/// The library takes stack for each character of a text.
+const MAX_TOKEN_BYTES: usize = 1024;
 
 /// Comments and texts match even without their end. Otherwise each would be searched to the end of the file.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
@@ -32,13 +34,19 @@ pub(super) fn parse(name: &str, text: &str, cost: &mut Cost) -> Result<FileDescr
 /// comments, and copies options for each range of extensions. The definitions of options may be missing too.
 fn essentials(text: &str, cost: &mut Cost) -> Result<String, SchemaError> {
     let is_comment = |token: &str| ["//", "/*", "#"].iter().any(|start| token.starts_with(start));
-    let mut tokens = TOKEN.find_iter(text).map(|token| token.as_str()).filter(|token| !is_comment(token));
+    let mut tokens = TOKEN
+        .find_iter(text.trim_start_matches('\u{FEFF}'))
+        .map(|token| token.as_str())
+        .filter(|token| !is_comment(token));
     let (mut kept, mut previous, mut depth) = (String::new(), ";", 0_usize);
     while let Some(token) = tokens.next() {
         match token {
             "[" => skip_past("]", &mut tokens)?,
             "option" if matches!(previous, ";" | "{" | "}") => skip_past(";", &mut tokens)?,
             "{" if depth == MAX_DEPTH / 2 => return Err(SchemaError::new("it is nested too deeply")),
+            _ if token.len() > MAX_TOKEN_BYTES => {
+                return Err(SchemaError::new(format_args!("a name has more than {MAX_TOKEN_BYTES} bytes")));
+            }
             // The parser would keep an error for each.
             _ if token.contains(['\\', '\0']) => {
                 return Err(SchemaError::new("a name has an invalid character"));

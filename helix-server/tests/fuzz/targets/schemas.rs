@@ -25,7 +25,7 @@ fn expanded(input: &[u8]) -> Vec<u8> {
                 match &part.split(|byte| *byte == b'$').collect::<Vec<_>>()[..] {
                     [plain] => out.extend(plain.repeat(count)),
                     pieces => {
-                        (1..=count).for_each(|copy| out.extend(pieces.join(copy.to_string().as_bytes())))
+                        (1..=count).for_each(|copy| out.extend(pieces.join(copy.to_string().as_bytes())));
                     }
                 }
             }

@@ -207,6 +207,7 @@ fn the_topics_of_a_pattern_need_room_for_each_different_subscription() {
     };
     for number in 0..100 {
         world.send_beat(&client(number));
+        world.commit();
     }
     world.find((0..10_000).map(|number| format!("to{number}")));
     world.beat(&mut client(0)).unwrap();
