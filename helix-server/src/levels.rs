@@ -26,17 +26,28 @@ impl Level {
     /// Adds quotas.
     pub const FOURTH: Self = Self(4);
     /// Adds takeovers.
-    pub const FIFTH: Self = Self(5);
+    pub const TAKEOVERS: Self = Self(5);
     /// Adds compaction.
-    pub const SIXTH: Self = Self(6);
+    pub const COMPACTION: Self = Self(6);
     /// Adds transactions.
-    pub const SEVENTH: Self = Self(7);
+    pub const TRANSACTIONS: Self = Self(7);
     /// Adds groups of the consumer protocol, and configurations of groups.
-    pub const EIGHTH: Self = Self(8);
+    pub const CONSUMER_PROTOCOL: Self = Self(8);
     /// Adds nodes that join and leave, and partitions that move.
-    pub const NINTH: Self = Self(9);
+    pub const MOVES: Self = Self(9);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::NINTH;
+    pub const NEWEST: Self = Self::MOVES;
+
+    /// An alias of [`Self::TAKEOVERS`].
+    pub const FIFTH: Self = Self::TAKEOVERS;
+    /// An alias of [`Self::COMPACTION`].
+    pub const SIXTH: Self = Self::COMPACTION;
+    /// An alias of [`Self::TRANSACTIONS`].
+    pub const SEVENTH: Self = Self::TRANSACTIONS;
+    /// An alias of [`Self::CONSUMER_PROTOCOL`].
+    pub const EIGHTH: Self = Self::CONSUMER_PROTOCOL;
+    /// An alias of [`Self::MOVES`].
+    pub const NINTH: Self = Self::MOVES;
 }
 
 impl fmt::Display for Level {

@@ -15,7 +15,7 @@ use crate::levels::{HELIX_VERSION, Level, Levels};
 /// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
 /// that brings it.
 pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 2] =
-    [("group.version", 1, Level::EIGHTH), ("transaction.version", 2, Level::SEVENTH)];
+    [("group.version", 1, Level::CONSUMER_PROTOCOL), ("transaction.version", 2, Level::TRANSACTIONS)];
 
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {

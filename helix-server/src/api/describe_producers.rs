@@ -16,7 +16,7 @@ use super::names;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
 use crate::broker::Broker;
 use crate::partition::producers::ProducerBatch;
-use crate::partition::transactions::Standing;
+use crate::partition::transactions::ProducerTransactions;
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -98,7 +98,7 @@ fn shape(last: &ProducerBatch) -> ProducerState {
         .with_last_timestamp(last.timestamp_ms)
 }
 
-fn add_transactions(state: &mut ProducerState, standing: &Standing) {
+fn add_transactions(state: &mut ProducerState, standing: &ProducerTransactions) {
     let epoch = standing.open.map(|open| open.epoch).or(standing.ended.map(|ended| ended.epoch));
     if let Some(epoch) = epoch.map(i32::from).filter(|epoch| *epoch > state.producer_epoch) {
         (state.producer_epoch, state.last_sequence) = (epoch, -1);

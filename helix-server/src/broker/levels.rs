@@ -16,12 +16,12 @@ impl Broker {
 
     /// Whether the level in force has transactions.
     pub(crate) fn has_transactions(&self) -> bool {
-        self.image().levels().helix() >= Level::SEVENTH
+        self.image().levels().helix() >= Level::TRANSACTIONS
     }
 
     /// Whether the level in force has groups of the consumer protocol.
     pub(crate) fn has_consumer_groups(&self) -> bool {
-        self.image().levels().helix() >= Level::EIGHTH
+        self.image().levels().helix() >= Level::CONSUMER_PROTOCOL
     }
 
     /// Raises feature levels, or only checks whether that is possible.

@@ -1,4 +1,4 @@
-//! The settings of compaction. They apply from [`Level::SIXTH`](crate::levels::Level::SIXTH) on.
+//! The settings of compaction. They apply from [`Level::COMPACTION`](crate::levels::Level::COMPACTION) on.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

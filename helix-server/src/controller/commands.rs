@@ -107,9 +107,9 @@ impl MetadataCommand {
             Self::RegisterNode(_) | Self::SetLevels(_) => Level::SECOND,
             Self::AlterUser(_) | Self::AlterAcls(_) => Level::THIRD,
             Self::AlterQuotas(_) => Level::FOURTH,
-            Self::TakeOver(_) => Level::FIFTH,
-            Self::AlterGroupConfigs(_) => Level::EIGHTH,
-            Self::Move { .. } | Self::Moved(_) | Self::SetNode { .. } | Self::SetVoters(_) => Level::NINTH,
+            Self::TakeOver(_) => Level::TAKEOVERS,
+            Self::AlterGroupConfigs(_) => Level::CONSUMER_PROTOCOL,
+            Self::Move { .. } | Self::Moved(_) | Self::SetNode { .. } | Self::SetVoters(_) => Level::MOVES,
         }
     }
 

@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn cancelling_a_drain_cancels_its_moves() {
         let mut image = ClusterImage::empty();
-        for command in [node(1, 100, 1, Level::NINTH), node(2, 200, 1, Level::NINTH), topic("a", 1, 1)] {
+        for command in [node(1, 100, 1, Level::MOVES), node(2, 200, 1, Level::MOVES), topic("a", 1, 1)] {
             image.apply(command).unwrap();
         }
         let nodes = |image: &ClusterImage| image.topic_named("a").unwrap().partitions[0].target_nodes();

@@ -66,7 +66,7 @@ impl ClusterImage {
 
     /// A listener that all nodes have, and a new one lacks. Its clients could not reach the partitions there.
     fn missing_listener(&self, node: NodeId, own: &[ClientListener]) -> Option<&str> {
-        if self.levels.helix() < Level::NINTH || self.brokers.contains_key(&node) {
+        if self.levels.helix() < Level::MOVES || self.brokers.contains_key(&node) {
             return None;
         }
         // Single open listeners need not have the same name.
@@ -106,7 +106,7 @@ impl ClusterImage {
             self.disks.insert(replica, Disk { node, incarnation, process: 0 });
         }
         self.details.remove(&node);
-        if self.brokers.insert(node, registration).is_none() && self.levels.helix() >= Level::NINTH {
+        if self.brokers.insert(node, registration).is_none() && self.levels.helix() >= Level::MOVES {
             self.nodes.changing.insert(node, NodeState::Joining);
         }
         Ok(CommandOutcome::Done)

@@ -78,8 +78,8 @@ impl Part {
             Level::FIRST | Level::SECOND => &Self::ALL[..7],
             Level::THIRD => &Self::ALL[..8],
             Level::FOURTH => &Self::ALL[..9],
-            Level::FIFTH | Level::SIXTH | Level::SEVENTH => &Self::ALL[..10],
-            Level::EIGHTH => &Self::ALL[..11],
+            Level::TAKEOVERS | Level::COMPACTION | Level::TRANSACTIONS => &Self::ALL[..10],
+            Level::CONSUMER_PROTOCOL => &Self::ALL[..11],
             _ => &Self::ALL,
         }
     }
@@ -384,18 +384,19 @@ mod tests {
         let takeover = Takeover { term: Term(100_001), replica: ReplicaId(100), forced: true };
         ClusterImage {
             takeovers: Takeovers(Arc::new([(GroupId(1), takeover)].into())),
-            ..raised(Level::FIFTH)
+            ..raised(Level::TAKEOVERS)
         }
     }
 
     fn with_group_configs() -> ClusterImage {
-        let (mut image, values) = (raised(Level::EIGHTH), [("name".into(), Some("1".into()))].into());
+        let (mut image, values) =
+            (raised(Level::CONSUMER_PROTOCOL), [("name".into(), Some("1".into()))].into());
         image.group_configs.alter(GroupConfigChange { group: "group".into(), replace: false, values });
         image
     }
 
     fn with_moves() -> ClusterImage {
-        let mut image = raised(Level::NINTH);
+        let mut image = raised(Level::MOVES);
         let topic = Arc::clone(image.topic_named("a").unwrap());
         let partition = &topic.partitions[0];
         image.moves.begin(partition.group, (topic.topic_id, 0), &partition.replicas, Reason::Operator);

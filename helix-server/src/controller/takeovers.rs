@@ -84,7 +84,9 @@ mod tests {
     /// Two nodes with a partition, and a takeover of it by the first disk.
     fn proposed() -> (ClusterImage, GroupId, ProposedTakeover) {
         let mut image = ClusterImage::empty();
-        for command in [node(1, 100, 1, Level::FIFTH), node(2, 200, 1, Level::FIFTH), topic("a", 1, 2)] {
+        for command in
+            [node(1, 100, 1, Level::TAKEOVERS), node(2, 200, 1, Level::TAKEOVERS), topic("a", 1, 2)]
+        {
             image.apply(command).unwrap();
         }
         let topic = Arc::clone(image.topic_named("a").unwrap());
@@ -118,7 +120,7 @@ mod tests {
     #[test]
     fn a_takeover_is_ignored_if_a_disk_has_changed_since() {
         let (mut image, group, late) = proposed();
-        image.apply(node(2, 201, 1, Level::FIFTH)).unwrap();
+        image.apply(node(2, 201, 1, Level::TAKEOVERS)).unwrap();
         image.apply(MetadataCommand::TakeOver(vec![late])).unwrap();
         assert_eq!(image.takeovers().of(group), None);
     }

@@ -181,7 +181,7 @@ impl Env {
 
     /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].
     pub(crate) fn random_cluster_id(&self) -> ClusterId {
-        let version = if self.newest >= Level::FIFTH { Version::Custom } else { Version::Random };
+        let version = if self.newest >= Level::TAKEOVERS { Version::Custom } else { Version::Random };
         ClusterId::random(|| {
             Builder::from_bytes(self.random_uuid().into_bytes()).with_version(version).into_uuid()
         })

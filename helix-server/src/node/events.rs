@@ -207,7 +207,7 @@ impl NodeEvents {
         let answer = founding::answer(&running.founded, &self.configured_nodes, from, status)?;
         let image = running.services.upgrade().map(|services| services.broker.image()).unwrap_or_default();
         let may_join = image.broker(from.node).is_some() || !self.refuses_new_nodes;
-        if may_join && image.levels().helix() >= Level::NINTH {
+        if may_join && image.levels().helix() >= Level::MOVES {
             return Some(ControlMessage::Invitation(FoundedCluster::clone(&running.founded)));
         }
         // A node without metadata can't tell whether the cluster takes new ones.

@@ -59,7 +59,7 @@ impl Mover {
             let arrivals = changing.iter().filter_map(|one| arrival(&image, one));
             let arrivals: Vec<Arrival> = arrivals.take(PARTITIONS_PER_COMMAND).collect();
             let is_due = !arrivals.is_empty() || !unconfirmed.is_empty();
-            if is_due && image.levels().helix() >= Level::NINTH && self.submit(arrivals).await {
+            if is_due && image.levels().helix() >= Level::MOVES && self.submit(arrivals).await {
                 self.broker.parts.shards.tell_all(|| MoveMessage::ImageConfirmed(Arc::clone(&unconfirmed)));
             }
         }

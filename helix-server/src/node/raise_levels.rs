@@ -92,7 +92,7 @@ impl LevelRaiser {
 
     /// Until the level is raised, operators can still save the old values by changing the policy.
     fn warn_of_compaction(&self, image: &ClusterImage, next: &Levels) {
-        if image.levels().helix() >= Level::SIXTH || next.helix() < Level::SIXTH {
+        if image.levels().helix() >= Level::COMPACTION || next.helix() < Level::COMPACTION {
             return;
         }
         let broker = self.live.get();

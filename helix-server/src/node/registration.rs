@@ -38,7 +38,7 @@ impl Registration {
             least_level: if founded.replica_of(engine.me.node).is_some() {
                 Level::FIRST
             } else {
-                Level::NINTH
+                Level::MOVES
             },
             known: describe(&parts.config, &engine.me, parts.process),
             controller: engine.controller.clone(),

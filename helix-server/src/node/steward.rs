@@ -61,7 +61,7 @@ impl Steward {
             tokio::time::sleep(INTERVAL).await;
             let image = self.broker.image();
             self.hand_over(&image).await;
-            if image.levels().helix() < Level::NINTH
+            if image.levels().helix() < Level::MOVES
                 || self.broker.leader_node(METADATA_GROUP) != Some(self.broker.node())
             {
                 continue;

@@ -73,7 +73,7 @@ pub(crate) struct Ended {
 
 /// What a partition knows of one producer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct ProducerTransactions {
     pub(crate) open: Option<Open>,
     pub(crate) ended: Option<Ended>,
     /// When either last changed, by this replica's clock, or when the replica was opened.
@@ -81,7 +81,7 @@ pub(crate) struct Standing {
     pub(crate) since_ms: i64,
 }
 
-impl Standing {
+impl ProducerTransactions {
     fn has_ended(&self, number: u64) -> bool {
         self.ended.is_some_and(|ended| number <= ended.number)
     }
@@ -111,7 +111,7 @@ pub(crate) struct Aborted {
 /// The committed state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionTable {
-    producers: BTreeMap<i64, Standing>,
+    producers: BTreeMap<i64, ProducerTransactions>,
     /// In the order of their markers.
     aborted: VecDeque<Aborted>,
 }
@@ -159,7 +159,7 @@ pub(crate) struct Transactions {
     /// Records below this offset may belong to aborted transactions that are forgotten.
     known_from: i64,
     /// By producer id, with the index of the entry that has changed it last.
-    overlay: HashMap<i64, (u64, Standing)>,
+    overlay: HashMap<i64, (u64, ProducerTransactions)>,
     /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
     /// marker is late even if the producer was forgotten in between.
     permitted: HashMap<i64, u64>,
@@ -178,7 +178,7 @@ impl Transactions {
     }
 
     /// The committed state of each producer.
-    pub(crate) const fn producers(&self) -> &BTreeMap<i64, Standing> {
+    pub(crate) const fn producers(&self) -> &BTreeMap<i64, ProducerTransactions> {
         &self.table.producers
     }
 
@@ -216,7 +216,7 @@ impl Transactions {
         Some(aborted.iter().any(|aborted| aborted.producer_id == header.producer_id))
     }
 
-    fn newest(&self, producer_id: i64) -> Standing {
+    fn newest(&self, producer_id: i64) -> ProducerTransactions {
         let pending = self.overlay.get(&producer_id).map(|(_, standing)| standing);
         pending.or_else(|| self.table.producers.get(&producer_id)).copied().unwrap_or_default()
     }
@@ -235,7 +235,7 @@ impl Transactions {
 
     /// The highest epoch of the producer.
     pub(crate) fn epoch_of(&self, producer_id: i64) -> Option<i16> {
-        let Standing { open, ended, .. } = self.newest(producer_id);
+        let ProducerTransactions { open, ended, .. } = self.newest(producer_id);
         open.map(|open| open.epoch).max(ended.map(|ended| ended.epoch))
     }
 
@@ -275,7 +275,7 @@ impl Transactions {
         let standing = self.newest(producer.id);
         if standing.open.is_none() {
             let open = Some(Open { first_offset: offset, entry_offset, epoch: producer.epoch });
-            self.overlay.insert(producer.id, (index, Standing { open, ..standing }));
+            self.overlay.insert(producer.id, (index, ProducerTransactions { open, ..standing }));
         }
     }
 
@@ -316,7 +316,7 @@ impl Transactions {
         if let Some(open) = standing.open {
             self.open.remove(&(open.first_offset, open.entry_offset));
         }
-        *standing = Standing { since_ms: now_ms, ..standing.after(marker, offset) };
+        *standing = ProducerTransactions { since_ms: now_ms, ..standing.after(marker, offset) };
         if let Some(first_offset) = marker.first_offset.filter(|_| !marker.is_commit) {
             let (producer_id, stable_offset) =
                 (marker.producer.id, self.first_unstable().unwrap_or(offset + 1));

@@ -388,7 +388,7 @@ pub(super) fn admit_stranger(
         Err(Refusal::UnknownNode { node: from.node, there: me.node })
     } else if needs_tls && !planted("stranger-joins") {
         Err(Refusal::NeedsTls)
-    } else if is_blank && level < Level::NINTH {
+    } else if is_blank && level < Level::MOVES {
         Err(Refusal::TooEarly { level })
     } else {
         Ok(())
@@ -583,9 +583,9 @@ mod tests {
         let (me, there) = (identity(1, Some(CLUSTER)), NodeId(1));
         let new = Hello { address: Some("new:7000".to_owned()), ..hello(Lane::Control, None) };
         let admit = |level, is_alone, needs_tls| admit_stranger(&me, &new, (level, is_alone, needs_tls));
-        assert_eq!(admit(Level::NINTH, false, false), Ok(()));
-        assert_eq!(admit(Level::NINTH, false, true), Err(Refusal::NeedsTls));
-        assert_eq!(admit(Level::NINTH, true, false), Err(Refusal::UnknownNode { node: NodeId(2), there }));
+        assert_eq!(admit(Level::MOVES, false, false), Ok(()));
+        assert_eq!(admit(Level::MOVES, false, true), Err(Refusal::NeedsTls));
+        assert_eq!(admit(Level::MOVES, true, false), Err(Refusal::UnknownNode { node: NodeId(2), there }));
         assert_eq!(admit(Level::SECOND, false, false), Err(Refusal::TooEarly { level: Level::SECOND }));
         let frame = encode_hello(&new, HelloFormat::Extensible).unwrap();
         assert_eq!(decode_hello(meta(&frame)), Ok((new, HelloFormat::Extensible)));

@@ -169,7 +169,7 @@ impl Shard {
     /// Whether the image is as new as any on which an earlier leader has acted. An older one would undo a move.
     fn knows_enough(&self, group: GroupId, term: Term, image: &ClusterImage) -> bool {
         let is_confirmed = self.replicas.get(group).is_some_and(|replica| replica.confirmed_in == term);
-        let has_moves = image.levels().helix() >= Level::NINTH;
+        let has_moves = image.levels().helix() >= Level::MOVES;
         group == METADATA_GROUP
             || is_confirmed
             || (!has_moves && self.has_current_metadata())

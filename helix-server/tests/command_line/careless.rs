@@ -98,8 +98,8 @@ async fn the_level_is_raised_only_for_real_and_never_lowered() {
         node.connect().await;
         Cluster { node }
     };
-    start(Level::SEVENTH, Level::SEVENTH).await.node.end().await;
-    let cluster = start(Level::EIGHTH, Level::SEVENTH).await;
+    start(Level::TRANSACTIONS, Level::TRANSACTIONS).await.node.end().await;
+    let cluster = start(Level::CONSUMER_PROTOCOL, Level::TRANSACTIONS).await;
     let dry_run = until("the check", async || {
         Some(cluster.run("cluster raise-level --dry-run")).filter(|it| it.succeeded)
     });

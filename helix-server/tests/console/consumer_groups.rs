@@ -84,7 +84,7 @@ async fn operators_see_targets_and_set_the_intervals_of_a_group() {
 #[tokio::test]
 async fn members_and_configurations_wait_for_their_feature_level_and_say_so() {
     let directory = tempfile::tempdir().unwrap();
-    for newest in [Level::SEVENTH, Level::NEWEST] {
+    for newest in [Level::TRANSACTIONS, Level::NEWEST] {
         let node = Node::of_release(newest, directory.path(), [&free_address(), &free_address()], &[]);
         let refused = beat(&node, &joining("a")).await;
         assert_eq!(refused.error_code, ResponseError::UnsupportedVersion.code());

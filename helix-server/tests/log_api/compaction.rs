@@ -82,14 +82,14 @@ async fn until_table(connection: &mut TcpStream, expected: &str) {
 async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time() {
     let directory = tempfile::tempdir().unwrap();
     let compact = "log.cleanup.policy=compact";
-    let (node, mut connection) = start(Level::FIFTH, directory.path(), &[compact]).await;
+    let (node, mut connection) = start(Level::TAKEOVERS, directory.path(), &[compact]).await;
     put(&mut connection, 1000, "abc").await;
     put(&mut connection, 5000, "aBd").await;
     put(&mut connection, 3000, "dE").await;
     assert_eq!(table(&mut connection).await, "0a 1b 2c 3a 4B 5d 6d 7E");
     node.end().await;
 
-    let (node, mut connection) = start(Level::SIXTH, directory.path(), &[compact]).await;
+    let (node, mut connection) = start(Level::COMPACTION, directory.path(), &[compact]).await;
     until_table(&mut connection, "2c 3a 4B 6d 7E").await;
     for (timestamp, offset) in [(EARLIEST, 0), (LATEST, 8), (0, 2), (1003, 3), (5002, -1), (MAX_TIMESTAMP, 4)]
     {
@@ -98,7 +98,7 @@ async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time(
     node.end().await;
 
     let (node, mut connection) =
-        start(Level::SIXTH, directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
+        start(Level::COMPACTION, directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
     until_table(&mut connection, "2c 3a 6d 7E").await;
     put(&mut connection, 6000, "c").await;
     until_table(&mut connection, "3a 6d 8c").await;
@@ -110,7 +110,8 @@ async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest(
     let directory = tempfile::tempdir().unwrap();
     let both = "log.cleanup.policy=compact,delete";
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
-    let (node, mut connection) = start(Level::SIXTH, directory.path(), &[both, "log.retention.ms=-1"]).await;
+    let (node, mut connection) =
+        start(Level::COMPACTION, directory.path(), &[both, "log.retention.ms=-1"]).await;
     put(&mut connection, 1000, "abc").await;
     put(&mut connection, 2000, "de").await;
     put(&mut connection, now_ms - 60_000, "fbf").await;
@@ -121,7 +122,7 @@ async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest(
 
     // The head stays when the topic is no longer compacted.
     for settings in [&[both, "log.retention.check.interval.ms=100"][..], &[]] {
-        let (node, mut connection) = start(Level::SIXTH, directory.path(), settings).await;
+        let (node, mut connection) = start(Level::COMPACTION, directory.path(), settings).await;
         until_table(&mut connection, "6b 7f").await;
         assert_eq!(list_offset(&mut connection, EARLIEST).await.offset, 5);
         node.end().await;
@@ -135,7 +136,7 @@ async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
         ["log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "helix.levels.raise.after.ms=0"];
     let arguments: Vec<&str> = settings.iter().flat_map(|setting| ["--set", *setting]).collect();
     let node =
-        Node::of_release(Level::SIXTH, directory.path(), [&free_address(), &free_address()], &arguments);
+        Node::of_release(Level::COMPACTION, directory.path(), [&free_address(), &free_address()], &arguments);
     let mut connection = node.connect_to(TOPIC).await;
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
     put(&mut connection, now_ms, "aa").await;

@@ -265,7 +265,7 @@ async fn consume_prints_aborted_and_open_transactions_only_on_request() {
 #[tokio::test]
 async fn transactions_wait_for_their_feature_level_and_say_so() {
     let directory = tempfile::tempdir().unwrap();
-    for newest in [Level::SIXTH, Level::NEWEST] {
+    for newest in [Level::COMPACTION, Level::NEWEST] {
         let node = start(newest, directory.path());
         let mut connection = node.connect_to(TOPIC).await;
         let versions: ApiVersionsResponse =

@@ -4,12 +4,12 @@
 //! continues at one of them: for an older or a newer page, for a longer search, and to follow new messages.
 //! The node keeps nothing in between, so a search stops when the page stops asking.
 
+mod cursor;
 mod decoder;
 mod field;
 mod filter;
 mod found;
 pub(super) mod fuzzed;
-mod lane;
 mod readers;
 mod reading;
 mod scan;
@@ -33,9 +33,9 @@ use crate::controller::image::TopicImage;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
 use crate::security::acl::Operation;
+use cursor::{PartitionCursor, Source};
 use filter::{Filter, Scope};
 use found::{Form, Found, TooLarge};
-use lane::{Lane, Source};
 pub(super) use readers::Readers;
 use reading::{Reading, Tally};
 use selection::Direction;
@@ -224,31 +224,32 @@ async fn read(
     let (limit, limits) = (question.limit.clamp(1, max_messages), readers.limits(form));
     let max_batch_bytes = TopicConfig::resolve(&topic.configs, &viewer.broker().config()).max_message_bytes;
     let reading = Reading { readers, pool, limits, max_batch_bytes, source, filter, limit };
-    let (mut lanes, held_back) = begin(&reading, &topic, &numbers, question.start, given).await;
-    let begun: BTreeSet<i32> = lanes.iter().map(|lane| lane.number).collect();
+    let (mut cursors, held_back) = begin(&reading, &topic, &numbers, question.start, given).await;
+    let begun: BTreeSet<i32> = cursors.iter().map(|cursor| cursor.number).collect();
     let why = |number: &i32| {
         let source = offsets::source(viewer, topic.partitions[*number as usize].group);
         (*number, source.err().map_or("the leader doesn't answer".to_owned(), |refusal| refusal.reason))
     };
     let mut tally = Tally { missing: numbers.difference(&begun).map(why).collect(), ..Tally::default() };
-    if lanes.is_empty() {
+    if cursors.is_empty() {
         return Err(Refusal::unavailable(reasons(&topic.name, &tally.missing).join("; ")));
     }
-    let (records, too_large) = separate(reading.run(&mut lanes, &mut tally).await.into_messages(), question);
+    let (records, too_large) =
+        separate(reading.run(&mut cursors, &mut tally).await.into_messages(), question);
     let kept =
         |number: &i32| (*number, given.and_then(|edges| edges.get(number)).copied().unwrap_or(NOT_BEGUN));
     let edges = |edge: fn(i64, i64) -> i64| -> Edges {
-        let read = lanes.iter().map(|lane| (lane.number, edge(lane.began, lane.edge)));
+        let read = cursors.iter().map(|cursor| (cursor.number, edge(cursor.began, cursor.edge)));
         read.chain(numbers.difference(&begun).map(kept)).collect()
     };
     let coverage = Coverage {
         before: edges(i64::min),
         positions: edges(i64::max),
-        older: lanes.iter().map(|lane| lane.began.min(lane.edge) - lane.extent.start).sum(),
-        newer: lanes.iter().map(|lane| lane.extent.end - lane.began.max(lane.edge)).sum(),
-        is_end: lanes
+        older: cursors.iter().map(|cursor| cursor.began.min(cursor.edge) - cursor.extent.start).sum(),
+        newer: cursors.iter().map(|cursor| cursor.extent.end - cursor.began.max(cursor.edge)).sum(),
+        is_end: cursors
             .iter()
-            .all(|lane| lane.left(direction) == 0 || tally.missing.contains_key(&lane.number)),
+            .all(|cursor| cursor.left(direction) == 0 || tally.missing.contains_key(&cursor.number)),
         is_cut_short: tally.is_cut_short,
         held_back,
         searched: tally.searched,
@@ -272,14 +273,14 @@ fn separate(page: Vec<(i32, Found)>, question: &MessagesQuestion) -> (Records, V
     (records, too_large)
 }
 
-/// A lane for each partition whose offsets are known, and the offsets that open transactions hold back.
+/// A cursor for each partition whose offsets are known, and the offsets that open transactions hold back.
 async fn begin(
     reading: &Reading<'_>,
     topic: &TopicImage,
     numbers: &BTreeSet<i32>,
     start: Start,
     given: Option<&Edges>,
-) -> (Vec<Lane>, i64) {
+) -> (Vec<PartitionCursor>, i64) {
     let find = |spot| offsets::in_topic(reading.source.viewer, &topic.name, numbers, spot);
     let end = if reading.source.is_committed_only { Spot::Stable } else { Spot::Newest };
     // In this order, messages that arrive meanwhile don't look held back.
@@ -292,7 +293,7 @@ async fn begin(
         Start::Time(time_ms) if is_beginning => find(Spot::Time(time_ms)).await,
         _ => Edges::new(),
     };
-    let lane = |(number, end): (&i32, &i64)| {
+    let cursor = |(number, end): (&i32, &i64)| {
         let first = *oldest.get(number)?;
         // A partition that is newer than the last answer has only newer messages.
         let continued = given.map(|edges| edges.get(number).copied().unwrap_or(first));
@@ -303,9 +304,9 @@ async fn begin(
             (None, Start::Time(_)) => *since.get(number)?,
         };
         let (group, span) = (topic.partitions[*number as usize].group, reading.first_span(numbers.len()));
-        Some(Lane::new(*number, group, first..first.max(*end), edge, span))
+        Some(PartitionCursor::new(*number, group, first..first.max(*end), edge, span))
     };
-    (ends.iter().filter_map(lane).collect(), held_back)
+    (ends.iter().filter_map(cursor).collect(), held_back)
 }
 
 /// One text for all partitions with the same reason.

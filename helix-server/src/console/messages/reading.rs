@@ -9,10 +9,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
+use super::cursor::{PartitionCursor, Source};
 use super::decoder::{Decoder, Undecoded};
 use super::filter::{Filter, Workspace};
 use super::found::Limits;
-use super::lane::{Lane, Source};
 use super::readers::{Pool, Readers};
 use super::scan::{Scanned, Window};
 use super::selection::{Direction, Rank, Selection};
@@ -24,8 +24,8 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 /// A list without a search is of little use before all partitions have been looked at.
 const LIST_TIME: Duration = Duration::from_secs(4);
 /// Partitions that are read at a time: large windows for a search, small ones for a list.
-const SEARCH_LANES: usize = 3;
-const LIST_LANES: usize = 8;
+const SEARCH_CURSORS: usize = 3;
+const LIST_CURSORS: usize = 8;
 /// Fewer are read at a time if a batch of each could be more than this.
 const ROUND_BYTES: usize = 9 << 20;
 /// After this time a scan leaves its thread to others.
@@ -71,31 +71,33 @@ impl Reading<'_> {
         !matches!(*self.filter, Filter::All)
     }
 
-    /// The offsets of a lane's first window.
+    /// The offsets of a cursor's first window.
     pub(super) fn first_span(&self, partitions: usize) -> i64 {
         let span =
             if self.is_search() { 512 } else { (2 * self.limit / partitions.max(1)).clamp(1, self.limit) };
         span as i64
     }
 
-    /// Where a lane's next message may be at best. Among those not read yet the longest come first, so that a
-    /// search over very many partitions gets further with each answer.
-    fn frontier(&self, lane: &Lane) -> Rank {
+    /// Where a cursor's next message may be at best. Among those not read yet the longest come first, so that
+    /// a search over very many partitions gets further with each answer.
+    fn frontier(&self, cursor: &PartitionCursor) -> Rank {
         let direction = self.source.direction;
-        lane.time
-            .map_or((i64::MIN, -lane.left(direction), 0), |time| direction.rank(time, lane.number, lane.edge))
+        cursor.time.map_or((i64::MIN, -cursor.left(direction), 0), |time| {
+            direction.rank(time, cursor.number, cursor.edge)
+        })
     }
 
-    /// Fills a page, and leaves each lane at the edge where the next page begins.
-    pub(super) async fn run(&self, lanes: &mut [Lane], tally: &mut Tally) -> Selection {
+    /// Fills a page, and leaves each cursor at the edge where the next page begins.
+    pub(super) async fn run(&self, cursors: &mut [PartitionCursor], tally: &mut Tally) -> Selection {
         let (time, width) =
-            if self.is_search() { (SEARCH_TIME, SEARCH_LANES) } else { (LIST_TIME, LIST_LANES) };
+            if self.is_search() { (SEARCH_TIME, SEARCH_CURSORS) } else { (LIST_TIME, LIST_CURSORS) };
         let width = (ROUND_BYTES / self.max_batch_bytes.max(1)).clamp(1, width);
         let (deadline, direction) = (Instant::now() + time, self.source.direction);
         let mut page = Selection::new(direction, self.limit);
-        let mut idle: Vec<Option<&mut Lane>> = lanes.iter_mut().map(Some).collect();
-        let entry =
-            |at: usize, lane: &Lane| (lane.left(direction) > 0).then(|| Reverse((self.frontier(lane), at)));
+        let mut idle: Vec<Option<&mut PartitionCursor>> = cursors.iter_mut().map(Some).collect();
+        let entry = |at: usize, cursor: &PartitionCursor| {
+            (cursor.left(direction) > 0).then(|| Reverse((self.frontier(cursor), at)))
+        };
         let mut queue: BinaryHeap<_> =
             idle.iter().flatten().enumerate().filter_map(|(at, it)| entry(at, it)).collect();
         while queue.peek().is_some_and(|Reverse((rank, _))| page.wants(*rank)) {
@@ -108,45 +110,45 @@ impl Reading<'_> {
                 round.extend(queue.pop().and_then(|Reverse((_, at))| Some((at, idle[at].take()?))));
             }
             self.read_round(&mut round, deadline + GRACE, &mut page, tally).await;
-            for (at, lane) in round {
-                queue.extend(entry(at, lane).filter(|_| !tally.missing.contains_key(&lane.number)));
-                idle[at] = Some(lane);
+            for (at, cursor) in round {
+                queue.extend(entry(at, cursor).filter(|_| !tally.missing.contains_key(&cursor.number)));
+                idle[at] = Some(cursor);
             }
         }
-        for lane in lanes {
-            lane.edge = page.left_over.get(&lane.number).copied().unwrap_or(lane.edge);
+        for cursor in cursors {
+            cursor.edge = page.left_over.get(&cursor.number).copied().unwrap_or(cursor.edge);
         }
         page
     }
 
-    /// Reads a window of each lane. The page takes each result at once, so that they don't pile up.
+    /// Reads a window of each cursor. The page takes each result at once, so that they don't pile up.
     async fn read_round(
         &self,
-        round: &mut [(usize, &mut Lane)],
+        round: &mut [(usize, &mut PartitionCursor)],
         deadline: Instant,
         page: &mut Selection,
         tally: &mut Tally,
     ) {
         let mut steps = FuturesUnordered::new();
-        for (_, lane) in round {
-            steps.push(async move { (self.step(lane).await, lane) });
+        for (_, cursor) in round {
+            steps.push(async move { (self.step(cursor).await, cursor) });
         }
-        while let Some((step, lane)) = steps.next().await {
+        while let Some((step, cursor)) = steps.next().await {
             match step {
                 Ok(Some(step)) => {
-                    take(self.source.direction, step, lane, page, tally);
+                    take(self.source.direction, step, cursor, page, tally);
                     if Instant::now() >= deadline {
                         return;
                     }
                 }
                 Ok(None) => {}
-                Err(refusal) => drop(tally.missing.insert(lane.number, refusal.reason)),
+                Err(refusal) => drop(tally.missing.insert(cursor.number, refusal.reason)),
             }
         }
     }
 
-    async fn step(&self, lane: &mut Lane) -> Result<Option<Step>, Refusal> {
-        let Some((offsets, parts)) = lane.next_window(&self.source, self.is_search()).await? else {
+    async fn step(&self, cursor: &mut PartitionCursor) -> Result<Option<Step>, Refusal> {
+        let Some((offsets, parts)) = cursor.next_window(&self.source, self.is_search()).await? else {
             return Ok(None);
         };
         let (direction, limit, limits) = (self.source.direction, self.limit, self.limits);
@@ -173,21 +175,27 @@ impl Reading<'_> {
     }
 }
 
-/// Offers what a window has found to the page, and moves the lane past it.
-fn take(direction: Direction, step: Step, lane: &mut Lane, page: &mut Selection, tally: &mut Tally) {
+/// Offers what a window has found to the page, and moves the cursor past it.
+fn take(
+    direction: Direction,
+    step: Step,
+    cursor: &mut PartitionCursor,
+    page: &mut Selection,
+    tally: &mut Tally,
+) {
     let Step { scanned, edge, bytes, undecoded } = step;
     let mut reach = |time_ms| {
-        let time = direction.rising(time_ms).max(lane.time.unwrap_or(i64::MIN + 1));
-        lane.time = Some(time);
+        let time = direction.rising(time_ms).max(cursor.time.unwrap_or(i64::MIN + 1));
+        cursor.time = Some(time);
         time
     };
     for record in scanned.found {
-        page.offer(reach(record.timestamp_ms), lane.number, record);
+        page.offer(reach(record.timestamp_ms), cursor.number, record);
     }
     if let Some(reached_ms) = scanned.reached_ms.filter(|_| scanned.stopped_at.is_none()) {
         reach(reached_ms);
     }
-    lane.edge = edge;
+    cursor.edge = edge;
     tally.searched += scanned.searched;
     tally.read_bytes += bytes;
     tally.unreadable += scanned.unreadable;

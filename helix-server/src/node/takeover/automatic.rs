@@ -79,7 +79,7 @@ impl Unsettled {
             let assigned = partition.assigned();
             if standing.is_settled(&assigned) {
                 self.partitions.remove(&group);
-            } else if image.levels().helix() >= Level::FIFTH
+            } else if image.levels().helix() >= Level::TAKEOVERS
                 && standing.survives(me, &assigned, last)
                 && let Ok(term) = next_term([standing.term])
             {

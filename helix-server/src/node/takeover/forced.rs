@@ -37,8 +37,8 @@ impl Request<'_> {
         may_be_empty: bool,
     ) -> Vec<(GroupId, Forced)> {
         let in_force = self.image.levels().helix();
-        if in_force < Level::FIFTH {
-            let too_low = CommandError::AboveLevel { needed: Level::FIFTH, in_force }.to_string();
+        if in_force < Level::TAKEOVERS {
+            let too_low = CommandError::AboveLevel { needed: Level::TAKEOVERS, in_force }.to_string();
             return partitions.iter().map(|(group, ..)| (*group, Forced::Refused(too_low.clone()))).collect();
         }
         let standings = self.ask(partitions.iter().map(|(group, it, _)| (*group, &it.replicas[..]))).await;

@@ -86,7 +86,7 @@ fn state(
     let (rules, end) = (view.config().compaction, view.high_watermark());
     let allowed = view.compactable().map_or(0, |allowed| allowed.end);
     let is_too_little = |end| dirt.ppm(end) < rules.min_dirty_ppm || dirt.bytes(end) < rules.min_dirty_bytes;
-    if level < Level::SIXTH {
+    if level < Level::COMPACTION {
         (
             "level_too_low",
             "needs feature level 6, which comes helix.levels.raise.after.ms after the last upgrade",

@@ -12,7 +12,7 @@ use crate::shard::mailbox::{HeadMessage, ShardMessage};
 impl Shard {
     /// Looks at all compacted partitions that this node leads.
     pub(in crate::shard) fn allow_compaction(&mut self) {
-        if self.context.image.load().levels().helix() < Level::SIXTH || !self.has_current_metadata() {
+        if self.context.image.load().levels().helix() < Level::COMPACTION || !self.has_current_metadata() {
             return;
         }
         for group in self.replicas.led() {

@@ -1,6 +1,6 @@
 //! Reads one partition window by window, forwards or backwards.
 //!
-//! A fetch only goes forwards. To go backwards, a lane guesses from the size of the last batches how many
+//! A fetch only goes forwards. To go backwards, a cursor guesses from the size of the last batches how many
 //! offsets fill a window, and fetches from there up to where it was.
 
 use std::ops::Range;
@@ -33,7 +33,7 @@ const BYTES_PER_OFFSET: i64 = 256;
 /// The longest pause for a user who has used up a quota.
 const MAX_THROTTLE: Duration = Duration::from_millis(500);
 
-/// What all lanes of a question have in common.
+/// What all cursors of a question have in common.
 pub(super) struct Source<'a> {
     pub(super) viewer: &'a Viewer,
     pub(super) topic: &'a str,
@@ -42,7 +42,7 @@ pub(super) struct Source<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct PartitionCursor {
     pub(super) number: i32,
     group: GroupId,
     /// The offsets that the partition had when the question came.
@@ -57,7 +57,7 @@ pub(super) struct Lane {
     bytes_per_offset: i64,
 }
 
-impl Lane {
+impl PartitionCursor {
     pub(super) fn new(number: i32, group: GroupId, extent: Range<i64>, edge: i64, span: i64) -> Self {
         let edge = edge.clamp(extent.start, extent.end);
         Self {
@@ -80,8 +80,8 @@ impl Lane {
         }
     }
 
-    /// The next offsets and their batches; `None` if the lane has to try again. With `is_greedy`, the offsets
-    /// include all that the batches hold.
+    /// The next offsets and their batches; `None` if the cursor has to try again. With `is_greedy`, the
+    /// offsets include all that the batches hold.
     pub(super) async fn next_window(
         &mut self,
         source: &Source<'_>,
