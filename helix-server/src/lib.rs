@@ -25,6 +25,7 @@ pub mod log_limit;
 mod long_work;
 #[cfg(test)]
 mod manual;
+mod monitor;
 pub mod net;
 pub mod node;
 pub mod ops;

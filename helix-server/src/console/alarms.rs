@@ -1,12 +1,11 @@
 //! What needs the attention of an operator, each with what to do about it.
 
-use std::fmt::Write;
-
 use helix_wal::DiskSpace;
 use serde::Serialize;
 
 use super::words::{plural, sentence_case};
 use crate::ids::NodeId;
+use crate::monitor::Affected;
 use crate::security::listener::CertificateInUse;
 
 /// A disk with less free space than this part of it is nearly full.
@@ -16,8 +15,6 @@ const DAY_S: u64 = 86_400;
 const CERTIFICATE_NOTICE_DAYS: u64 = 30;
 /// From here on it is urgent.
 const CERTIFICATE_URGENT_DAYS: u64 = 7;
-/// How many partitions an alarm names.
-const MAX_NAMES: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -55,38 +52,10 @@ impl Alarm {
     }
 }
 
-/// Partitions with the same trouble.
-#[derive(Debug, Default)]
-pub(crate) struct Affected {
-    count: usize,
-    first: Vec<String>,
-}
-
-impl Affected {
-    pub(crate) const fn count(&self) -> usize {
-        self.count
-    }
-
-    pub(crate) fn add(&mut self, topic: &str, number: usize) {
-        self.count += 1;
-        if self.first.len() < MAX_NAMES {
-            self.first.push(format!("{topic}-{number}"));
-        }
-    }
-
-    pub(crate) fn names(&self) -> String {
-        let mut names = self.first.join(", ");
-        if self.count > self.first.len() {
-            write!(names, " and {} more", self.count - self.first.len())
-                .expect("writing to a string does not fail");
-        }
-        names
-    }
-
-    /// A sentence with the verb for one partition, or that for several.
-    fn title(&self, [one, several]: [&str; 2], what: &str) -> String {
-        format!("{} {} {what}", plural(self.count, "partition"), if self.count == 1 { one } else { several })
-    }
+/// A sentence with the verb for one partition, or that for several.
+fn title_of(affected: &Affected, [one, several]: [&str; 2], what: &str) -> String {
+    let count = affected.count();
+    format!("{} {} {what}", plural(count, "partition"), if count == 1 { one } else { several })
 }
 
 /// What the node knows.
@@ -118,13 +87,13 @@ impl Findings {
             );
             add(Level::Error, format!("Node {node} is down"), advice);
         }
-        if self.without_leader.count > 0 {
+        if self.without_leader.count() > 0 {
             let names = self.without_leader.names();
             let advice =
                 format!("Clients can't read or write {names}. Start the nodes that hold their replicas.");
-            add(Level::Error, self.without_leader.title(["has", "have"], "no leader"), advice);
+            add(Level::Error, title_of(&self.without_leader, ["has", "have"], "no leader"), advice);
         }
-        if self.lacking_replicas.count > 0 {
+        if self.lacking_replicas.count() > 0 {
             let names = self.lacking_replicas.names();
             let advice = match self.down.is_empty() {
                 true => format!(
@@ -136,7 +105,7 @@ impl Findings {
                      on their own."
                 ),
             };
-            add(Level::Warning, self.lacking_replicas.title(["is", "are"], "under-replicated"), advice);
+            add(Level::Warning, title_of(&self.lacking_replicas, ["is", "are"], "under-replicated"), advice);
         }
         for text in &self.own {
             add(Level::Error, "This node needs attention".to_owned(), sentence_case(text) + ".");

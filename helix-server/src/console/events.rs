@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn an_election_names_no_hidden_topic() {
-        let mut won = crate::console::Affected::default();
+        let mut won = crate::monitor::Affected::default();
         (0..20).for_each(|number| won.add(if number == 1 { "a-b" } else { "a" }, number));
         let event = Event { at_ms: 0, node: NodeId(1), what: Happening::Elected(20, won.names()) };
         let detail =

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::events;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
-use super::{events, reports};
 use crate::ids::NodeId;
+use crate::monitor::reports;
 use crate::ops::journal::{Rates, SAMPLE_INTERVAL_MS, Sample};
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 

@@ -5,7 +5,7 @@
 //! client connection (`client`), so users have the same rights here. Lists come from the node's own view of
 //! the cluster and leave out what the user may not see.
 //!
-//! The console does no background work. The past comes from the node's journal, which `node::recorder` fills.
+//! The console does no background work. The past comes from the node's journal, which `monitor` fills.
 
 mod access;
 mod alarms;
@@ -30,7 +30,6 @@ mod overview;
 mod pages;
 mod question;
 mod refusal;
-pub(crate) mod reports;
 mod resets;
 mod routes;
 mod sessions;
@@ -56,7 +55,6 @@ use crate::ops::origin_check::OriginCheck;
 use crate::ops::readiness::ReadinessCheck;
 use crate::schemas::Registry;
 use crate::security::listener::Security;
-pub(crate) use alarms::Affected;
 use messages::Readers;
 pub use messages::fuzzed::{prepare_search, search_record};
 pub(crate) use open_addresses::OpenAddresses;

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use super::alarms::{Affected, Alarm, Level, Link};
+use super::alarms::{Alarm, Level, Link};
 use super::described_groups::{Described, describe};
-use super::reports;
 use super::viewer::Viewer;
 use super::words::age;
 use crate::ids::NodeId;
+use crate::monitor::Affected;
+use crate::monitor::reports;
 use crate::ops::journal::{ReportCall, Stall};
 use crate::security::acl::{Operation, ResourceKind};
 

@@ -1,8 +1,9 @@
 //! Alarms about transactions that hold up consumers, as far as the user may see them.
 
-use super::alarms::{Affected, Alarm, Level};
+use super::alarms::{Alarm, Level};
 use super::viewer::Viewer;
 use super::words::age;
+use crate::monitor::Affected;
 use crate::ops::transaction_report::{BlockingTransaction, abort_by_id, abort_in_partition, shell_word};
 use crate::security::acl::{Operation, ResourceKind};
 

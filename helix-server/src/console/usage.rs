@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use helix_raft::GroupId;
 
-use super::reports::{self, DiskUse, ReplicaUse, Usage};
 use super::viewer::Viewer;
 use crate::ids::NodeId;
+use crate::monitor::reports::{self, DiskUse, ReplicaUse, Usage};
 use crate::ops::journal::{Rates, ReportCall};
 
 /// What the nodes report of one partition.

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::api::Services;
 use crate::broker::user_calls::Caller;
-use crate::console::reports;
+use crate::coordinator::markers;
 use crate::coordinator::node_call::NodeCall;
-use crate::coordinator::{lag, markers, open_transactions};
 use crate::ids::NodeId;
+use crate::monitor::{lag, open_transactions, reports};
 use crate::versioned;
 
 /// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own

@@ -18,12 +18,10 @@ mod parts;
 mod raise_levels;
 mod reclaim;
 pub mod reconcile;
-mod recorder;
 mod registration;
 mod replacing_disk;
 mod steward;
 mod storage;
-pub mod survey;
 mod suspect_log_keeper;
 mod takeover;
 mod upkeep;
@@ -46,6 +44,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
 use crate::durable::vote_writer::VoteWriter;
 use crate::env::{Env, PeerListener};
+use crate::monitor::recorder::Recorder;
 use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
 use crate::ops::metrics::Metrics;
@@ -64,6 +63,7 @@ use listeners::{ListenError, Listeners, TcpListeners};
 use parts::Parts;
 use registration::Registration;
 
+pub use crate::monitor::survey;
 pub use own_directory::{DataElsewhere, check_directory};
 pub use parts::NodeError;
 pub use storage::OpenStorageError;
@@ -358,7 +358,7 @@ async fn serve(
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }
         console.caught_up();
-        let _recorder = recorder::Recorder::start(&services);
+        let _recorder = Recorder::start(&services);
         let (stop_clients, clients_stop) = watch::channel(false);
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);

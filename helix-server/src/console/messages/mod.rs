@@ -23,13 +23,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::alarms::Affected;
 use super::answer::Answer;
 use super::offsets::{self, Spot};
 use super::refusal::Refusal;
 use super::viewer::{Awaited, Viewer};
 use crate::config::topic::TopicConfig;
 use crate::controller::image::TopicImage;
+use crate::monitor::Affected;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
 use crate::security::acl::Operation;

@@ -9,11 +9,11 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
-use super::node_call::NodeCall;
-use super::transactions::call::{Filter, TransactionCall};
-use super::transactions_topic::TransactionCoordinators;
 use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::coordinator::TransactionCoordinators;
+use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::transactions::call::{Filter, TransactionCall};
 use crate::ops::metrics::OpenTransactions;
 use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::view::PartitionView;

@@ -7,9 +7,9 @@ use helix_raft::{GroupId, Term};
 
 use crate::api::Services;
 use crate::broker::Broker;
-use crate::console::Affected;
 use crate::controller::commands::METADATA_GROUP;
 use crate::ids::NodeId;
+use crate::monitor::Affected;
 use crate::ops::journal::Happening;
 
 /// Elections within this time become one event.

@@ -24,17 +24,17 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What fills the disk of a node, and its traffic.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     /// `None` if the file system doesn't tell.
-    pub(super) disk: Option<DiskUse>,
-    pub(super) replicas: Vec<ReplicaUse>,
+    pub(crate) disk: Option<DiskUse>,
+    pub(crate) replicas: Vec<ReplicaUse>,
     /// `None` until the node has run for an interval.
-    pub(super) topic_rates: Option<Vec<(String, Rates)>>,
+    pub(crate) topic_rates: Option<Vec<(String, Rates)>>,
 }
 
 /// The parts of a disk. They add up to the total.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct DiskUse {
+pub(crate) struct DiskUse {
     total_bytes: u64,
     topics_bytes: u64,
     /// What else the log's files hold: deleted records, and a little for indexes and metadata.
@@ -47,15 +47,15 @@ pub(super) struct DiskUse {
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct ReplicaUse {
-    pub(super) group: GroupId,
+pub(crate) struct ReplicaUse {
+    pub(crate) group: GroupId,
     /// It leads or hears its leader. Otherwise its offsets may be old.
-    pub(super) is_current: bool,
-    pub(super) oldest: i64,
-    pub(super) newest: i64,
+    pub(crate) is_current: bool,
+    pub(crate) oldest: i64,
+    pub(crate) newest: i64,
     /// Some offsets have no record, because of compaction or transactions.
-    pub(super) has_gaps: bool,
-    pub(super) bytes: u64,
+    pub(crate) has_gaps: bool,
+    pub(crate) bytes: u64,
 }
 
 /// This node's encoded response; `None` if it is stopping.
@@ -106,7 +106,7 @@ fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
 }
 
 /// `None` if the node is down, slow, or has a release without such reports.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(crate) async fn ask<T: DeserializeOwned>(
     services: &Services,
     node: NodeId,
     call: ReportCall,
@@ -122,7 +122,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
 }
 
 /// Asks all nodes that the cluster has now.
-pub(super) async fn ask_all<T: DeserializeOwned>(
+pub(crate) async fn ask_all<T: DeserializeOwned>(
     services: &Services,
     call: ReportCall,
 ) -> BTreeMap<NodeId, Option<T>> {

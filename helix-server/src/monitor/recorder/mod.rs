@@ -12,11 +12,11 @@ use tokio::task::JoinHandle;
 use crate::api::Services;
 
 /// Records until this is dropped.
-pub(super) struct Recorder(JoinHandle<()>);
+pub(crate) struct Recorder(JoinHandle<()>);
 
 impl Recorder {
     /// `None` in a simulation, which has no console.
-    pub(super) fn start(services: &Arc<Services>) -> Option<Self> {
+    pub(crate) fn start(services: &Arc<Services>) -> Option<Self> {
         let (env, services) = (services.broker.env(), Arc::clone(services));
         let record = async move {
             join(samples::record(&services), events::record(&services)).await;

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 use super::stalls::Stalls;
 use crate::api::Services;
 use crate::broker::Broker;
-use crate::console::reports;
 use crate::controller::internal_topics::GROUPS_TOPIC;
-use crate::node::survey::Surveyor;
+use crate::monitor::reports;
+use crate::monitor::survey::Surveyor;
 use crate::ops::journal::{Rates, SAMPLE_INTERVAL_MS, Sample};
 use crate::ops::metrics::{ClusterSample, Traffic};
 

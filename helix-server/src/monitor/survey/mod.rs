@@ -19,9 +19,9 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
-use crate::coordinator::lag::{self, EmptyEnds, Place};
-use crate::coordinator::open_transactions;
 use crate::coordinator::transactions::call::TransactionCall;
+use crate::monitor::lag::{self, EmptyEnds, Place};
+use crate::monitor::open_transactions;
 use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
 };

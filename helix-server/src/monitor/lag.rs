@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use helix_raft::GroupId;
 use tokio::time::{Instant, timeout};
 
-use super::node_call::NodeCall;
 use crate::broker::{Broker, fetch};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::coordinator::node_call::NodeCall;
 use crate::ids::NodeId;
 use crate::partition::batch::BatchHeader;
 use crate::partition::last_record::{Batches, Search};
