@@ -9,9 +9,8 @@ use super::described_groups::{Described, describe};
 use super::viewer::Viewer;
 use super::words::age;
 use crate::ids::NodeId;
-use crate::monitor::Affected;
-use crate::monitor::reports;
-use crate::ops::journal::{ReportCall, Stall};
+use crate::monitor::{Affected, reports};
+use crate::ops::journal::Stall;
 use crate::security::acl::{Operation, ResourceKind};
 
 /// The most groups that have an alarm of their own.
@@ -21,7 +20,7 @@ const MAX_ALARMS: usize = 5;
 pub(super) type Stalls = BTreeMap<String, Vec<Stall>>;
 
 pub(super) async fn stalls(viewer: &Viewer) -> Stalls {
-    let reported = reports::ask_all::<Vec<Stall>>(&viewer.services, ReportCall::Stalls).await;
+    let reported = reports::stalls(&viewer.services).await;
     let checked = reported.into_iter().filter_map(|(node, stalls)| Some(confirmed(viewer, node, stalls?)));
     let mut all = Stalls::new();
     for stall in join_all(checked).await.into_iter().flatten() {

@@ -3,7 +3,7 @@
 use super::alarms::{Alarm, Level};
 use super::viewer::Viewer;
 use super::words::age;
-use crate::monitor::Affected;
+use crate::monitor::{Affected, open_transactions};
 use crate::ops::transaction_report::{BlockingTransaction, abort_by_id, abort_in_partition, shell_word};
 use crate::security::acl::{Operation, ResourceKind};
 
@@ -15,7 +15,7 @@ const LIST_COMMAND: &str = "helix-server transactions list";
 pub(super) async fn alarms(viewer: &Viewer, is_wanted: impl Fn(&str) -> bool) -> Vec<Alarm> {
     let coordinators = &viewer.services.transactions;
     let (mut oldest, mut places) = (Vec::<BlockingTransaction>::new(), Vec::<Affected>::new());
-    for one in coordinators.blocking().await {
+    for one in open_transactions::blocking(coordinators.broker()).await {
         if !is_wanted(&one.topic) || !viewer.sees(Operation::Describe, ResourceKind::Topic, &one.topic) {
             continue;
         }
@@ -28,7 +28,7 @@ pub(super) async fn alarms(viewer: &Viewer, is_wanted: impl Fn(&str) -> bool) ->
             places.add(&one.topic, one.partition.unsigned_abs() as usize);
         }
     }
-    coordinators.add_ids(&mut oldest).await;
+    open_transactions::add_ids(coordinators, &mut oldest).await;
     oldest.iter().zip(&places).map(|(one, places)| alarm(viewer, one, places)).collect()
 }
 

@@ -7,7 +7,7 @@ use helix_raft::GroupId;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::monitor::reports::{self, DiskUse, ReplicaUse, Usage};
-use crate::ops::journal::{Rates, ReportCall};
+use crate::ops::journal::Rates;
 
 /// What the nodes report of one partition.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +31,7 @@ pub(super) struct ClusterUse {
 impl ClusterUse {
     pub(super) async fn ask(viewer: &Viewer) -> Self {
         let mut all = Self::default();
-        for (node, usage) in reports::ask_all::<Usage>(&viewer.services, ReportCall::Usage).await {
+        for (node, usage) in reports::usage(&viewer.services).await {
             all.disks.insert(node, usage.as_ref().and_then(|usage| usage.disk));
             if let Some(usage) = usage {
                 all.add(node, usage);

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::groups::GroupCall;
 use super::groups_topic::GroupCoordinators;
-use super::node_call::{Backoff, NodeCall};
+use super::node_call::{Backoff, Callee};
 use super::transactions::state::Member;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ids::NodeId;
@@ -41,7 +41,7 @@ async fn send(
     let written: Vec<bool> = match leader {
         Some(node) if node == groups.broker().node() => write_here(groups, marker, &members).await,
         Some(node) => {
-            NodeCall::End(marker, members.clone()).send(groups.broker(), node).await.unwrap_or_default()
+            Callee::new(groups.broker(), node).end(marker, members.clone()).await.unwrap_or_default()
         }
         None => Vec::new(),
     };

@@ -1,22 +1,28 @@
 //! What nodes ask each other about transactions, and for the console.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::transactions::call::Join;
+use super::transactions::call::{Join, TransactionError};
 use super::transactions::state::Member;
 use crate::broker::Broker;
 use crate::ids::NodeId;
 use crate::ops::journal::ReportCall;
+use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::batch::Marker;
 use crate::versioned;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(320);
+
+/// A partition, and an offset in it.
+pub(crate) type Place = (GroupId, i64);
 
 /// A request. Each may be repeated, and may arrive late.
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,15 +43,61 @@ pub(crate) enum NodeCall {
     /// For the offsets without a record at the ends of these partitions.
     EmptyEnds(Vec<GroupId>),
     /// For the times at which the records at these offsets were written.
-    WrittenAt(Vec<(GroupId, i64)>),
+    WrittenAt(Vec<Place>),
     /// For what the console shows of the node.
     Report(ReportCall),
 }
 
-impl NodeCall {
-    /// Sends it to another node; `None` without a response.
-    pub(crate) async fn send<T: DeserializeOwned>(&self, broker: &Broker, to: NodeId) -> Option<T> {
-        versioned::decode(&broker.call_node(to, versioned::encode(self).into()).await?).ok()
+/// Another node, with a method for each [`NodeCall`]. Each returns `None` without a response.
+pub(crate) struct Callee<'a> {
+    broker: &'a Broker,
+    node: NodeId,
+}
+
+impl<'a> Callee<'a> {
+    pub(crate) const fn new(broker: &'a Broker, node: NodeId) -> Self {
+        Self { broker, node }
+    }
+
+    pub(crate) async fn join(self, id: &str, join: Join) -> Option<Result<u64, TransactionError>> {
+        self.ask(NodeCall::Join(id.to_owned(), join)).await
+    }
+
+    pub(crate) async fn end(self, marker: Marker, members: Vec<Member>) -> Option<Vec<bool>> {
+        self.ask(NodeCall::End(marker, members)).await
+    }
+
+    pub(crate) async fn may_be_open(self, partition: Member, producer_id: i64) -> Option<bool> {
+        self.ask(NodeCall::MayBeOpen(partition, producer_id)).await
+    }
+
+    pub(crate) async fn blocking(self) -> Option<Vec<BlockingTransaction>> {
+        self.ask(NodeCall::Blocking).await
+    }
+
+    pub(crate) async fn ids(self, producer_ids: BTreeSet<i64>) -> Option<Vec<(i64, String)>> {
+        self.ask(NodeCall::Ids(producer_ids)).await
+    }
+
+    pub(crate) async fn empty_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, Range<i64>)>> {
+        self.ask(NodeCall::EmptyEnds(groups)).await
+    }
+
+    pub(crate) async fn written_at(self, places: Vec<Place>) -> Option<Vec<(Place, i64)>> {
+        self.ask(NodeCall::WrittenAt(places)).await
+    }
+
+    /// Still encoded: `monitor::reports` has the types, and a function for each.
+    pub(crate) async fn report(self, call: ReportCall) -> Option<Bytes> {
+        self.send(NodeCall::Report(call)).await
+    }
+
+    async fn ask<T: DeserializeOwned>(self, call: NodeCall) -> Option<T> {
+        versioned::decode(&self.send(call).await?).ok()
+    }
+
+    async fn send(self, call: NodeCall) -> Option<Bytes> {
+        self.broker.call_node(self.node, versioned::encode(&call).into()).await
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::connections::Connections;
 use super::groups_topic::GroupCoordinators;
 use super::markers;
-use super::node_call::{Backoff, NodeCall};
+use super::node_call::{Backoff, Callee};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
 use super::transactions::call::{Answer, Filter, Join, Markers, Request, TransactionCall, TransactionError};
@@ -85,7 +85,7 @@ impl TransactionCoordinators {
         let broker = self.broker();
         match broker.running_leader(self.partition_with(id)?.group)? {
             node if node == broker.node() => Some(self.join_here(id, join).await),
-            node => NodeCall::Join(id.to_owned(), join).send(broker, node).await,
+            node => Callee::new(broker, node).join(id, join).await,
         }
     }
 
@@ -94,9 +94,7 @@ impl TransactionCoordinators {
         let (broker, Some(topic)) = (self.broker(), self.topic_image()) else { return true };
         let ask = async |partition: Member| match broker.running_leader(partition.group) {
             Some(node) if node == broker.node() => self.may_be_open_here(&partition, producer_id).await,
-            Some(node) => {
-                NodeCall::MayBeOpen(partition, producer_id).send(broker, node).await.unwrap_or(true)
-            }
+            Some(node) => Callee::new(broker, node).may_be_open(partition, producer_id).await.unwrap_or(true),
             None => true,
         };
         join_all((0..).map_while(|number| Member::of(&topic, number)).map(ask)).await.contains(&true)

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::broker::{Broker, fetch};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
-use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::node_call::{Callee, Place};
 use crate::ids::NodeId;
 use crate::partition::batch::BatchHeader;
 use crate::partition::last_record::{Batches, Search};
@@ -24,9 +24,6 @@ const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// The records that one node is asked about at once.
 const MAX_PLACES: usize = 5000;
-
-/// A partition, and an offset in it.
-pub(crate) type Place = (GroupId, i64);
 
 /// By partition, the offsets from its last record to its high watermark.
 pub(crate) type EmptyEnds = HashMap<GroupId, Range<i64>>;
@@ -45,7 +42,7 @@ pub(crate) async fn empty_ends(broker: &Broker, groups: BTreeSet<GroupId>) -> Em
     }
     let ask = async |(node, groups): (NodeId, Vec<GroupId>)| match node == broker.node() {
         true => Some(empty_ends_here(broker, &groups).await),
-        false => timeout(2 * SEARCH_TIME, NodeCall::EmptyEnds(groups).send(broker, node)).await.ok()?,
+        false => timeout(2 * SEARCH_TIME, Callee::new(broker, node).empty_ends(groups)).await.ok()?,
     };
     join_all(by_node.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
 }
@@ -75,9 +72,7 @@ pub(crate) async fn written_at(broker: &Broker, places: BTreeSet<Place>) -> Hash
     }
     let ask = async |(node, mut places): (NodeId, Vec<Place>)| {
         places.truncate(MAX_PLACES);
-        timeout(SEARCH_TIME, NodeCall::WrittenAt(places).send::<Vec<(Place, i64)>>(broker, node))
-            .await
-            .ok()?
+        timeout(SEARCH_TIME, Callee::new(broker, node).written_at(places)).await.ok()?
     };
     join_all(by_node.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
 }

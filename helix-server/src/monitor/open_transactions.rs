@@ -6,14 +6,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 
 use crate::broker::Broker;
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::coordinator::TransactionCoordinators;
-use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::node_call::Callee;
 use crate::coordinator::transactions::call::{Filter, TransactionCall};
+use crate::ids::NodeId;
 use crate::ops::metrics::OpenTransactions;
 use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::view::PartitionView;
@@ -71,46 +71,51 @@ fn keep_oldest(blocking: &mut Vec<BlockingTransaction>, count: usize) {
 }
 
 /// The responses of those other nodes that give one in time.
-async fn ask_others<T: DeserializeOwned>(broker: &Broker, call: &NodeCall) -> Vec<T> {
+async fn ask_others<T, F>(broker: &Broker, ask: impl Fn(NodeId) -> F) -> Vec<T>
+where
+    F: Future<Output = Option<Vec<T>>>,
+{
     let image = broker.image();
     let nodes = image.brokers().map(|one| one.node);
     let others = nodes.filter(|node| *node != broker.node() && broker.is_alive(*node));
-    let asked = others.map(|node| timeout(RESPONSE_TIMEOUT, call.send::<Vec<T>>(broker, node)));
+    let asked = others.map(|node| timeout(RESPONSE_TIMEOUT, ask(node)));
     join_all(asked).await.into_iter().flatten().flatten().flatten().collect()
 }
 
-impl TransactionCoordinators {
-    /// The transactions that hold up consumers anywhere in the cluster, the oldest first, without their ids.
-    pub(crate) async fn blocking(&self) -> Vec<BlockingTransaction> {
-        let broker = self.broker();
-        if !broker.has_transactions() || broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
-            return Vec::new();
-        }
-        let mut blocking = ask_others(broker, &NodeCall::Blocking).await;
-        blocking.extend(led_here(broker).blocking);
-        keep_oldest(&mut blocking, usize::MAX);
-        blocking
+/// The transactions that hold up consumers anywhere in the cluster, the oldest first, without their ids.
+pub(crate) async fn blocking(broker: &Broker) -> Vec<BlockingTransaction> {
+    if !broker.has_transactions() || broker.image().topic_named(TRANSACTIONS_TOPIC).is_none() {
+        return Vec::new();
     }
+    let mut blocking = ask_others(broker, |node| Callee::new(broker, node).blocking()).await;
+    blocking.extend(led_here(broker).blocking);
+    keep_oldest(&mut blocking, usize::MAX);
+    blocking
+}
 
-    /// Asks all coordinators for the transactional ids of these transactions.
-    pub(crate) async fn add_ids(&self, blocking: &mut [BlockingTransaction]) {
-        let producer_ids: BTreeSet<i64> = blocking.iter().map(|one| one.producer_id).collect();
-        if producer_ids.is_empty() {
-            return;
-        }
-        let call = NodeCall::Ids(producer_ids.clone());
-        let (here, elsewhere) = tokio::join!(self.ids_here(producer_ids), ask_others(self.broker(), &call));
-        let ids: HashMap<i64, String> = here.into_iter().chain(elsewhere).collect();
-        for one in blocking {
-            one.transactional_id = ids.get(&one.producer_id).cloned();
-        }
+/// Asks all coordinators for the transactional ids of these transactions.
+pub(crate) async fn add_ids(coordinators: &TransactionCoordinators, blocking: &mut [BlockingTransaction]) {
+    let producer_ids: BTreeSet<i64> = blocking.iter().map(|one| one.producer_id).collect();
+    if producer_ids.is_empty() {
+        return;
     }
+    let broker = coordinators.broker();
+    let ask = |node| Callee::new(broker, node).ids(producer_ids.clone());
+    let (here, elsewhere) =
+        tokio::join!(ids_here(coordinators, producer_ids.clone()), ask_others(broker, ask));
+    let ids: HashMap<i64, String> = here.into_iter().chain(elsewhere).collect();
+    for one in blocking {
+        one.transactional_id = ids.get(&one.producer_id).cloned();
+    }
+}
 
-    /// The transactional ids of those of these producers whose coordinator is on this node.
-    pub(crate) async fn ids_here(&self, producer_ids: BTreeSet<i64>) -> Vec<(i64, String)> {
-        let filter = Filter { producer_ids: Some(producer_ids.into_iter().collect()), ..Filter::default() };
-        let until = Instant::now() + RESPONSE_TIMEOUT;
-        let listed = self.call_serving(until, |reply| TransactionCall::List(filter.clone(), reply)).await;
-        listed.into_iter().flatten().map(|one| (one.producer_id, one.id.to_string())).collect()
-    }
+/// The transactional ids of those of these producers whose coordinator is on this node.
+pub(crate) async fn ids_here(
+    coordinators: &TransactionCoordinators,
+    producer_ids: BTreeSet<i64>,
+) -> Vec<(i64, String)> {
+    let filter = Filter { producer_ids: Some(producer_ids.into_iter().collect()), ..Filter::default() };
+    let until = Instant::now() + RESPONSE_TIMEOUT;
+    let listed = coordinators.call_serving(until, |reply| TransactionCall::List(filter.clone(), reply)).await;
+    listed.into_iter().flatten().map(|one| (one.producer_id, one.id.to_string())).collect()
 }

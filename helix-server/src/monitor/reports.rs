@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::Services;
 use crate::broker::Broker;
-use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
-use crate::ops::journal::{Excerpt, Rates, ReportCall};
+use crate::ops::journal::{Excerpt, Rates, ReportCall, Stall};
 use crate::partition::reader::stored_bytes;
 use crate::partition::view::PartitionView;
 use crate::versioned;
@@ -106,11 +106,7 @@ fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
 }
 
 /// `None` if the node is down, slow, or has a release without such reports.
-pub(crate) async fn ask<T: DeserializeOwned>(
-    services: &Services,
-    node: NodeId,
-    call: ReportCall,
-) -> Option<T> {
+async fn ask<T: DeserializeOwned>(services: &Services, node: NodeId, call: ReportCall) -> Option<T> {
     let broker = &services.broker;
     if node == broker.node() {
         return versioned::decode(&answer(services, call).await?).ok();
@@ -118,17 +114,25 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     if !broker.is_running(node) {
         return None;
     }
-    tokio::time::timeout(RESPONSE_TIMEOUT, NodeCall::Report(call).send(broker, node)).await.ok()?
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, Callee::new(broker, node).report(call)).await;
+    versioned::decode(&response.ok()??).ok()
 }
 
 /// Asks all nodes that the cluster has now.
-pub(crate) async fn ask_all<T: DeserializeOwned>(
-    services: &Services,
-    call: ReportCall,
-) -> BTreeMap<NodeId, Option<T>> {
+async fn ask_all<T: DeserializeOwned>(services: &Services, call: ReportCall) -> BTreeMap<NodeId, Option<T>> {
     let nodes: Vec<NodeId> = services.broker.image().brokers().map(|one| one.node).collect();
     let asked = nodes.into_iter().map(|node| async move { (node, ask(services, node, call).await) });
     join_all(asked).await.into_iter().collect()
+}
+
+/// The stalls of the groups that each node coordinates.
+pub(crate) async fn stalls(services: &Services) -> BTreeMap<NodeId, Option<Vec<Stall>>> {
+    ask_all(services, ReportCall::Stalls).await
+}
+
+/// The disk use and the traffic of each node.
+pub(crate) async fn usage(services: &Services) -> BTreeMap<NodeId, Option<Usage>> {
+    ask_all(services, ReportCall::Usage).await
 }
 
 /// Adds the news of the other nodes to this node's journal. Returns the nodes that sent none.

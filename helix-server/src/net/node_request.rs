@@ -41,7 +41,9 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             versioned::encode(&markers::write_here(&services.groups, marker, &members).await)
         }
         NodeCall::Blocking => versioned::encode(&open_transactions::led_here(&services.broker).blocking),
-        NodeCall::Ids(producer_ids) => versioned::encode(&services.transactions.ids_here(producer_ids).await),
+        NodeCall::Ids(producer_ids) => {
+            versioned::encode(&open_transactions::ids_here(&services.transactions, producer_ids).await)
+        }
         NodeCall::WrittenAt(places) => {
             versioned::encode(&lag::written_at_here(&services.broker, places).await)
         }

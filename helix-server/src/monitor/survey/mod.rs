@@ -19,8 +19,9 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
+use crate::coordinator::node_call::Place;
 use crate::coordinator::transactions::call::TransactionCall;
-use crate::monitor::lag::{self, EmptyEnds, Place};
+use crate::monitor::lag::{self, EmptyEnds};
 use crate::monitor::open_transactions;
 use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
@@ -92,7 +93,7 @@ impl Surveyor {
         sample.transactional_ids = counts.iter().map(|(ids, _)| *ids as u64).sum();
         sample.open_transactional_ids = counts.iter().map(|(_, open)| *open as u64).sum();
         sample.transactions.blocking.truncate(MAX_NAMED_TRANSACTIONS);
-        services.transactions.add_ids(&mut sample.transactions.blocking).await;
+        open_transactions::add_ids(&services.transactions, &mut sample.transactions.blocking).await;
         Some(sample)
     }
 
