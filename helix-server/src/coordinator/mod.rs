@@ -22,7 +22,6 @@
 //!   of the log there.
 
 mod connections;
-mod fields;
 mod find;
 pub(crate) mod groups;
 mod groups_topic;

@@ -15,9 +15,9 @@ use super::committed::{
 use super::continuation::{Action, Effects};
 use super::group::Group;
 use super::undecided::Change;
-use crate::coordinator::fields;
 use crate::coordinator::machine::Now;
 use crate::partition::append_request::{AppendError, Role};
+use crate::wire::fields;
 
 /// The most bytes of tombstones in one write. A batch that is too large would fail in every check.
 const EXPIRY_BYTES: usize = 8 << 20;

@@ -8,12 +8,12 @@ use helix_raft::GroupId;
 
 use super::committed::{CommittedOffset, OffsetKey};
 use super::consumer::records::{self as consumers, Part};
-use crate::coordinator::fields::{
+use crate::coordinator::machine::LogRecord;
+use crate::versioned;
+use crate::wire::fields::{
     blob, compact_text, ended, optional, put_blob, put_compact_text, put_optional, put_text, put_varint,
     short, take, text, varint,
 };
-use crate::coordinator::machine::LogRecord;
-use crate::versioned;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;

@@ -8,12 +8,12 @@ use helix_raft::GroupId;
 use serde::{Deserialize, Serialize};
 
 use super::state::{Member, Phase, RaisedBy, Transaction};
-use crate::coordinator::fields::{
-    compact_text, ended, put_compact_text, put_text, put_varint, short, take, text, varint,
-};
 use crate::coordinator::machine::LogRecord;
 use crate::partition::batch::Producer;
 use crate::versioned;
+use crate::wire::fields::{
+    compact_text, ended, put_compact_text, put_text, put_varint, short, take, text, varint,
+};
 
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;

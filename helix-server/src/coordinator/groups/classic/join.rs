@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::membership::{Member, Rebalance, State};
-use crate::coordinator::fields;
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::{GroupError, JoinGroup, JoinRefused, JoinResult, Reply, duration_of};
 use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::undecided::Change;
 use crate::coordinator::machine::Now;
+use crate::wire::fields;
 
 /// How long a new member's JoinGroup may wait. It has no member id yet with which to send heartbeats, and the
 /// coordinator does not see whether its connection is open. So the client is expected to retry after this

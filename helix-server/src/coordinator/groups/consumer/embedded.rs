@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::member::{MAX_LISTED, Partition, Partitions, by_topic};
 use crate::controller::image::ClusterImage;
-use crate::coordinator::fields::{optional, put_text, short, take, text};
+use crate::wire::fields::{optional, put_text, short, take, text};
 
 /// The protocol type of consumers.
 pub(super) const PROTOCOL_TYPE: &str = "consumer";

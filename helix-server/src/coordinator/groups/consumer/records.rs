@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::member::{Assignment, Pattern, Subscription};
-use crate::coordinator::fields::{put_text, short};
 use crate::coordinator::machine::LogRecord;
 use crate::versioned;
+use crate::wire::fields::{put_text, short};
 
 pub(in super::super) const KEY_TYPE: i16 = 10_001;
 pub(in super::super) const VALUE_VERSION: i16 = 0;

@@ -1,18 +1,18 @@
-//! The fields of Kafka's records in internal topics.
+//! The fields of Kafka's records in internal topics, and of what consumers embed in requests.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Whether a record can hold a text: lengths have 16 bits.
-pub(super) fn fits(text: &str) -> bool {
+pub(crate) fn fits(text: &str) -> bool {
     i16::try_from(text.len()).is_ok()
 }
 
-pub(super) fn put_text(out: &mut BytesMut, text: &str) {
+pub(crate) fn put_text(out: &mut BytesMut, text: &str) {
     out.put_i16(i16::try_from(text.len()).expect("texts that are stored were checked with `fits`"));
     out.put_slice(text.as_bytes());
 }
 
-pub(super) fn put_optional(out: &mut BytesMut, text: Option<&str>) {
+pub(crate) fn put_optional(out: &mut BytesMut, text: Option<&str>) {
     match text {
         Some(text) => put_text(out, text),
         None => out.put_i16(-1),
@@ -20,13 +20,13 @@ pub(super) fn put_optional(out: &mut BytesMut, text: Option<&str>) {
 }
 
 /// A compact string of a flexible version: a varint with the length plus one, then the text.
-pub(super) fn put_compact_text(out: &mut BytesMut, text: &str) {
+pub(crate) fn put_compact_text(out: &mut BytesMut, text: &str) {
     put_varint(out, u32::try_from(text.len() + 1).expect("texts that are stored were checked with `fits`"));
     out.put_slice(text.as_bytes());
 }
 
 /// Seven bits per byte, lowest first; all bytes but the last have the highest bit set.
-pub(super) fn put_varint(out: &mut BytesMut, mut value: u32) {
+pub(crate) fn put_varint(out: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         out.put_u8(value as u8 | 0x80);
         value >>= 7;
@@ -34,20 +34,20 @@ pub(super) fn put_varint(out: &mut BytesMut, mut value: u32) {
     out.put_u8(value as u8);
 }
 
-pub(super) fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
+pub(crate) fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
     out.put_i32(i32::try_from(bytes.len()).expect("a request is smaller"));
     out.put_slice(bytes);
 }
 
-pub(super) fn short(_: bytes::TryGetError) -> String {
+pub(crate) fn short(_: bytes::TryGetError) -> String {
     "it is truncated".to_owned()
 }
 
-pub(super) fn ended(bytes: &[u8]) -> Result<(), String> {
+pub(crate) fn ended(bytes: &[u8]) -> Result<(), String> {
     if bytes.is_empty() { Ok(()) } else { Err(format!("{} bytes are left over", bytes.len())) }
 }
 
-pub(super) fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
+pub(crate) fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
     let len = bytes.try_get_i16().map_err(short)?;
     if len == -1 {
         return Ok(None);
@@ -57,17 +57,17 @@ pub(super) fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
     String::from_utf8(taken.to_vec()).map(Some).map_err(|error| error.to_string())
 }
 
-pub(super) fn text(bytes: &mut &[u8]) -> Result<String, String> {
+pub(crate) fn text(bytes: &mut &[u8]) -> Result<String, String> {
     optional(bytes)?.ok_or_else(|| "a string is missing".to_owned())
 }
 
-pub(super) fn compact_text(bytes: &mut &[u8]) -> Result<String, String> {
+pub(crate) fn compact_text(bytes: &mut &[u8]) -> Result<String, String> {
     let len = varint(bytes)?.checked_sub(1).ok_or_else(|| "a string is missing".to_owned())?;
     let taken = take(bytes, len as usize)?;
     String::from_utf8(taken.to_vec()).map_err(|error| error.to_string())
 }
 
-pub(super) fn varint(bytes: &mut &[u8]) -> Result<u32, String> {
+pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u32, String> {
     let mut value = 0;
     for shift in (0..32).step_by(7) {
         let byte = bytes.try_get_u8().map_err(short)?;
@@ -79,13 +79,13 @@ pub(super) fn varint(bytes: &mut &[u8]) -> Result<u32, String> {
     Err("a varint is too long".to_owned())
 }
 
-pub(super) fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], String> {
+pub(crate) fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], String> {
     let (taken, rest) = bytes.split_at_checked(len).ok_or_else(|| "it is truncated".to_owned())?;
     *bytes = rest;
     Ok(taken)
 }
 
-pub(super) fn blob(bytes: &mut &[u8]) -> Result<Bytes, String> {
+pub(crate) fn blob(bytes: &mut &[u8]) -> Result<Bytes, String> {
     let len = usize::try_from(bytes.try_get_i32().map_err(short)?).map_err(|error| error.to_string())?;
     Ok(Bytes::copy_from_slice(take(bytes, len)?))
 }
