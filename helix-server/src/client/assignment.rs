@@ -1,12 +1,12 @@
-//! The subscriptions and assignments that consumers exchange through their coordinator. Other clients write
-//! them, and `kafka-protocol` would allocate whatever their lengths claim.
+//! The subscriptions and assignments that consumers exchange through their coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes};
 
 use super::error::ClientError;
 use super::topics::TopicPartition;
+use crate::wire::consumer::Decoder;
 
 /// Each partition has a copy of its topic's name, and no valid one is longer.
 const MAX_NAME_BYTES: usize = 249;
@@ -26,50 +26,49 @@ pub(crate) struct MemberReader {
 impl MemberReader {
     pub(crate) fn subscription(&mut self, bytes: &[u8]) -> Result<BTreeSet<String>, ClientError> {
         let topics = self.topics(bytes);
-        self.check().map(|()| topics.unwrap_or_default())
+        self.check().map(|()| topics.unwrap_or_default()).map_err(ClientError::Usage)
     }
 
     pub(crate) fn assignment(&mut self, bytes: &[u8]) -> Result<Vec<TopicPartition>, ClientError> {
         let partitions = self.partitions(bytes);
-        self.check().map(|()| partitions.unwrap_or_default())
+        self.check().map(|()| partitions.unwrap_or_default()).map_err(ClientError::Usage)
     }
 
-    fn topics(&mut self, mut bytes: &[u8]) -> Option<BTreeSet<String>> {
-        let _version = bytes.try_get_i16().ok()?;
-        (0..bytes.try_get_i32().ok()?).map(|_| self.counted(take_name(&mut bytes)?)).collect()
+    fn topics(&mut self, bytes: &[u8]) -> Option<BTreeSet<String>> {
+        let mut decoder = Decoder::new(bytes).ok()?;
+        decoder.topics().ok()?.map(|name| self.counted(valid(name?)?)).collect::<Result<_, _>>().ok()
     }
 
-    fn partitions(&mut self, mut bytes: &[u8]) -> Option<Vec<TopicPartition>> {
-        let _version = bytes.try_get_i16().ok()?;
+    fn partitions(&mut self, bytes: &[u8]) -> Option<Vec<TopicPartition>> {
         let mut partitions = Vec::new();
-        for _ in 0..bytes.try_get_i32().ok()? {
-            let topic = take_name(&mut bytes)?;
-            for _ in 0..bytes.try_get_i32().ok()? {
-                partitions.push((self.counted(topic.clone())?, bytes.try_get_i32().ok()?));
+        let read = Decoder::new(bytes).ok()?.partitions(|topic, numbers| {
+            let topic = valid(topic)?;
+            for number in numbers.each() {
+                partitions.push((self.counted(topic)?, number?));
             }
-        }
-        Some(partitions)
+            Ok(())
+        });
+        read.is_ok().then_some(partitions)
     }
 
-    fn counted(&mut self, name: String) -> Option<String> {
+    fn counted(&mut self, name: &str) -> Result<String, String> {
         self.bytes += ENTRY_BYTES + name.len();
-        self.check().ok().map(|()| name)
+        self.check().map(|()| name.to_owned())
     }
 
-    fn check(&self) -> Result<(), ClientError> {
+    fn check(&self) -> Result<(), String> {
         if self.bytes > MAX_GROUP_BYTES {
-            return Err(ClientError::Usage(format!(
+            return Err(format!(
                 "the group's members name more than {} MiB of topics and partitions; check its consumers",
                 MAX_GROUP_BYTES >> 20
-            )));
+            ));
         }
         Ok(())
     }
 }
 
-fn take_name(bytes: &mut &[u8]) -> Option<String> {
-    let length = Some(usize::from(bytes.try_get_u16().ok()?)).filter(|length| *length <= MAX_NAME_BYTES)?;
-    String::from_utf8(bytes.split_off(..length)?.to_vec()).ok()
+fn valid(name: &str) -> Result<&str, String> {
+    if name.len() <= MAX_NAME_BYTES { Ok(name) } else { Err("a topic's name is too long".to_owned()) }
 }
 
 pub(super) fn write_subscription(topics: &[String]) -> Bytes {

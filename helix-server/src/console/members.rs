@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Buf;
+use crate::wire::consumer::{Decoder, Numbers};
 
 /// The memory for the members of one group, and for all members in one answer.
 const MAX_GROUP_BYTES: usize = 4 << 20;
@@ -33,35 +33,26 @@ pub(super) const fn topic_bytes(name: &str, partitions: usize) -> usize {
 /// The memory that [`assignment`] would take.
 pub(super) fn assignment_bytes(bytes: &[u8]) -> usize {
     let mut sum = 0;
-    for_each_topic(bytes, |name, partitions| sum += topic_bytes(name, partitions.len()));
+    for_each_topic(bytes, |name, numbers| {
+        sum += topic_bytes(name, numbers.whole()?.len());
+        Ok(())
+    });
     sum
 }
 
 /// `None` if the bytes are not the assignment of a consumer.
 pub(super) fn assignment(bytes: &[u8]) -> Option<Assignment> {
     let mut assigned = Assignment::new();
-    for_each_topic(bytes, |name, partitions| {
-        assigned
-            .entry(name.to_owned())
-            .or_default()
-            .extend(partitions.iter().copied().map(i32::from_be_bytes));
+    for_each_topic(bytes, |name, numbers| {
+        assigned.entry(name.to_owned()).or_default().extend(numbers.whole()?);
+        Ok(())
     })?;
     Some(assigned)
 }
 
-/// Consumers encode a version, then topics with their partitions.
-fn for_each_topic(mut bytes: &[u8], mut visit: impl FnMut(&str, &[[u8; 4]])) -> Option<()> {
-    if bytes.is_empty() {
-        return Some(());
-    }
-    let _version = bytes.try_get_i16().ok()?;
-    for _ in 0..bytes.try_get_i32().ok()? {
-        let length = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
-        let name = std::str::from_utf8(bytes.split_off(..length)?).ok()?;
-        let count = usize::try_from(bytes.try_get_i32().ok()?).unwrap_or(0);
-        visit(name, bytes.split_off(..count.checked_mul(4)?)?.as_chunks().0);
-    }
-    Some(())
+/// A member has no bytes until it gets its first assignment.
+fn for_each_topic(bytes: &[u8], visit: impl FnMut(&str, Numbers<'_>) -> Result<(), String>) -> Option<()> {
+    if bytes.is_empty() { Some(()) } else { Decoder::new(bytes).ok()?.partitions(visit).ok() }
 }
 
 #[cfg(test)]

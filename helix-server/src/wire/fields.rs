@@ -47,18 +47,25 @@ pub(crate) fn ended(bytes: &[u8]) -> Result<(), String> {
     if bytes.is_empty() { Ok(()) } else { Err(format!("{} bytes are left over", bytes.len())) }
 }
 
-pub(crate) fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
+fn optional_str<'a>(bytes: &mut &'a [u8]) -> Result<Option<&'a str>, String> {
     let len = bytes.try_get_i16().map_err(short)?;
     if len == -1 {
         return Ok(None);
     }
     let len = usize::try_from(len).map_err(|error| error.to_string())?;
-    let taken = take(bytes, len)?;
-    String::from_utf8(taken.to_vec()).map(Some).map_err(|error| error.to_string())
+    std::str::from_utf8(take(bytes, len)?).map(Some).map_err(|error| error.to_string())
+}
+
+pub(super) fn borrowed_text<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, String> {
+    optional_str(bytes)?.ok_or_else(|| "a string is missing".to_owned())
+}
+
+pub(crate) fn optional(bytes: &mut &[u8]) -> Result<Option<String>, String> {
+    Ok(optional_str(bytes)?.map(str::to_owned))
 }
 
 pub(crate) fn text(bytes: &mut &[u8]) -> Result<String, String> {
-    optional(bytes)?.ok_or_else(|| "a string is missing".to_owned())
+    borrowed_text(bytes).map(str::to_owned)
 }
 
 pub(crate) fn compact_text(bytes: &mut &[u8]) -> Result<String, String> {

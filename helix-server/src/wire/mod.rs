@@ -1,6 +1,7 @@
 //! Kafka's requests as bytes. Frames are bounded, and checked against their schemas, before anything is
 //! decoded.
 
+pub(crate) mod consumer;
 pub(crate) mod fields;
 pub mod frame;
 pub mod guard;
