@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId,
-    consumer_group_describe_response as consumer, describe_groups_response as classic,
-};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId};
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
@@ -15,11 +12,10 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::ops::transaction_report::shell_word;
+use crate::wire::described::{self, Assigned, DEAD, Group, Topics};
 
 const CLASSIC_VERSION: i16 = 5;
 const CONSUMER_VERSION: i16 = 1;
-/// What DescribeGroups says of a group that does not exist, or has the consumer protocol.
-const DEAD: &str = "Dead";
 
 #[derive(Debug)]
 pub(super) struct Described {
@@ -83,19 +79,31 @@ pub(super) async fn describe(
     let dead = groups.iter().filter(|group| group.group_state.as_str() == DEAD);
     let request = ConsumerGroupDescribeRequest::default()
         .with_group_ids(dead.map(|group| GroupId(group.group_id.to_string().into())).collect());
-    let mut all: BTreeMap<_, _> =
-        groups.into_iter().map(|group| (group.group_id.to_string(), of_classic(viewer, group))).collect();
+    let mut all: BTreeMap<_, _> = groups
+        .into_iter()
+        .map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_classic(&group))))
+        .collect();
     if !request.group_ids.is_empty() && viewer.broker().has_consumer_groups() {
         let groups = viewer.call_on(node, CONSUMER_VERSION, &request).await?.groups.into_iter();
         let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
-        all.extend(found.map(|group| (group.group_id.to_string(), of_consumer(viewer, group))));
+        all.extend(
+            found.map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_consumer(&group)))),
+        );
     }
     Ok(all)
 }
 
-/// The memory for a member without its partitions.
-fn member_bytes(id: &str, instance: Option<&StrBytes>, client: &str) -> usize {
-    size_of::<Member>() + id.len() + instance.map_or(0, |id| id.len()) + client.len()
+/// The memory for a member with its partitions.
+fn member_bytes(member: &described::Member<'_>) -> usize {
+    let partitions = match member.assigned {
+        Assigned::ByLeader(bytes) => members::assignment_bytes(bytes),
+        Assigned::ByBroker { current, target } => {
+            let topics = current.iter().chain(target);
+            topics.map(|it| members::topic_bytes(&it.topic_name, it.partitions.len())).sum()
+        }
+    };
+    let names = member.id.len() + member.instance.map_or(0, str::len) + member.client.len();
+    size_of::<Member>() + names + partitions
 }
 
 fn check_size(viewer: &Viewer, group: &str, bytes: usize) -> Result<(), Refusal> {
@@ -106,50 +114,27 @@ fn check_size(viewer: &Viewer, group: &str, bytes: usize) -> Result<(), Refusal>
     Err(Refusal::too_large(format!("the group is too large for the console: use {command}")))
 }
 
-fn of_classic(viewer: &Viewer, group: classic::DescribedGroup) -> Result<Described, Refusal> {
-    Refusal::check(group.error_code, group.error_message.as_deref())?;
-    let bytes = group.members.iter().map(|it| {
-        member_bytes(&it.member_id, it.group_instance_id.as_ref(), &it.client_id)
-            + members::assignment_bytes(&it.member_assignment)
+fn shown(viewer: &Viewer, group: &Group<'_>) -> Result<Described, Refusal> {
+    Refusal::check(group.error_code, group.error_message.map(StrBytes::as_str))?;
+    check_size(viewer, group.id, group.members().map(|member| member_bytes(&member)).sum())?;
+    let members = group.members().map(|member| {
+        let (assignment, target) = match member.assigned {
+            Assigned::ByLeader(bytes) => (members::assignment(bytes), None),
+            Assigned::ByBroker { current, target } => (Some(by_topic(current)), Some(by_topic(target))),
+        };
+        Member {
+            id: member.id.to_owned(),
+            instance: member.instance.map(str::to_owned),
+            client: member.client.to_owned(),
+            host: member.host.to_owned(),
+            protocol: member.protocol,
+            assignment,
+            target,
+        }
     });
-    check_size(viewer, &group.group_id, bytes.sum())?;
-    let members = group.members.into_iter().map(|member| Member {
-        id: member.member_id.to_string(),
-        instance: member.group_instance_id.map(|id| id.to_string()),
-        client: member.client_id.to_string(),
-        host: member.client_host.trim_start_matches('/').to_owned(),
-        protocol: "classic",
-        assignment: members::assignment(&member.member_assignment),
-        target: None,
-    });
-    Ok(Described::new(viewer, &group.group_state, "classic", members.collect()))
+    Ok(Described::new(viewer, group.state, group.protocol, members.collect()))
 }
 
-fn of_consumer(viewer: &Viewer, group: consumer::DescribedGroup) -> Result<Described, Refusal> {
-    Refusal::check(group.error_code, group.error_message.as_deref())?;
-    let bytes = group.members.iter().map(|it| {
-        let topics = it.assignment.topic_partitions.iter().chain(&it.target_assignment.topic_partitions);
-        member_bytes(&it.member_id, it.instance_id.as_ref(), &it.client_id)
-            + topics.map(|it| members::topic_bytes(&it.topic_name, it.partitions.len())).sum::<usize>()
-    });
-    check_size(viewer, &group.group_id, bytes.sum())?;
-    let by_topic = |assignment: consumer::Assignment| {
-        Some(
-            assignment
-                .topic_partitions
-                .into_iter()
-                .map(|it| (it.topic_name.to_string(), it.partitions))
-                .collect(),
-        )
-    };
-    let members = group.members.into_iter().map(|member| Member {
-        id: member.member_id.to_string(),
-        instance: member.instance_id.map(|id| id.to_string()),
-        client: member.client_id.to_string(),
-        host: member.client_host.trim_start_matches('/').to_owned(),
-        protocol: if member.member_type == 0 { "classic" } else { "consumer" },
-        assignment: by_topic(member.assignment),
-        target: by_topic(member.target_assignment),
-    });
-    Ok(Described::new(viewer, &group.group_state, "consumer", members.collect()))
+fn by_topic(topics: Topics<'_>) -> Assignment {
+    topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect()
 }

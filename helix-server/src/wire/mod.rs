@@ -2,6 +2,7 @@
 //! decoded.
 
 pub(crate) mod consumer;
+pub(crate) mod described;
 pub(crate) mod fields;
 pub mod frame;
 pub mod guard;

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::consumer_group_describe_response::Assignment;
-use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, GroupId,
@@ -13,10 +11,9 @@ use crate::client::assignment::MemberReader;
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::client::topics::TopicPartition;
+use crate::wire::described::{Assigned, DEAD, Group, Topics};
 
-/// The state of a group that does not exist, or that uses the newer protocol.
-const DEAD: &str = "Dead";
-/// The code of the same, since Kafka 4.
+/// Since Kafka 4, the code for a group that does not exist, or that uses the newer protocol.
 const GROUP_ID_NOT_FOUND: i16 = 69;
 /// The code of a Kafka cluster in which that protocol is switched off.
 const UNSUPPORTED_VERSION: i16 = 35;
@@ -47,10 +44,25 @@ impl GroupState {
         self.state == DEAD
     }
 
-    fn add(&mut self, member: Member, partitions: impl IntoIterator<Item = TopicPartition>) {
-        let at = self.members.len();
-        self.members.push(member);
-        self.readers.extend(partitions.into_iter().map(|partition| (partition, at)));
+    fn add(&mut self, name: &str, group: &Group<'_>, reader: &mut MemberReader) -> Result<(), ClientError> {
+        check(&format!("group {name}"), group.error_code, group.error_message)?;
+        self.state = group.state.to_owned();
+        for member in group.members() {
+            let at = self.members.len();
+            let place = |partition| (partition, at);
+            match member.assigned {
+                Assigned::ByLeader(bytes) => {
+                    self.readers.extend(reader.assignment(bytes)?.into_iter().map(place));
+                }
+                Assigned::ByBroker { current, target } => {
+                    self.readers.extend(partitions_of(current).map(place));
+                    self.targets.get_or_insert_default().extend(partitions_of(target).map(place));
+                }
+            }
+            let [id, client, host] = [member.id, member.client, member.host].map(str::to_owned);
+            self.members.push(Member { id, client, host });
+        }
+        Ok(())
     }
 }
 
@@ -63,11 +75,7 @@ pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<Group
     let mut state = GroupState { state: DEAD.to_owned(), ..GroupState::default() };
     let mut reader = MemberReader::default();
     for described in response.groups.iter().filter(|described| described.error_code != GROUP_ID_NOT_FOUND) {
-        check(&format!("group {group}"), described.error_code, described.error_message.as_ref())?;
-        state.state = described.group_state.as_str().to_owned();
-        for member in &described.members {
-            state.add(of_classic(member), reader.assignment(&member.member_assignment)?);
-        }
+        state.add(group, &Group::of_classic(described), &mut reader)?;
     }
     if state.is_dead() {
         // Clusters without the newer protocol have no such groups.
@@ -80,14 +88,6 @@ pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<Group
     Ok(state)
 }
 
-fn of_classic(member: &DescribedGroupMember) -> Member {
-    Member {
-        id: member.member_id.as_str().to_owned(),
-        client: member.client_id.as_str().to_owned(),
-        host: member.client_host.as_str().trim_start_matches('/').to_owned(),
-    }
-}
-
 /// Asks for a group of the protocol of KIP-848.
 async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<GroupState>, ClientError> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
@@ -95,29 +95,17 @@ async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<Gro
         response.groups.first().map_or(0, |first| first.error_code)
     };
     let response = cluster.group(group, &request, 0..=1, code).await?;
-    let (mut state, mut targets) = (GroupState::default(), BTreeMap::new());
+    let mut state = GroupState { targets: Some(BTreeMap::new()), ..GroupState::default() };
     for described in &response.groups {
         if [GROUP_ID_NOT_FOUND, UNSUPPORTED_VERSION].contains(&described.error_code) {
             return Ok(None);
         }
-        check(&format!("group {group}"), described.error_code, described.error_message.as_ref())?;
-        state.state = described.group_state.as_str().to_owned();
-        for member in &described.members {
-            targets.extend(
-                partitions_of(&member.target_assignment).map(|partition| (partition, state.members.len())),
-            );
-            let about = Member {
-                id: member.member_id.as_str().to_owned(),
-                client: member.client_id.as_str().to_owned(),
-                host: member.client_host.as_str().trim_start_matches('/').to_owned(),
-            };
-            state.add(about, partitions_of(&member.assignment));
-        }
+        state.add(group, &Group::of_consumer(described), &mut MemberReader::default())?;
     }
-    Ok(Some(GroupState { targets: Some(targets), ..state }))
+    Ok(Some(state))
 }
 
-fn partitions_of(assignment: &Assignment) -> impl Iterator<Item = TopicPartition> {
-    let topics = assignment.topic_partitions.iter();
+fn partitions_of(topics: Topics<'_>) -> impl Iterator<Item = TopicPartition> {
+    let topics = topics.iter();
     topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_name.to_string(), *index)))
 }

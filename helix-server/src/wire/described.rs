@@ -1,0 +1,89 @@
+//! One view of the groups in the responses to DescribeGroups and ConsumerGroupDescribe. It only borrows, so
+//! a caller can check the size of a group before it copies anything.
+
+use kafka_protocol::messages::{
+    consumer_group_describe_response as consumer, describe_groups_response as classic,
+};
+use kafka_protocol::protocol::StrBytes;
+
+/// What DescribeGroups says of a group that does not exist, or has the consumer protocol.
+pub(crate) const DEAD: &str = "Dead";
+const CLASSIC: &str = "classic";
+const CONSUMER: &str = "consumer";
+
+pub(crate) struct Group<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) error_code: i16,
+    pub(crate) error_message: Option<&'a StrBytes>,
+    pub(crate) state: &'a str,
+    pub(crate) protocol: &'static str,
+    classic: &'a [classic::DescribedGroupMember],
+    consumer: &'a [consumer::Member],
+}
+
+pub(crate) struct Member<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) instance: Option<&'a str>,
+    pub(crate) client: &'a str,
+    pub(crate) host: &'a str,
+    pub(crate) protocol: &'static str,
+    pub(crate) assigned: Assigned<'a>,
+}
+
+/// Partitions by topic.
+pub(crate) type Topics<'a> = &'a [consumer::TopicPartitions];
+
+pub(crate) enum Assigned<'a> {
+    /// Any bytes from the group's leader. [`super::consumer`] decodes those of consumers.
+    ByLeader(&'a [u8]),
+    /// What the member has, and what the broker wants it to have.
+    ByBroker { current: Topics<'a>, target: Topics<'a> },
+}
+
+impl<'a> Group<'a> {
+    pub(crate) fn of_classic(group: &'a classic::DescribedGroup) -> Self {
+        Self {
+            id: &group.group_id,
+            error_code: group.error_code,
+            error_message: group.error_message.as_ref(),
+            state: &group.group_state,
+            protocol: CLASSIC,
+            classic: &group.members,
+            consumer: &[],
+        }
+    }
+
+    pub(crate) fn of_consumer(group: &'a consumer::DescribedGroup) -> Self {
+        Self {
+            id: &group.group_id,
+            error_code: group.error_code,
+            error_message: group.error_message.as_ref(),
+            state: &group.group_state,
+            protocol: CONSUMER,
+            classic: &[],
+            consumer: &group.members,
+        }
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = Member<'a>> {
+        let classic = self.classic.iter().map(|member| Member {
+            id: &member.member_id,
+            instance: member.group_instance_id.as_deref(),
+            client: &member.client_id,
+            host: member.client_host.trim_start_matches('/'),
+            protocol: CLASSIC,
+            assigned: Assigned::ByLeader(&member.member_assignment),
+        });
+        classic.chain(self.consumer.iter().map(|member| Member {
+            id: &member.member_id,
+            instance: member.instance_id.as_deref(),
+            client: &member.client_id,
+            host: member.client_host.trim_start_matches('/'),
+            protocol: if member.member_type == 0 { CLASSIC } else { CONSUMER },
+            assigned: Assigned::ByBroker {
+                current: &member.assignment.topic_partitions,
+                target: &member.target_assignment.topic_partitions,
+            },
+        }))
+    }
+}
