@@ -567,10 +567,11 @@ fn a_node_hears_that_nobody_waits_for_its_response() {
 fn a_second_process_does_not_take_the_place_of_a_running_node() {
     let mut net = Net::new();
     let (mut one, mut two) = (net.start(identity(1, 1)), net.start(identity(2, 1)));
-    one.wait_until_connected();
     two.wait_until_connected();
-    // Node 1 has heard node 2 once its heartbeats show the incarnation.
+    // Node 1 has heard node 2 once its heartbeats show the incarnation. That may be before its own connection
+    // is up, so a wait for `Connected` could drop this event.
     one.wait(|event| matches!(event, Event::Heartbeat(HeartbeatEvent::Incarnation(..))).then_some(()));
+    wait_until("node 1 to connect", || one.handle.identity_of(NodeId(2)).is_some());
     let copied = Identity { replica: ReplicaId(299), ..identity(2, 1) };
     let mut second = net.start_on(StdListener::bind("127.0.0.1:0").unwrap(), copied);
     let refused = second.wait(|event| match event {
