@@ -27,7 +27,7 @@ fn cpu_percent(pids: &[u32], over: Duration) -> f64 {
 }
 
 #[test]
-fn idle_partitions_write_nothing_and_use_little_cpu() {
+fn idle_partitions_write_nothing_without_an_election() {
     let partitions: u32 = variable("HELIX_IDLE_PARTITIONS", 1_000);
     let seconds: u64 = variable("HELIX_IDLE_SECS", 5);
     let mut cluster = start_cluster("idle-cost", 3, &[]);
