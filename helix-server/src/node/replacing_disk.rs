@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use helix_raft::planted;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -40,7 +41,7 @@ pub(super) async fn wait(
     }
     info!("this disk is blank: asking the other nodes whether all partitions have their replicas");
     // It may have registered just before a crash. Then it gets replicas, and others may wait for it.
-    while !is_known(me, broker) {
+    while !is_known(me, broker) || planted("registered-disk-waits") {
         let Some(reason) = reported(engine, broker).await else { break };
         if obstacle.get().as_ref() != Some(&reason) {
             warn!("{reason}");
@@ -55,7 +56,7 @@ pub(super) async fn wait(
 fn is_known(disk: ReplicaId, broker: &Broker) -> bool {
     // A disk gets metadata only after it has registered. Its image may still be empty, without a checkpoint.
     let has_metadata = broker.wal().bounds(METADATA_GROUP.to_wal()).is_some_and(|log| log.last_index.0 > 0);
-    broker.parts.founded.has_replica(disk) || has_metadata
+    broker.parts.founded.has_replica(disk) || (has_metadata && !planted("stand-in-is-blank"))
 }
 
 /// What the other nodes report, as a reason to wait.

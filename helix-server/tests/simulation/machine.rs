@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, ReplicaId};
 use helix_server::api::Services;
-use helix_server::config::{HostPort, Peer, ServerConfig};
+use helix_server::config::{DiskReplacement, HostPort, Peer, ServerConfig};
 use helix_server::durable::file_system::FileSystem;
 use helix_server::durable::layout::{DataDir, OpenDataDirError, STATE_FILE};
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState};
@@ -390,6 +390,12 @@ impl Machine {
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) const fn disable_cleaner(&mut self) {
         self.config.broker.cleaner_enable = false;
+    }
+
+    /// Sets `--replace-disk` from its next start on.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) const fn set_replace_disk(&mut self, when: DiskReplacement) {
+        self.config.replace_disk = when;
     }
 
     /// Repairs the disks, except a stopped one.

@@ -1,6 +1,7 @@
 //! Schedules that are written down step by step, for states that random faults hardly ever reach.
 
 mod compaction;
+mod disks;
 mod moves;
 
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::plan::TOPIC;
 use crate::witness::Path;
 use crate::world::World;
 
-async fn settle() {
+pub(super) async fn settle() {
     tokio::time::sleep(10 * SETTLED).await;
 }
 
@@ -22,7 +22,7 @@ async fn stop(machine: &mut Machine) {
     machine.reap().await.expect("it has stopped");
 }
 
-async fn move_to(world: &World, nodes: [i32; 3]) {
+pub(super) async fn move_to(world: &World, nodes: [i32; 3]) {
     while !mover::reassign(&world.nodes, &(TOPIC.to_owned(), 0), Some(&nodes)).await {}
     settle().await;
 }
