@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. Scrape all nodes of a cluster in one job, whose name begins with "helix".
-# Titles in quotes are sections of operations.md.
+# Titles in quotes are sections of operations.md, unless they name another page.
 # metrics.md lists these alerts. Update it with HELIX_REWRITE=1 cargo test -p helix-server --lib up_to_date
 groups:
   - name: helix
@@ -10,7 +10,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partitions have no leader, so clients can't use them
-          description: Start the nodes that are down. If they are lost, see "Groups without a leader".
+          description: Start the nodes that are down. If they are lost, see "Groups without a leader" in recovery.md.
 
       - alert: HelixNoController
         expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A partition continued although acknowledged records may be missing
-          description: See "Groups without a leader".
+          description: See "Groups without a leader" in recovery.md.
 
       - alert: HelixDiskNearlyFull
         expr: helix_disk_free_bytes < 0.1 * helix_disk_total_bytes
