@@ -160,10 +160,11 @@ const MAX_MS: i64 = i64::MAX / 4;
 
 properties! {
     /// Number of partitions of a new topic if its creator doesn't give one, and of topics created on first
-    /// use.
+    /// use. A topic has at most 10,000: with a higher value, creating it fails.
     "num.partitions" => num_partitions: i32 = 1, "", Some(1..=100_000);
     /// Number of replicas of a new topic if its creator doesn't give one, and of topics created on first use.
-    /// The default is 3 in a cluster that was founded with three or more nodes, by a release with feature level 5.
+    /// The default is 3 while the cluster has three or more nodes, unless a release without feature level 5
+    /// founded it.
     "default.replication.factor" => default_replication_factor: i16 = 1, "", Some(1..=1000);
     /// Whether a client's first use of a topic creates it.
     "auto.create.topics.enable" => auto_create_topics_enable: bool = true, "", None;
@@ -256,8 +257,8 @@ properties! {
     /// Number of partitions of `__consumer_offsets`, the topic that stores consumer groups, when it is
     /// created.
     "offsets.topic.num.partitions" => offsets_topic_num_partitions: i32 = 50, "", Some(1..=10_000);
-    /// Number of replicas of `__consumer_offsets` when it is created. By default 3, or the number of nodes in
-    /// `--peers` if that is lower.
+    /// Least number of replicas of `__consumer_offsets`. By default 3, or the
+    /// [current number of nodes](scaling.md#what-follows-the-nodes) if that is lower.
     "offsets.topic.replication.factor" => offsets_topic_replication_factor: Option<i16> = None, "", Some(1..=1000);
     /// How long a group's offsets are kept after its last member has left. If the group never had members,
     /// the time runs from the last commit.
@@ -305,8 +306,8 @@ properties! {
     "transactional.id.expiration.ms" => transactional_id_expiration_ms: i32 = 604_800_000, "ms", Some(1..=I32_MAX);
     /// Number of partitions of `__transaction_state`, the topic that stores transactions, when it is created.
     "transaction.state.log.num.partitions" => transaction_state_log_num_partitions: i32 = 50, "", Some(1..=10_000);
-    /// Number of replicas of `__transaction_state` when it is created. By default 3, or the number of nodes in
-    /// `--peers` if that is lower.
+    /// Least number of replicas of `__transaction_state`. By default 3, or the
+    /// [current number of nodes](scaling.md#what-follows-the-nodes) if that is lower.
     "transaction.state.log.replication.factor" => transaction_state_log_replication_factor: Option<i16> = None, "",
         Some(1..=1000);
 
