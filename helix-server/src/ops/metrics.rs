@@ -491,7 +491,7 @@ impl NodeMetrics {
         registry.register("partitions_moving", help, self.partitions_moving.clone());
         let help = "Bytes that this node has yet to send for moves";
         registry.register("move_bytes_left", help, self.move_bytes_left.clone());
-        let help = "Time that this takes at the recent speed; NaN while nothing is sent";
+        let help = "Time that this node still needs for moves at the recent speed; NaN while nothing is sent";
         registry.register("move_seconds_left", help, self.move_seconds_left.clone());
         let help = "Bytes that this node has sent for moves";
         registry.register("move_sent_bytes", help, self.move_sent_bytes.clone());
@@ -564,7 +564,7 @@ impl NodeMetrics {
             ),
             (
                 "transactions_timed_out",
-                "Those that it has aborted because of their timeout",
+                "Transactions that this node has aborted as coordinator because of their timeout",
                 &node.transactions_timed_out,
             ),
         ];

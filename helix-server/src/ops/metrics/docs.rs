@@ -7,146 +7,289 @@ use super::*;
 
 const ALERT_RULES: &str = include_str!("../../../../docs/monitoring/alerts.yml");
 
-/// What to do about each metric, in the order of the table. If the text is empty, an alert says it.
-const WHAT_TO_DO: &[(&str, &str)] = &[
-    ("kafka_controller_kafkacontroller_offlinepartitionscount", ""),
-    ("kafka_controller_kafkacontroller_activecontrollercount", ""),
-    ("kafka_server_replicamanager_underminisrpartitioncount", ""),
-    ("kafka_server_replicamanager_underreplicatedpartitions", ""),
+/// A metric, and what to do about it. The text must stand alone; if it is empty, an alert says it.
+type Advice = (&'static str, &'static str);
+
+/// All metrics under their headings, in the order of the page.
+const WHAT_TO_DO: &[(&str, &[Advice])] = &[
     (
-        "kafka_consumergroup_max_lag_seconds",
-        "The limit of `HelixConsumersLate` depends on your application. Missing if no record's age is known.",
-    ),
-    ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
-    ("kafka_consumergroup_lag", "The same, in records. See [Lag](#lag)."),
-    ("kafka_consumergroup_lag_sum", "The same, for dashboards with many partitions."),
-    (
-        "helix_consumergroup_unknown_lag_partitions",
-        "Above 0 while partitions have no leader, or it does not respond.",
-    ),
-    (
-        "helix_transaction_blocking_seconds",
-        "Names what holds up consumers. See [Transactions](#transactions).",
-    ),
-    ("helix_transactions_hanging", "Should be 0. `HelixTransactionHangs` names them."),
-    ("helix_transactions_oldest_seconds", "Consumers with `read_committed` are at least this late."),
-    ("helix_transactions_held_back_records", "They get these records when the transactions end."),
-    ("helix_transactions_timed_out_total", "If it rises, producers die or stall: the log names their ids."),
-    ("helix_transactional_ids", "Compare the sum with `helix.transactional.ids.max`."),
-    ("helix_damaged_places", ""),
-    ("helix_unclean_recoveries_total", ""),
-    ("helix_disk_free_bytes", ""),
-    ("helix_disk_total_bytes", "See above."),
-    (
-        "helix_certificate_expires_seconds",
-        "See `HelixCertificateExpiresSoon`. `PEERS` is the certificate for other nodes.",
-    ),
-    ("process_open_fds", ""),
-    ("process_max_fds", "See above."),
-    ("helix_panics_caught_total", ""),
-    ("helix_compaction_delay_seconds", ""),
-    ("helix_compaction_state", "[Compaction](compaction.md#watching-it) explains the states."),
-    ("helix_compaction_dirty_ratio", "It rises and falls. If it stays near 1, look at the state."),
-    ("helix_compaction_keyless_records_total", "They were written before the topic became compacted."),
-    ("helix_replicas_begun_anew_total", "Look for the unclean recovery that caused it."),
-    ("helix_metrics_series_left_out", "If you miss them, raise `helix.metrics.max.series`."),
-    ("helix_build_info", "Compare nodes during an upgrade."),
-    ("process_start_time_seconds", "A change is a restart. If you didn't cause it, read the log."),
-    ("process_cpu_seconds_total", "If its rate approaches the number of cores, add cores."),
-    ("process_resident_memory_bytes", "If it grows beyond the sum of `helix_budget_limit`, report a bug."),
-    ("kafka_server_brokertopicmetrics_messagesin_total", "For dashboards: `sum by (topic) (rate(...))`."),
-    (
-        "kafka_server_brokertopicmetrics_bytesin_total",
-        "The same. Consider an alert for topics that fall silent.",
-    ),
-    ("kafka_server_brokertopicmetrics_bytesout_total", "The same."),
-    ("kafka_topic_partitions", "For dashboards."),
-    ("kafka_topic_partition_current_offset", "For dashboards."),
-    (
-        "kafka_topic_partition_oldest_offset",
-        "A group whose offset is lower has missed records: keep records for longer.",
-    ),
-    ("kafka_topic_partition_in_sync_replica", "Shows which partitions are under-replicated."),
-    ("kafka_topic_partition_replicas", "The same."),
-    ("kafka_topic_partition_under_replicated_partition", "The same."),
-    ("kafka_consumergroup_current_offset", "If it doesn't move although there is lag, a consumer hangs."),
-    ("kafka_consumergroup_members", "Alert if it is 0 for a group that should be running."),
-    (
-        "helix_fetch_processing_duration_seconds",
-        "If it rises, consumers read from disk, or the node is overloaded.",
+        "Replication",
+        &[
+            ("kafka_controller_kafkacontroller_offlinepartitionscount", ""),
+            ("kafka_controller_kafkacontroller_activecontrollercount", ""),
+            ("kafka_server_replicamanager_underminisrpartitioncount", ""),
+            ("kafka_server_replicamanager_underreplicatedpartitions", ""),
+            ("helix_unclean_recoveries_total", ""),
+            ("helix_replicas_begun_anew_total", "Look for the unclean recovery that caused it."),
+            ("helix_groups", "Compare nodes: it counts their partitions, and the metadata."),
+            (
+                "helix_leaders",
+                "A restarted node gets its share back after `helix.leader.return.delay.ms`. If it doesn't, \
+                 ask it for `/health/ready`.",
+            ),
+            (
+                "helix_leaderships_won_total",
+                "If it rises without a restart, check the network between the nodes.",
+            ),
+            (
+                "helix_elections_started_total",
+                "If it rises without a restart, check the network between the nodes.",
+            ),
+            ("helix_entry_size_bytes", "For performance work."),
+            ("helix_entry_batches", "For performance work."),
+        ],
     ),
     (
-        "helix_request_duration_seconds",
-        "Watch it for Produce. Fetch, JoinGroup and SyncGroup wait on purpose.",
+        "Topics and partitions",
+        &[
+            (
+                "kafka_server_brokertopicmetrics_messagesin_total",
+                "For dashboards: `sum by (topic) (rate(...))`.",
+            ),
+            (
+                "kafka_server_brokertopicmetrics_bytesin_total",
+                "Consider an alert for topics that fall silent.",
+            ),
+            ("kafka_server_brokertopicmetrics_bytesout_total", "For dashboards."),
+            ("kafka_topic_partitions", "For dashboards."),
+            ("kafka_topic_partition_current_offset", "For dashboards."),
+            (
+                "kafka_topic_partition_oldest_offset",
+                "A group whose offset is lower has missed records: keep records for longer.",
+            ),
+            ("kafka_topic_partition_in_sync_replica", "Shows which partitions are under-replicated."),
+            ("kafka_topic_partition_replicas", "Compare with `kafka_topic_partition_in_sync_replica`."),
+            (
+                "kafka_topic_partition_under_replicated_partition",
+                "Names the partitions of `HelixUnderReplicated`.",
+            ),
+        ],
     ),
     (
-        "helix_request_errors_total",
-        "Look up an error that rises steeply. Single errors are normal during elections.",
-    ),
-    ("helix_requests_total", "For dashboards."),
-    ("helix_request_received_bytes_total", "For dashboards."),
-    ("helix_response_sent_bytes_total", "For dashboards."),
-    ("helix_bad_requests_total", "If it rises, find the client: it doesn't speak Kafka's protocol."),
-    ("helix_connections", "Compare with `max.connections`."),
-    ("helix_listener_connections", "When you take a listener away, wait until this is 0 on every node."),
-    ("helix_connections_opened_total", "If the rate is high, a client connects for each message."),
-    (
-        "helix_connections_rejected_total",
-        "If it rises, raise `max.connections`, or find the client that opens so many.",
-    ),
-    (
-        "helix_logins_failed_total",
-        "If it rises, a client has a wrong password, or somebody is guessing: the log names user and address.",
-    ),
-    (
-        "helix_access_denied_total",
-        "With `helix.authorizer.mode=report`, wait until it no longer rises before you enforce.",
-    ),
-    ("helix_open", "On a secured cluster, each should be 0: alert if one is not."),
-    ("helix_clients_throttled_total", "Only clients with a quota; the others are not affected."),
-    ("helix_produce_held_total", "If it rises, the disk or the network is slower than the producers."),
-    ("helix_produce_refused_total", "The same, and so much that producers have to retry."),
-    ("helix_budget_used", "Near the limit, requests wait: raise the property that sets the limit."),
-    ("helix_budget_limit", "See above."),
-    ("helix_groups", "The partitions on this node, and the cluster's metadata."),
-    (
-        "helix_leaders",
-        "A restarted node gets its share back after `helix.leader.return.delay.ms`. If it doesn't, ask it for `/health/ready`.",
-    ),
-    ("helix_leaderships_won_total", "If it rises without a restart, check the network between the nodes."),
-    ("helix_elections_started_total", "The same."),
-    (
-        "helix_groups_changing",
-        "Above 0 while a replaced disk is filled, or partitions move. Before a restart, ask `/health/can-stop`.",
-    ),
-    ("helix_partitions_moving", "If it doesn't fall, `helix-server node status` says what moves wait for."),
-    ("helix_entries_repaired_total", "If it rises, the disk loses data: replace it."),
-    (
-        "helix_shard_round_duration_seconds",
-        "If many rounds take longer than 0.1 s, the node needs more cores.",
+        "Consumer groups",
+        &[
+            (
+                "kafka_consumergroup_max_lag_seconds",
+                "The limit of `HelixConsumersLate` depends on your application. Missing if no record's age \
+                 is known.",
+            ),
+            ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
+            ("kafka_consumergroup_lag", "Shows which partitions are late. See [Lag](#lag)."),
+            ("kafka_consumergroup_lag_sum", "For dashboards with many partitions."),
+            (
+                "helix_consumergroup_unknown_lag_partitions",
+                "Above 0 while partitions have no leader, or it does not respond.",
+            ),
+            (
+                "kafka_consumergroup_current_offset",
+                "If it doesn't move although there is lag, a consumer hangs.",
+            ),
+            ("kafka_consumergroup_members", "Alert if it is 0 for a group that should be running."),
+        ],
     ),
     (
-        "helix_process_pause_duration_seconds",
-        "Long delays come from a CPU limit, a busy machine or its host. Requests wait at least as long.",
+        "Transactional producers",
+        &[
+            (
+                "helix_transaction_blocking_seconds",
+                "Names what holds up consumers. See [Transactions](#transactions).",
+            ),
+            ("helix_transactions_hanging", "Should be 0. `HelixTransactionHangs` names them."),
+            ("helix_transactions_oldest_seconds", "Consumers with `read_committed` are at least this late."),
+            (
+                "helix_transactions_held_back_records",
+                "Consumers with `read_committed` get them when the transactions end.",
+            ),
+            ("helix_transactions_open", "If it keeps growing, run `helix-server transactions list`."),
+            ("helix_transactions_committed_total", "For dashboards."),
+            ("helix_transactions_aborted_total", "If it rises steeply, read the producers' logs."),
+            (
+                "helix_transactions_timed_out_total",
+                "If it rises, producers die or stall: the log names their ids.",
+            ),
+            ("helix_transactional_ids", "Compare the sum with `helix.transactional.ids.max`."),
+        ],
     ),
-    ("helix_entry_size_bytes", "For performance work."),
-    ("helix_entry_batches", "For performance work."),
-    ("helix_wal_sync_duration_seconds", "If it rises, the disk is overloaded or failing."),
-    ("helix_version_level", "Differs between nodes only for a moment, while it is raised."),
-    ("helix_peer_messages_unknown_total", "Normal during an upgrade; otherwise upgrade this node."),
-    ("helix_wal_write_duration_seconds", "The same."),
     (
-        "helix_wal_append_duration_seconds",
-        "Producers wait for it. If it is long, compare with the duration of writes and of rolls.",
+        "Compaction",
+        &[
+            ("helix_compaction_delay_seconds", ""),
+            ("helix_compaction_state", "[Compaction](compaction.md#watching-it) explains the states."),
+            (
+                "helix_compaction_dirty_ratio",
+                "It rises and falls. If it stays near 1, look at `helix_compaction_state`.",
+            ),
+            ("helix_compaction_last_pass_seconds", "If it is long ago, `helix_compaction_state` says why."),
+            (
+                "helix_compaction_freed_bytes_total",
+                "If passes free little, raise `min.cleanable.dirty.ratio`.",
+            ),
+            (
+                "helix_compaction_keyless_records_total",
+                "They were written before the topic became compacted.",
+            ),
+        ],
     ),
-    ("helix_wal_roll_duration_seconds", "If some take long, the file system is slow to create files."),
-    ("helix_wal_queue_bytes", "If it stays high, the disk is slower than the producers."),
-    ("helix_wal_queue_units", "The same."),
-    ("helix_wal_roll_stalls_total", "The same."),
-    ("helix_wal_appends_failed_total", ""),
-    ("helix_wal_disk_bytes", "Compare with \"Sizing and limits\"."),
-    ("helix_wal_throttle_duration_seconds", "If its sum grows, the disk is slower than the load."),
-    ("helix_wal_unsynced_bytes", "A power failure of this machine loses them; the other replicas have them."),
+    (
+        "Moves",
+        &[
+            (
+                "helix_groups_changing",
+                "Above 0 while a replaced disk is filled, or partitions move. Before a restart, ask \
+                 `/health/can-stop`.",
+            ),
+            (
+                "helix_partitions_moving",
+                "If it doesn't fall, `helix-server node status` says what moves wait for.",
+            ),
+            ("helix_move_bytes_left", "If it doesn't fall, run `helix-server node status`."),
+            ("helix_move_seconds_left", "To finish sooner, raise `helix.move.bytes.per.second`."),
+            ("helix_move_sent_bytes_total", "Compare its rate with `helix.move.bytes.per.second`."),
+        ],
+    ),
+    (
+        "Requests and connections",
+        &[
+            (
+                "helix_request_duration_seconds",
+                "Watch it for Produce. Fetch, JoinGroup and SyncGroup wait on purpose.",
+            ),
+            (
+                "helix_fetch_processing_duration_seconds",
+                "If it rises, consumers read from disk, or the node is overloaded.",
+            ),
+            (
+                "helix_request_errors_total",
+                "Look up an error that rises steeply. Single errors are normal during elections.",
+            ),
+            ("helix_requests_total", "For dashboards."),
+            ("helix_request_received_bytes_total", "For dashboards."),
+            ("helix_response_sent_bytes_total", "For dashboards."),
+            ("helix_bad_requests_total", "If it rises, find the client: it doesn't speak Kafka's protocol."),
+            (
+                "helix_produce_held_total",
+                "If it rises, the disk or the network is slower than the producers.",
+            ),
+            (
+                "helix_produce_refused_total",
+                "If it rises, the disk or the network is so slow that producers have to retry.",
+            ),
+            ("helix_connections", "Compare with `max.connections`."),
+            (
+                "helix_listener_connections",
+                "When you take a listener away, wait until this is 0 on every node.",
+            ),
+            ("helix_connections_opened_total", "If the rate is high, a client connects for each message."),
+            (
+                "helix_connections_rejected_total",
+                "If it rises, raise `max.connections`, or find the client that opens so many.",
+            ),
+        ],
+    ),
+    (
+        "Security",
+        &[
+            ("helix_open", "On a secured cluster, each should be 0: alert if one is not."),
+            (
+                "helix_certificate_expires_seconds",
+                "See `HelixCertificateExpiresSoon`. `PEERS` is the certificate for other nodes.",
+            ),
+            (
+                "helix_logins_failed_total",
+                "If it rises, a client has a wrong password, or somebody is guessing: the log names user \
+                 and address.",
+            ),
+            (
+                "helix_access_denied_total",
+                "With `helix.authorizer.mode=report`, wait until it no longer rises before you enforce.",
+            ),
+            ("helix_clients_throttled_total", "Only clients with a quota; the others are not affected."),
+        ],
+    ),
+    (
+        "The process",
+        &[
+            ("helix_build_info", "Compare nodes during an upgrade."),
+            ("helix_version_level", "Differs between nodes only for a moment, while it is raised."),
+            ("helix_peer_messages_unknown_total", "Normal during an upgrade; otherwise upgrade this node."),
+            ("helix_panics_caught_total", ""),
+            ("process_start_time_seconds", "A change is a restart. If you didn't cause it, read the log."),
+            ("process_cpu_seconds_total", "If its rate approaches the number of cores, add cores."),
+            (
+                "helix_shard_round_duration_seconds",
+                "If many rounds take longer than 0.1 s, the node needs more cores.",
+            ),
+            (
+                "helix_process_pause_duration_seconds",
+                "Long delays come from a CPU limit, a busy machine or its host. Requests wait at least as \
+                 long.",
+            ),
+            (
+                "process_resident_memory_bytes",
+                "If it grows beyond the sum of `helix_budget_limit`, report a bug.",
+            ),
+            ("helix_budget_used", "Near the limit, requests wait: raise the property that sets the limit."),
+            ("helix_budget_limit", "Compare with `helix_budget_used`."),
+            ("process_open_fds", ""),
+            ("process_max_fds", "See `HelixTooManyOpenFiles`."),
+            ("helix_metrics_series_left_out", "If you miss them, raise `helix.metrics.max.series`."),
+        ],
+    ),
+    (
+        "Disk space and damage",
+        &[
+            ("helix_disk_free_bytes", ""),
+            ("helix_disk_total_bytes", "See `HelixDiskNearlyFull`."),
+            ("helix_wal_disk_bytes", "Compare with \"Sizing and limits\"."),
+            ("helix_wal_segments", "If it keeps growing, check the topics' retention."),
+            ("helix_wal_segments_retired_total", "Should rise after large deletions."),
+            ("helix_wal_rewritten_bytes_total", "Allow for these writes when you size the disk."),
+            (
+                "helix_wal_sorted_bytes_total",
+                "If writes are the disk's limit, consider `helix.wal.sort.below.bytes=0`.",
+            ),
+            ("helix_damaged_places", ""),
+            ("helix_entries_repaired_total", "If it rises, the disk loses data: replace it."),
+        ],
+    ),
+    (
+        "Writes to the log",
+        &[
+            ("helix_wal_appends_failed_total", ""),
+            (
+                "helix_wal_append_duration_seconds",
+                "Producers wait for it. If it is long, compare with the duration of writes and of rolls.",
+            ),
+            (
+                "helix_wal_write_duration_seconds",
+                "If it rises, the kernel holds back writes. See \"Pauses\".",
+            ),
+            ("helix_wal_sync_duration_seconds", "If it rises, the disk is overloaded or failing."),
+            ("helix_wal_throttle_duration_seconds", "If its sum grows, the disk is slower than the load."),
+            (
+                "helix_wal_roll_duration_seconds",
+                "If some take long, the file system is slow to create files.",
+            ),
+            ("helix_wal_roll_stalls_total", "If it rises, raise `helix.wal.segment.bytes`."),
+            ("helix_wal_queue_bytes", "If it stays high, the disk is slower than the producers."),
+            ("helix_wal_queue_units", "If it stays high, the disk is slower than the producers."),
+            (
+                "helix_wal_unsynced_bytes",
+                "A power failure of this machine loses them; the other replicas have them.",
+            ),
+            ("helix_wal_written_bytes_total", "Compare its rate with the disk's throughput."),
+            (
+                "helix_wal_payload_bytes_total",
+                "Subtract it from `helix_wal_written_bytes_total` for the overhead.",
+            ),
+            ("helix_wal_appends_total", "For performance work."),
+            ("helix_wal_appends_synced_total", "For performance work."),
+            ("helix_wal_syncs_total", "For performance work."),
+            ("helix_wal_writes_total", "For performance work."),
+            ("helix_wal_frames_total", "For performance work."),
+            ("helix_wal_seals_total", "For performance work."),
+        ],
+    ),
 ];
 
 /// The metrics of a node that exports all of them.
@@ -241,25 +384,27 @@ fn see_alert(metric: &str) -> String {
     format!("See `{}`.", alert.unwrap_or_else(|| panic!("no alert is about {metric}")).name())
 }
 
-fn table() -> String {
+fn tables() -> String {
     let mut rows = rows(&exported());
-    let mut out = "| metric | labels | meaning | what to do |\n|--|--|--|--|\n".to_owned();
-    for (name, what_to_do) in WHAT_TO_DO {
-        let row =
-            rows.remove(*name).unwrap_or_else(|| panic!("{name} is not exported: take it out of WHAT_TO_DO"));
-        let what_to_do = if what_to_do.is_empty() { see_alert(name) } else { (*what_to_do).to_owned() };
-        out.push_str(&format!("| `{name}` | {} | {} | {what_to_do} |\n", row.labels, row.help));
+    let mut out = String::new();
+    for (heading, metrics) in WHAT_TO_DO {
+        out.push_str(&format!("\n### {heading}\n\n"));
+        out.push_str("| metric | labels | meaning | what to do |\n|--|--|--|--|\n");
+        for (name, what_to_do) in *metrics {
+            let row = rows
+                .remove(*name)
+                .unwrap_or_else(|| panic!("{name} is not exported: take it out of WHAT_TO_DO"));
+            let what_to_do = if what_to_do.is_empty() { see_alert(name) } else { (*what_to_do).to_owned() };
+            out.push_str(&format!("| `{name}` | {} | {} | {what_to_do} |\n", row.labels, row.help));
+        }
     }
-    // The other metrics need no action.
-    for (name, row) in rows {
-        out.push_str(&format!("| `{name}` | {} | {} | |\n", row.labels, row.help));
-    }
+    assert!(rows.is_empty(), "add these metrics to WHAT_TO_DO: {:?}", rows.keys());
     out
 }
 
-/// One test, because both tables are in the same file.
+/// One test, because all tables are in the same file.
 #[test]
 fn tables_of_metrics_and_alerts_are_up_to_date() {
     crate::manual::check_table("metrics.md", "alerts", &alerts());
-    crate::manual::check_table("metrics.md", "metrics", &table());
+    crate::manual::check_table("metrics.md", "metrics", &tables());
 }
