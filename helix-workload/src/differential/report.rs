@@ -97,15 +97,24 @@ impl Report {
         )
     }
 
+    /// One row for each reason, which several explanations may share.
+    fn rows(&self, kind: Kind) -> Vec<String> {
+        let mut reasons: Vec<(&str, Vec<&Difference>)> = Vec::new();
+        let used = self.explained.iter().filter(|(one, found)| one.kind == kind && !found.is_empty());
+        for (explanation, found) in used {
+            let why = explanation.why.as_str();
+            match reasons.iter_mut().find(|(known, _)| *known == why) {
+                Some((_, all)) => all.extend(found),
+                None => reasons.push((why, found.iter().collect())),
+            }
+        }
+        reasons.iter().map(|(why, found)| row(why, found)).collect()
+    }
+
     fn table(&self) -> String {
         let mut out = self.introduction();
         for (kind, title) in [(Kind::Gap, "To be closed"), (Kind::Deliberate, "Deliberate")] {
-            let rows: Vec<String> = self
-                .explained
-                .iter()
-                .filter(|(e, found)| e.kind == kind && !found.is_empty())
-                .map(row)
-                .collect();
+            let rows = self.rows(kind);
             if !rows.is_empty() {
                 out +=
                     &format!("\n### {title}\n\n| API | Versions | Request | Field | Helix | Kafka | Why |\n");
@@ -149,8 +158,8 @@ impl fmt::Display for Report {
     }
 }
 
-/// A row of the table: one explanation with all differences that it explains.
-fn row((explanation, found): &(Explanation, Vec<Difference>)) -> String {
+/// A row of the table: one reason with all differences that it explains.
+fn row(why: &str, found: &[&Difference]) -> String {
     let versions: BTreeSet<i16> = found.iter().map(|one| one.version).collect();
     let versions = match (versions.first(), versions.last()) {
         (Some(first), Some(last)) if first != last => format!("{first} to {last}"),
@@ -158,22 +167,23 @@ fn row((explanation, found): &(Explanation, Vec<Difference>)) -> String {
         _ => String::new(),
     };
     let names = |of: &dyn Fn(&Difference) -> String| {
-        let all: BTreeSet<String> = found.iter().map(of).collect();
+        let all: BTreeSet<String> = found.iter().copied().map(of).collect();
         let mut shown: Vec<String> = all.iter().take(NAMES_SHOWN).map(|name| cut(name)).collect();
         if all.len() > NAMES_SHOWN {
             shown.push(format!("and {} more", all.len() - NAMES_SHOWN));
         }
         shown.join("; ").replace('|', "\\|").replace('<', "&lt;")
     };
-    let apis = names(&|one| one.api.clone());
+    // All of them, because readers search the page for an API.
+    let apis: BTreeSet<&str> = found.iter().map(|one| one.api.as_str()).collect();
     let cells = [
-        apis,
+        apis.into_iter().collect::<Vec<_>>().join("; "),
         versions,
         names(&|one| one.case.clone()),
         names(&|one| generalise(&one.field.field)),
         names(&|one| one.field.helix.clone()),
         names(&|one| one.field.kafka.clone()),
-        explanation.why.clone(),
+        why.to_owned(),
     ];
     format!("| {} |", cells.join(" | "))
 }
@@ -249,6 +259,19 @@ mod tests {
         let table = report.table();
         assert!(table.contains("| Fetch | 4 | case | a[] | 1 | 2 | because |"), "{table}");
         assert!(table.contains("Without an explanation"), "{table}");
+    }
+
+    #[test]
+    fn explanations_with_the_same_reason_share_a_row() {
+        let explanations = [("a", "one"), ("b", "other"), ("c", "one")].map(|(field, why)| {
+            let text = format!("api = 'Fetch'\nfield = '{field}'\nkind = 'gap'\nwhy = '{why}'");
+            toml::from_str::<Explanation>(&text).unwrap()
+        });
+        let report = Report::new(["a", "b", "c"].map(difference).into(), explanations.into());
+        assert_eq!(
+            report.rows(Kind::Gap),
+            ["| Fetch | 4 | case | a; c | 1 | 2 | one |", "| Fetch | 4 | case | b | 1 | 2 | other |"]
+        );
     }
 
     #[test]

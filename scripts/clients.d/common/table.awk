@@ -23,23 +23,39 @@ function head(first, row,    column) {
     print row
 }
 
-function line(first, prefix, what,    column, row) {
-    row = "| " first " |"
-    for (column = 1; column <= client_count; column++) if (client[column] in version) row = row " " cell(client[column], prefix what) " |"
-    print row
+# Adds a name to the list of a key. `keys` has the keys in the order of their first use, and their number at 0.
+function gather(lists, keys, key, item, separator) {
+    if (key in lists) lists[key] = lists[key] separator item
+    else { keys[++keys[0]] = key; lists[key] = item }
 }
 
-# A client's reasons; checks with the same reason share a line.
-function reasons(    index_, part, key, keys, key_count, position) {
-    for (index_ = 1; index_ <= why_count; index_++) {
-        split(why[index_], part, "\t")
-        key = part[1] "\t" part[3]
-        if (!(key in keys)) { position[++key_count] = key; keys[key] = part[2] } else keys[key] = keys[key] ", " part[2]
+# Lines with the same verdicts share a row.
+function line(first, prefix, what,    column, row) {
+    for (column = 1; column <= client_count; column++) if (client[column] in version) row = row " " cell(client[column], prefix what) " |"
+    gather(titles, rows, row, first, ", ")
+}
+
+function print_rows(    at) {
+    for (at = 1; at <= rows[0]; at++) print "| " titles[rows[at]] " |" rows[at]
+    split("", titles)
+    split("", rows)
+}
+
+# One line for each reason. Clients that skip the same checks for it are named together.
+function reasons(    at, part, skipped, by_client, who, by_checks, cases, by_reason) {
+    for (at = 1; at <= why_count; at++) {
+        split(why[at], part, "\t")
+        gather(skipped, by_client, part[3] "\t" part[1], part[2], ", ")
     }
-    for (index_ = 1; index_ <= key_count; index_++) {
-        split(position[index_], part, "\t")
-        print "* " part[1] ", " keys[position[index_]] ": " part[2]
+    for (at = 1; at <= by_client[0]; at++) {
+        split(by_client[at], part, "\t")
+        gather(who, by_checks, part[1] "\t" skipped[by_client[at]], part[2], ", ")
     }
+    for (at = 1; at <= by_checks[0]; at++) {
+        split(by_checks[at], part, "\t")
+        gather(cases, by_reason, part[1], who[by_checks[at]] " (" part[2] ")", "; ")
+    }
+    for (at = 1; at <= by_reason[0]; at++) print "* " cases[by_reason[at]] ": " by_reason[at]
 }
 
 END {
@@ -48,16 +64,18 @@ END {
     for (column = 1; column <= client_count; column++) if (client[column] in version) row = row " " version[client[column]] " |"
     print row
     for (check = 1; check <= check_count; check++) line(name[check], "", name[check])
+    print_rows()
     print ""
-    print "The client of each column reads the records of each row's client:"
+    print "The client of each column reads the records of each row's clients:"
     print ""
     client[++client_count] = "kcat"
     head("written by")
     for (writer = 1; writer < client_count; writer++) if (client[writer] in version) line(client[writer], "read-", client[writer])
     if ("compacted" in version) {
         split("none gzip snappy lz4 zstd", codec, " ")
-        for (writer = 1; writer in codec; writer++) line("compacted, " codec[writer], "read-compacted-", codec[writer])
+        for (writer = 1; writer in codec; writer++) line("compacted-" codec[writer], "read-compacted-", codec[writer])
     }
+    print_rows()
     client_count--
     print ""
     print "| tool | version | ok | FAIL |"
