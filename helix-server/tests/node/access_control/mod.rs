@@ -1,0 +1,12 @@
+//! Tests that access control fails closed and keeps no rightful client out, on the program itself.
+
+mod certificates;
+mod console;
+mod large_requests;
+mod logins;
+mod patterns;
+mod properties;
+mod rights;
+mod server;
+mod spellings;
+mod tokens;

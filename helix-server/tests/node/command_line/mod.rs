@@ -1,0 +1,13 @@
+//! Tests the commands for clusters as people use them: the program itself against a whole node.
+
+mod access;
+mod careless;
+mod exports;
+mod groups;
+mod local;
+mod nodes;
+mod outages;
+mod records;
+mod terminal;
+mod topics;
+mod transactions;

@@ -1,0 +1,222 @@
+//! Compacted topics on a whole node.
+
+use std::path::Path;
+
+use helix_server::levels::Level;
+use helix_server::partition::batch::BatchHeader;
+use kafka_protocol::records::RecordBatchDecoder;
+use rand::{RngCore, SeedableRng};
+
+use super::*;
+use crate::support::node::free_address;
+use crate::support::records::{expanding, packed};
+
+/// Everything is compacted as soon as it is written.
+const EAGER: [&str; 5] = [
+    "log.cleaner.backoff.ms=100",
+    "log.cleaner.min.cleanable.ratio=0",
+    "log.roll.ms=1",
+    "helix.levels.raise.after.ms=0",
+    ANY_TIME,
+];
+
+async fn start(newest: Level, directory: &Path, settings: &[&str]) -> (Node, TcpStream) {
+    let arguments: Vec<&str> = EAGER.iter().chain(settings).flat_map(|setting| ["--set", *setting]).collect();
+    let node = Node::of_release(newest, directory, [&free_address(), &free_address()], &arguments);
+    let connection = node.connect_to(TOPIC).await;
+    (node, connection)
+}
+
+/// Writes one batch. A key in capitals is a tombstone for that in small letters.
+async fn put(connection: &mut TcpStream, timestamp_ms: i64, keys: &str) {
+    let keyed = |(offset, key): (i64, char)| Record {
+        key: Some(key.to_ascii_lowercase().to_string().into()),
+        value: key.is_lowercase().then(|| Bytes::from_static(b"value")),
+        ..record(offset, timestamp_ms + offset, None)
+    };
+    let records: Vec<Record> = (0..).zip(keys.chars()).map(keyed).collect();
+    put_batch(connection, batch(&records)).await;
+}
+
+async fn put_batch(connection: &mut TcpStream, batch: Bytes) {
+    let response = write(connection, batch).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+}
+
+/// All records, each as its offset and its key in the form that [`put`] takes. A compressed batch is its
+/// offset and, in brackets, the number of its records.
+async fn table(connection: &mut TcpStream) -> String {
+    let mut position = list_offset(connection, EARLIEST).await.offset;
+    let mut shown = Vec::new();
+    loop {
+        let found = Fetch { offset: Some(position), ..Fetch::default() }.partition(connection).await;
+        if found.error_code != 0 || position == found.high_watermark {
+            return shown.join(" ");
+        }
+        assert!(has_records(&found), "the reader is stuck at {position}");
+        let mut batches = found.records.unwrap();
+        let header = BatchHeader::parse(&batches).unwrap();
+        if header.attributes != 0 {
+            shown.push(format!("{}[{}]", header.base_offset, header.record_count));
+        }
+        let plain = (header.attributes == 0).then(|| RecordBatchDecoder::decode(&mut batches).unwrap());
+        for record in plain.into_iter().flat_map(|set| set.records) {
+            if record.offset >= position {
+                let key = String::from_utf8(record.key.unwrap().to_vec()).unwrap();
+                shown.push(format!(
+                    "{}{}",
+                    record.offset,
+                    if record.value.is_some() { key } else { key.to_uppercase() }
+                ));
+            }
+        }
+        position = header.next_offset();
+    }
+}
+
+async fn until_table(connection: &mut TcpStream, expected: &str) {
+    until(expected, async || (table(connection).await == expected).then_some(())).await;
+}
+
+#[tokio::test]
+async fn old_values_go_once_the_level_is_raised_and_tombstones_after_their_time() {
+    let directory = tempfile::tempdir().unwrap();
+    let compact = "log.cleanup.policy=compact";
+    let (node, mut connection) = start(Level::TAKEOVERS, directory.path(), &[compact]).await;
+    put(&mut connection, 1000, "abc").await;
+    put(&mut connection, 5000, "aBd").await;
+    put(&mut connection, 3000, "dE").await;
+    assert_eq!(table(&mut connection).await, "0a 1b 2c 3a 4B 5d 6d 7E");
+    node.end().await;
+
+    let (node, mut connection) = start(Level::COMPACTION, directory.path(), &[compact]).await;
+    until_table(&mut connection, "2c 3a 4B 6d 7E").await;
+    for (timestamp, offset) in [(EARLIEST, 0), (LATEST, 8), (0, 2), (1003, 3), (5002, -1), (MAX_TIMESTAMP, 4)]
+    {
+        assert_eq!(list_offset(&mut connection, timestamp).await.offset, offset, "at {timestamp}");
+    }
+    node.end().await;
+
+    let (node, mut connection) =
+        start(Level::COMPACTION, directory.path(), &[compact, "log.cleaner.delete.retention.ms=0"]).await;
+    until_table(&mut connection, "2c 3a 6d 7E").await;
+    put(&mut connection, 6000, "c").await;
+    until_table(&mut connection, "3a 6d 8c").await;
+    node.end().await;
+}
+
+#[tokio::test]
+async fn retention_and_clients_delete_the_beginning_of_a_head_and_keep_the_rest() {
+    let directory = tempfile::tempdir().unwrap();
+    let both = "log.cleanup.policy=compact,delete";
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let (node, mut connection) =
+        start(Level::COMPACTION, directory.path(), &[both, "log.retention.ms=-1"]).await;
+    put(&mut connection, 1000, "abc").await;
+    put(&mut connection, 2000, "de").await;
+    put(&mut connection, now_ms - 60_000, "fbf").await;
+    until_table(&mut connection, "0a 2c 3d 4e 6b 7f").await;
+    assert_eq!(delete_records(&mut connection, 2).await, (0, 2));
+    assert_eq!(table(&mut connection).await, "2c 3d 4e 6b 7f");
+    node.end().await;
+
+    // The head stays when the topic is no longer compacted.
+    for settings in [&[both, "log.retention.check.interval.ms=100"][..], &[]] {
+        let (node, mut connection) = start(Level::COMPACTION, directory.path(), settings).await;
+        until_table(&mut connection, "6b 7f").await;
+        assert_eq!(list_offset(&mut connection, EARLIEST).await.offset, 5);
+        node.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_is_larger_than_the_table_is_not_kept_for_followers() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings =
+        ["log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "helix.levels.raise.after.ms=0"];
+    let arguments: Vec<&str> = settings.iter().flat_map(|setting| ["--set", *setting]).collect();
+    let node =
+        Node::of_release(Level::COMPACTION, directory.path(), [&free_address(), &free_address()], &arguments);
+    let mut connection = node.connect_to(TOPIC).await;
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    put(&mut connection, now_ms, "aa").await;
+    until_table(&mut connection, "1a").await;
+    put(&mut connection, now_ms, &"ab".repeat(100)).await;
+    until_table(&mut connection, "200a 201b").await;
+    node.end().await;
+}
+
+const AT_ONCE: [&str; 3] =
+    ["log.cleanup.policy=compact,delete", "log.retention.ms=-1", "log.cleaner.delete.retention.ms=0"];
+
+/// Waits until no pass is due, and the state names a batch of two records that stays whole.
+async fn until_kept(node: &Node, offset: i64) {
+    until("a state that names the batch", async || {
+        let mut describe = std::process::Command::new(env!("CARGO_BIN_EXE_helix-server"));
+        let output =
+            describe.args(["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let (start, end) = (format!("batch at offset {offset} "), format!("before offset {} ", offset + 2));
+        (text.contains("batch_kept") && text.contains(&start) && text.contains(&end)).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_batch_that_cannot_be_read_stays_whole_with_all_later_tombstones() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    put(&mut connection, 1000, "axX").await;
+    // A pass reads its first record, and meets the limit at the second.
+    put_batch(&mut connection, expanding(&["a", "b"], 2000, 65, 0)).await;
+    put(&mut connection, 3000, "Bccd").await;
+    node.end().await;
+
+    for deletes in [false, true] {
+        let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+        until_kept(&node, 3).await;
+        until_table(&mut connection, "0a 3[2] 5B 7c 8d").await;
+        assert_eq!(list_offset(&mut connection, 1500).await.offset, 3);
+        if deletes {
+            assert_eq!(delete_records(&mut connection, 5).await, (0, 5));
+            until_table(&mut connection, "7c 8d").await;
+        }
+        node.end().await;
+    }
+}
+
+#[tokio::test]
+async fn a_batch_that_would_grow_stays_whole_until_all_its_records_are_dead() {
+    let directory = tempfile::tempdir().unwrap();
+    // The noise repeats at a distance that only the producer's window covers.
+    let mut value = vec![0; 3 << 20];
+    rand::rngs::SmallRng::seed_from_u64(1).fill_bytes(&mut value[..600_000]);
+    let large = Record { value: Some(value.repeat(5).into()), ..record(0, 1000, Some("a")) };
+    let small = Record { value: Some(Bytes::new()), ..record(1, 1000, Some("b")) };
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[..2]).await;
+    put_batch(&mut connection, packed(&batch(&[large, small]))).await;
+    put(&mut connection, 2000, "Bcc").await;
+    until_kept(&node, 0).await;
+    node.end().await;
+
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    until_kept(&node, 0).await;
+    assert_eq!(table(&mut connection).await, "0[2] 2B 4c");
+    put(&mut connection, 3000, "a").await;
+    until_table(&mut connection, "4c 5a").await;
+    node.end().await;
+}
+
+#[tokio::test]
+async fn batches_that_take_several_steps_or_have_many_records_are_thinned() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
+    for key in ["a", "b", "c"] {
+        put_batch(&mut connection, expanding(&["x", "x", "x", "x", key], 1000, 7, 0)).await;
+    }
+    put(&mut connection, 2000, &"xy".repeat(9000)).await;
+    node.end().await;
+    let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+    until_table(&mut connection, "0[1] 5[1] 10[1] 18013x 18014y").await;
+    node.end().await;
+}

@@ -1,0 +1,9 @@
+//! Tests that no client stays stuck in ordinary situations of a cluster, on the program itself.
+
+mod client;
+mod cluster;
+mod consumers;
+mod directories;
+mod disks;
+mod listeners;
+mod network;

@@ -1,0 +1,5 @@
+//! Tests a node as a process: its start, its log and its connections.
+
+mod connections;
+mod log_levels;
+mod program;

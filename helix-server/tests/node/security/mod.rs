@@ -1,0 +1,4 @@
+//! Tests TLS and logins on whole nodes.
+
+mod logins;
+mod tokens;

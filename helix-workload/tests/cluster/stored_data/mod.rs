@@ -1,0 +1,172 @@
+//! Opens data from every earlier version, reads it completely, writes more, and opens it again.
+//!
+//! `tests/stored_data/VERSION-NODES.tar.gz` contains the data directories of a cluster with that format
+//! version. To create archives for a new version, set `HELIX_KEEP_STORED=VERSION`: the test of the current
+//! version then saves the data that it has written. `HELIX_SERVER_BIN` selects the `helix-server` that writes
+//! it.
+//!
+//! `tests/stored_data/tables/VERSION.tar.gz` has a topic with the policy `compact` from a release that kept all records.
+//! `HELIX_KEEP_TABLE=VERSION` makes the test of these write one instead.
+
+mod assigned;
+mod contents;
+mod ledger;
+mod moved;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use helix_workload::cluster::Cluster;
+use helix_workload::metrics::Samples;
+use helix_workload::progress::line;
+
+use crate::support::{OrPanic, await_newest_level, prepare_cluster, start_cluster};
+
+/// Small segments, so that little data fills several, and no expiry, because archives can be old.
+const SETTINGS: [(&str, &str); 4] = [
+    ("group.consumer.session.timeout.ms", "3600000"),
+    ("helix.wal.segment.bytes", "1048576"),
+    ("log.retention.ms", "-1"),
+    ("offsets.retention.minutes", "1000000000"),
+];
+
+fn archives() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored_data")
+}
+
+#[test]
+fn data_of_every_earlier_version_can_be_opened() {
+    let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
+    let stored: Vec<String> =
+        names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
+    assert!(stored.len() >= 18, "only {stored:?} in {:?}", archives());
+    // Most of the time passes in waiting.
+    std::thread::scope(|scope| {
+        for some in stored.chunks(stored.len().div_ceil(3)) {
+            scope.spawn(|| some.iter().for_each(|stored| open(stored)));
+        }
+    });
+}
+
+fn open(stored: &str) {
+    let name = format!("{stored}.tar.gz");
+    let archive = archives().join(&name);
+    let version = stored.split('-').next().and_then(|version| version.parse().ok()).unwrap_or(0);
+    let nodes = stored.split('-').nth(1).and_then(|nodes| nodes.parse().ok());
+    let nodes = nodes.unwrap_or_else(|| panic!("{name} is not named VERSION-NODES.tar.gz"));
+    let mut cluster = prepare(&format!("stored-{stored}"), nodes);
+    run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
+    cluster.start_all().or_panic();
+    line(&format!("opened {name}"));
+    contents::check(&cluster, 1);
+    contents::check_users(&cluster, version);
+    contents::check_quotas(&cluster, version);
+    contents::check_replicas(&cluster, version);
+    if version >= contents::COMPACTION_FROM {
+        contents::update_table(&cluster);
+    }
+    if version >= assigned::FROM {
+        assigned::check(&cluster);
+    }
+    if version >= ledger::FROM {
+        ledger::continue_and_check(&cluster);
+    }
+    if version >= moved::FROM {
+        moved::check(&cluster);
+    }
+    write_and_open_again(&mut cluster);
+}
+
+#[test]
+fn data_of_this_version_can_be_opened() {
+    for nodes in [1, 3] {
+        let mut cluster = prepare(&format!("stored-now-{nodes}"), nodes);
+        cluster.start_all().or_panic();
+        await_newest_level(&cluster);
+        contents::take_over(&mut cluster);
+        contents::found(&cluster);
+        contents::write_table(&cluster);
+        contents::check_table(&cluster, contents::TABLE_UPDATES);
+        moved::write(&cluster);
+        assigned::write(&cluster);
+        ledger::write(&cluster);
+        end(&mut cluster);
+        if let Ok(version) = std::env::var("HELIX_KEEP_STORED") {
+            keep(&cluster, &archives().join(format!("{version}-{nodes}.tar.gz")));
+        }
+        cluster.start_all().or_panic();
+        contents::check(&cluster, 1);
+        ledger::continue_and_check(&cluster);
+        assigned::check(&cluster);
+        moved::check(&cluster);
+        write_and_open_again(&mut cluster);
+    }
+}
+
+#[test]
+fn tables_of_earlier_releases_are_compacted_only_once_the_level_is_raised() {
+    if let Ok(version) = std::env::var("HELIX_KEEP_TABLE") {
+        let mut cluster = start_cluster("stored-table", 3, &SETTINGS);
+        contents::write_table(&cluster);
+        end(&mut cluster);
+        return keep(&cluster, &archives().join(format!("tables/{version}.tar.gz")));
+    }
+    for version in [1, 4] {
+        let mut cluster = prepare(&format!("stored-table-{version}"), 3);
+        let archive = archives().join(format!("tables/{version}.tar.gz"));
+        run(Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(cluster.directory()));
+        cluster.start_all().or_panic();
+        let found = contents::table(&cluster).restore(&cluster.bootstrap(), || 0).or_panic();
+        assert_eq!(found.records, contents::TABLE_UPDATES);
+        let samples = Samples::fetch(&cluster.http_address(1)).or_panic();
+        let state = r#"helix_compaction_state{topic="table",partition="0",state="level_too_low"}"#;
+        assert_eq!(samples.value(state), Some(1.0));
+        end(&mut cluster);
+
+        for id in cluster.ids() {
+            cluster.set_settings(id, vec![("helix.levels.raise.after.ms".into(), "0".into())]);
+        }
+        cluster.start_all().or_panic();
+        contents::update_table(&cluster);
+        let logs: String = cluster.ids().into_iter().map(|id| cluster.log(id)).collect();
+        assert!(logs.contains("lose their old values"), "{logs}");
+    }
+}
+
+fn prepare(name: &str, nodes: u32) -> Cluster {
+    prepare_cluster(name, nodes, &[&SETTINGS[..], &[("log.cleaner.backoff.ms", "100")]].concat())
+}
+
+fn write_and_open_again(cluster: &mut Cluster) {
+    contents::write_round(cluster, 1);
+    contents::check(cluster, 2);
+    end(cluster);
+    cluster.start_all().or_panic();
+    contents::check(cluster, 2);
+}
+
+/// Stops a single node cleanly. The nodes of a cluster are killed at once instead, so that their logs are not
+/// sealed.
+fn end(cluster: &mut Cluster) {
+    match *cluster.ids() {
+        [only] => cluster.stop(only).or_panic(),
+        ref all => cluster.kill_all(all).or_panic(),
+    }
+}
+
+fn keep(cluster: &Cluster, archive: &Path) {
+    let data = cluster.ids().into_iter().map(|id| format!("{id}/data"));
+    run(Command::new("tar")
+        .arg("--exclude=admin.sock")
+        .arg("-czSf")
+        .arg(archive)
+        .arg("-C")
+        .arg(cluster.directory())
+        .args(data));
+}
+
+fn run(command: &mut Command) {
+    let status = command.status().or_panic();
+    assert!(status.success(), "{command:?}: {status}");
+}
