@@ -228,7 +228,7 @@ fn long_texts_do_not_exhaust_the_stack() {
 
 #[test]
 fn a_proto_file_may_begin_with_a_byte_order_mark() {
-    protobuf("\u{FEFF}message M {}", &[]).unwrap();
+    Schema::parse("PROTOBUF", "\u{FEFF}message M {}", &[]).unwrap();
 }
 
 #[test]
