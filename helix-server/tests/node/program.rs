@@ -4,9 +4,9 @@ use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use tokio::net::TcpStream;
 
-use crate::support::node::{Node, until};
+use crate::support::node::Node;
+use crate::support::process::program;
 
 /// What a command has written, and whether it succeeded.
 #[derive(Debug)]
@@ -38,19 +38,6 @@ impl Ran {
     }
 }
 
-/// The program, which must not see the environment of the tests. `HELIX_SERVER_BIN` names another build.
-pub(crate) fn program(arguments: &[&str]) -> Command {
-    let built = || env!("CARGO_BIN_EXE_helix-server").into();
-    let mut command = Command::new(std::env::var_os("HELIX_SERVER_BIN").unwrap_or_else(built));
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("HELIX_") || name == "RUST_LOG" {
-            command.env_remove(name);
-        }
-    }
-    command.args(arguments);
-    command
-}
-
 /// Runs a command with this standard input.
 pub(crate) fn run(command: &mut Command, input: &str) -> Ran {
     let mut child =
@@ -73,7 +60,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) async fn start(settings: &[&str]) -> Self {
         let node = Node::alone(settings);
-        until("a connection", async || TcpStream::connect(&node.kafka).await.ok()).await;
+        node.connect().await;
         Self { node }
     }
 

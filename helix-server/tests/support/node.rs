@@ -21,6 +21,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 
+use super::http::get;
 use super::requests::{encoded, framed};
 
 /// How long a test waits for anything.
@@ -117,7 +118,7 @@ impl Node {
 
     /// Connects to the node once it accepts connections.
     pub(crate) async fn connect(&self) -> TcpStream {
-        until("a connection", async || TcpStream::connect(&self.kafka).await.ok()).await
+        connect(&self.kafka).await
     }
 
     /// The value of a metric. The admin socket tells it without a login.
@@ -142,24 +143,24 @@ impl Node {
     }
 }
 
+/// Connects to this address once it accepts connections.
+pub(crate) async fn connect(address: &str) -> TcpStream {
+    until("a connection", async || TcpStream::connect(address).await.ok()).await
+}
+
 /// The value of a metric of the node with this HTTP address.
 pub(crate) async fn metric_of(http: &str, name: &str) -> Option<f64> {
     metric_over(TcpStream::connect(http).await.ok()?, name).await
 }
 
 /// The value of a metric of the node at the other end.
-pub(crate) async fn metric_over(
-    mut connection: impl AsyncRead + AsyncWrite + Unpin,
-    name: &str,
-) -> Option<f64> {
-    connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.ok()?;
-    let mut text = String::new();
-    connection.read_to_string(&mut text).await.ok()?;
+pub(crate) async fn metric_over(connection: impl AsyncRead + AsyncWrite + Unpin, name: &str) -> Option<f64> {
+    let text = get(connection, "/metrics").await?.body;
     let line = text.lines().find(|line| line.split(' ').next() == Some(name))?;
     line.split(' ').nth(1)?.parse().ok()
 }
 
-fn assignments<'a>(settings: &[&'a str]) -> Vec<&'a str> {
+pub(crate) fn assignments<'a>(settings: &[&'a str]) -> Vec<&'a str> {
     settings.iter().flat_map(|setting| ["--set", *setting]).collect()
 }
 

@@ -1,26 +1,17 @@
 //! The console serves only callers that could read the same over Kafka.
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::server::{LOGINS, RIGHTS, Server};
-use crate::support::node::{metric_of, until, within};
+use crate::support::http::ask_console;
+use crate::support::node::{metric_of, until};
 
 /// The status of the answer on this address of the node, and the cookie that it sets.
 async fn ask(server: &Server, host: &str, call: &str, question: &Value, cookie: &str) -> (u16, String) {
-    let mut connection = TcpStream::connect((host, server.ports[2])).await.unwrap();
-    let body = question.to_string();
-    let request = format!(
-        "POST /console/api/{call} HTTP/1.0\r\nHost: {host}\r\nCookie: {cookie}\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    connection.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    within("the answer", connection.read_to_string(&mut answer)).await.unwrap();
-    let cookie = answer.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
-    (answer[9..12].parse().unwrap(), cookie.unwrap_or_default().to_owned())
+    let (address, cookie) = (format!("{host}:{}", server.ports[2]), format!("Cookie: {cookie}"));
+    let answer = ask_console(&address, call, question, &[&cookie]).await;
+    let cookie = answer.headers.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+    (answer.status, cookie.unwrap_or_default().to_owned())
 }
 
 async fn status(server: &Server, host: &str, cookie: &str) -> u16 {
@@ -90,7 +81,6 @@ async fn a_node_that_has_not_caught_up_shows_users_no_data() {
     one.start(&properties(1)).await;
     other.kill();
     one.launch(&properties(1));
-    until("HTTP", async || TcpStream::connect(("127.0.0.1", one.ports[2])).await.ok()).await;
     let alice = log_in(&one, "127.0.0.1", "alice", "alice").await;
     let overview = async || ask(&one, "127.0.0.1", "overview", &json!({}), &alice).await.0;
     until("the overview", async || (overview().await == 200).then_some(())).await;

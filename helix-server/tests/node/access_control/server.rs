@@ -1,9 +1,8 @@
 //! A node in a process of its own, with its files and its log.
 
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
 use helix_server::security::users;
@@ -14,10 +13,11 @@ use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 
-use crate::program::{Ran, program, run};
+use crate::program::{Ran, run};
 use crate::support::authority::{Authority, write_certificate};
 use crate::support::logins::scram;
 use crate::support::node::{call, free_address, metric_over, response, until, within};
+use crate::support::process::{Process, program};
 use crate::support::requests::{encoded, framed};
 
 pub(crate) const HASH: ScramHash = ScramHash::Sha512;
@@ -34,8 +34,8 @@ pub(crate) struct Server {
     pub(crate) authority: Authority,
     /// Two ports for listeners, and that of HTTP.
     pub(crate) ports: [u16; 3],
+    process: Option<Process>,
     files: TempDir,
-    process: Option<Child>,
 }
 
 impl Server {
@@ -100,8 +100,7 @@ impl Server {
     pub(crate) fn launch(&mut self, properties: &str) {
         self.kill();
         self.configure(properties);
-        let log = File::create(self.path().join("log")).unwrap();
-        self.process = Some(self.program("--config node.properties").stderr(log).spawn().unwrap());
+        self.process = Some(Process::start(&mut self.program("--config node.properties")));
     }
 
     /// The same, until the node serves clients and can store users, ACLs and quotas.
@@ -117,17 +116,7 @@ impl Server {
 
     /// Waits for a line of the log with this text.
     pub(crate) async fn logs(&mut self, text: &str) -> String {
-        until(text, async || {
-            let log = std::fs::read_to_string(self.path().join("log")).unwrap();
-            assert!(
-                self.process.as_mut().unwrap().try_wait().unwrap().is_none(),
-                "the node has ended: {log}"
-            );
-            log.split_inclusive('\n')
-                .find(|line| line.contains(text) && line.ends_with('\n'))
-                .map(str::to_owned)
-        })
-        .await
+        self.process.as_mut().unwrap().first_line(&[text]).await
     }
 
     pub(crate) fn run(&self, line: &str) -> Ran {
@@ -155,16 +144,7 @@ impl Server {
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
+        self.process = None;
     }
 }
 

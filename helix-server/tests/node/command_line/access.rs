@@ -7,9 +7,10 @@ use serde_json::json;
 use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
 use helix_server::security::users;
 
-use crate::program::{Ran, program, run};
+use crate::program::{Ran, run};
 use crate::support::authority::{Authority, write_certificate};
 use crate::support::node::{Node, free_address, until};
+use crate::support::process::program;
 
 const PASSWORD: &str = "correct horse";
 

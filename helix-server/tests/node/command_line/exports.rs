@@ -9,8 +9,9 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TopicNam
 use serde_json::{Value, json};
 
 use super::terminal::Terminal;
-use crate::program::{Cluster, program};
+use crate::program::Cluster;
 use crate::support::node::{call, free_address};
+use crate::support::process::program;
 use crate::support::records::expanding;
 
 fn lines(text: &str) -> Vec<Value> {

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::program::{program, run};
+use crate::program::run;
 use crate::support::node::free_address;
+use crate::support::process::program;
 
 #[test]
 fn an_unreachable_cluster_is_explained() {

@@ -6,8 +6,9 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::program::{Cluster, program};
+use crate::program::Cluster;
 use crate::support::node::until;
+use crate::support::process::program;
 
 #[tokio::test]
 async fn lines_become_records_and_lines_again() {

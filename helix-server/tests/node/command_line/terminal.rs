@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
 
-use crate::program::program;
+use crate::support::process::program;
 
 /// The program on a terminal of its own.
 pub(crate) struct Terminal {

@@ -11,10 +11,9 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::{ApiKey, BrokerId, CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::program::{Cluster, Ran};
+use crate::support::http::ask_console;
 use crate::support::node::{Node, call, free_address, until};
 use crate::support::writer::{ALL_HANG, FEW_COORDINATORS, Writer, coordinator, leave_open};
 
@@ -28,18 +27,10 @@ fn flags<'a>(more: &[&'a str]) -> Vec<&'a str> {
 
 /// The console's answer. Only a node with an authorizer looks at the login.
 async fn console(node: &Node, call: &str, question: Value) -> Value {
-    let (body, login) = (question.to_string(), BASE64.encode("alice:alice"));
-    let request = format!(
-        "POST /console/api/{call} HTTP/1.0\r\nHost: {}\r\nAuthorization: Basic {login}\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        node.http,
-        body.len()
-    );
+    let login = format!("Authorization: Basic {}", BASE64.encode("alice:alice"));
     until(call, async || {
-        let (mut connection, mut answer) = (TcpStream::connect(&node.http).await.ok()?, String::new());
-        connection.write_all(request.as_bytes()).await.unwrap();
-        connection.read_to_string(&mut answer).await.unwrap();
-        serde_json::from_str(answer.split_once("\r\n\r\n").filter(|_| &answer[9..12] == "200")?.1).ok()
+        let answer = ask_console(&node.http, call, &question, &[&login]).await;
+        (answer.status == 200).then(|| answer.json())
     })
     .await
 }

@@ -13,49 +13,22 @@ use futures_util::future::join_all;
 use helix_server::security::scram::{MIN_ITERATIONS, ScramCredential, ScramHash};
 use helix_server::security::users;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
-use crate::support::node::{Node, free_address, until, within};
+use crate::support::http::{Answer, JSON, ask_console, send};
+use crate::support::node::{Node, connect, free_address, until};
 
 const PASSWORD: &str = "correct horse";
-const JSON: &str = "Content-Type: application/json";
 const CHANGES: &str = "helix.console.changes=true";
-
-/// A response.
-struct Answer {
-    status: u16,
-    headers: String,
-    body: String,
-}
-
-impl Answer {
-    fn json(&self) -> Value {
-        serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("{} {}", self.status, self.body))
-    }
-}
 
 /// Sends a request with these headers.
 async fn exchange(node: &Node, method: &str, path: &str, headers: &[&str], body: &str) -> Answer {
-    let mut connection = until("a connection", async || TcpStream::connect(&node.http).await.ok()).await;
-    let lines: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
-    let length = body.len();
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n{lines}\r\n{body}"
-    );
-    connection.write_all(request.as_bytes()).await.unwrap();
-    let mut response = String::new();
-    within("the response", connection.read_to_string(&mut response)).await.unwrap();
-    let (headers, body) = response.split_once("\r\n\r\n").expect("a whole response");
-    let status = headers.split(' ').nth(1).unwrap().parse().unwrap();
-    Answer { status, headers: headers.to_owned(), body: body.to_owned() }
+    let line = format!("{method} {path} HTTP/1.1");
+    send(connect(&node.http).await, &line, headers, body).await.expect("a whole response")
 }
 
 /// Asks a question like the page, with further headers.
 async fn ask_with(node: &Node, call: &str, question: &Value, headers: &[&str]) -> Answer {
-    let host = format!("Host: {}", node.http);
-    let headers = [&[JSON, &*host][..], headers].concat();
-    exchange(node, "POST", &format!("/console/api/{call}"), &headers, &question.to_string()).await
+    ask_console(&node.http, call, question, headers).await
 }
 
 async fn ask(node: &Node, call: &str, question: Value) -> Answer {

@@ -9,6 +9,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::*;
 use crate::support::node::free_address;
+use crate::support::process::program;
 use crate::support::records::{expanding, packed};
 
 /// Everything is compacted as soon as it is written.
@@ -152,9 +153,7 @@ const AT_ONCE: [&str; 3] =
 /// Waits until no pass is due, and the state names a batch of two records that stays whole.
 async fn until_kept(node: &Node, offset: i64) {
     until("a state that names the batch", async || {
-        let mut describe = std::process::Command::new(env!("CARGO_BIN_EXE_helix-server"));
-        let output =
-            describe.args(["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
+        let output = program(&["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         let (start, end) = (format!("batch at offset {offset} "), format!("before offset {} ", offset + 2));
         (text.contains("batch_kept") && text.contains(&start) && text.contains(&end)).then_some(())

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use regex::Regex;
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::support::authority::{Authority, write_certificate};
+use crate::support::http::get;
 use crate::support::node::free_address;
 use crate::support::writer::{ALL_HANG, leave_open};
 
@@ -119,14 +119,11 @@ async fn metrics_of_a_node() -> String {
         nodes[0].metric("helix_transactions_hanging").await.filter(|it| *it > 0.0)
     })
     .await;
-    let mut connection = TcpStream::connect(&http).await.unwrap();
-    connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
-    let mut response = String::new();
-    connection.read_to_string(&mut response).await.unwrap();
+    let response = get(TcpStream::connect(&http).await.unwrap(), "/metrics").await.unwrap();
     for node in nodes {
         node.end().await;
     }
-    response.split_once("\r\n\r\n").unwrap().1.to_owned()
+    response.body
 }
 
 #[tokio::test]

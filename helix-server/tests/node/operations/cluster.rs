@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::client::Client;
-use crate::program::program;
-use crate::support::node::{free_address, metric_of, until};
+use crate::support::http::get;
+use crate::support::node::{connect, free_address, metric_of, until};
+use crate::support::process::{Process, program};
 
 /// The ends of a link, the lower id first.
 type Link = [i32; 2];
@@ -22,23 +23,22 @@ pub(crate) struct Node {
     http: String,
     /// The arguments of the program, without the data directory.
     arguments: Vec<String>,
-    process: Child,
+    process: Process,
 }
 
 /// The file beside the data directories that nodes preload, if it exists.
 const PRELOAD: &str = "preload.so";
 
-fn spawn(arguments: &[String], directory: &Path) -> Child {
+fn spawn(arguments: &[String], directory: &Path) -> Process {
     let mut command = program(&[]);
     command
         .envs(Some(directory.with_file_name(PRELOAD)).filter(|it| it.exists()).map(|it| ("LD_PRELOAD", it)));
-    command.args(arguments).arg("--data-dir").arg(directory).stderr(Stdio::null()).spawn().unwrap()
+    Process::start(command.args(arguments).arg("--data-dir").arg(directory))
 }
 
 impl Node {
     pub(crate) async fn client(&self) -> Client {
-        until("an open port", async || TcpStream::connect(&self.addresses[0]).await.ok()).await;
-        Client::of(&self.addresses[0]).await
+        Client { connection: connect(&self.addresses[0]).await }
     }
 
     /// Runs `helix-server recover` with these arguments. Returns whether it succeeds, and its output.
@@ -49,18 +49,7 @@ impl Node {
     }
 
     pub(crate) async fn is_ready(&self) -> Option<bool> {
-        let mut connection = TcpStream::connect(&self.http).await.ok()?;
-        connection.write_all(b"GET /health/ready HTTP/1.0\r\n\r\n").await.ok()?;
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer).await.ok()?;
-        Some(answer.split(' ').nth(1)? == "200")
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        Some(get(TcpStream::connect(&self.http).await.ok()?, "/health/ready").await?.status == 200)
     }
 }
 
@@ -123,8 +112,7 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, id: usize) {
-        self.nodes[id].process.kill().unwrap();
-        self.nodes[id].process.wait().unwrap();
+        self.nodes[id].process.kill();
     }
 
     /// Kills a node and starts it with the disk of this name. It began with the disk `first`.

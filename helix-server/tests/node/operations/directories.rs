@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::program::{Ran, program, run};
+use crate::program::{Ran, run};
 use crate::support::node::{Node, free_address};
+use crate::support::process::program;
 
 /// Runs a command with the variables of the image, whose `/data` is `data` in this folder, and a file.
 fn in_image(folder: &Path, arguments: &str, properties: &str) -> Ran {

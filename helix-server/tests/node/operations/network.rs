@@ -6,8 +6,9 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use tokio::io::AsyncWriteExt;
 
 use super::cluster::Cluster;
-use crate::program::{program, run};
+use crate::program::run;
 use crate::support::node::{response, until};
+use crate::support::process::program;
 use crate::support::requests::{encoded, framed};
 
 const THREE: [&str; 3] = ["listen={0}"; 3];

@@ -18,8 +18,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::message::{self, MessageId, NOT_IDEMPOTENT};
-use crate::support::node::{ANY_TIME, Node, call, free_address, metric_of, response, until, within};
-use crate::support::process::Process;
+use crate::support::node::{ANY_TIME, Node, call, connect, free_address, metric_of, response, until, within};
+use crate::support::process::{Process, place};
 use crate::support::requests::{encoded, framed};
 
 const TOPIC: &str = "topic";
@@ -334,21 +334,13 @@ async fn requests_with_invalid_utf8_get_a_response() {
 #[tokio::test]
 async fn a_node_accepts_as_many_clients_as_the_limit_of_open_files_allows() {
     const OPEN_FILES: usize = 256;
-    let (kafka, http, directory) = (free_address(), free_address(), tempfile::tempdir().unwrap());
+    let directory = tempfile::tempdir().unwrap();
     let limited = format!("ulimit -n {OPEN_FILES} && exec \"$0\" \"$@\"");
     let mut command = Command::new("sh");
-    command.args([
-        "-c",
-        &limited,
-        env!("CARGO_BIN_EXE_helix-server"),
-        "--listen",
-        &kafka,
-        "--http-listen",
-        &http,
-    ]);
-    let _process = Process(command.arg("--data-dir").arg(directory.path()).spawn().unwrap());
-    let first = until("a connection", async || TcpStream::connect(&kafka).await.ok()).await;
-    let mut clients = vec![first];
+    command.args(["-c", &limited, env!("CARGO_BIN_EXE_helix-server")]);
+    let [kafka, http] = place(&mut command, directory.path());
+    let _process = Process::start(&mut command);
+    let mut clients = vec![connect(&kafka).await];
     for _ in 0..OPEN_FILES {
         clients.push(TcpStream::connect(&kafka).await.unwrap());
     }

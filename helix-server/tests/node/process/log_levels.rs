@@ -1,8 +1,7 @@
 //! Tests that clients can change what a node logs while it runs, as `kafka-configs --entity-type
 //! broker-loggers` does.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -13,8 +12,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tokio::net::TcpStream;
 
-use crate::support::node::{call, free_address, until};
-use crate::support::process::{Process, program};
+use crate::support::node::{assignments, call, connect, until};
+use crate::support::process::{Process, place, program};
 
 const BROKER_LOGGER: i8 = 8;
 const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
@@ -22,23 +21,17 @@ const NET: &str = "helix_server.net";
 
 /// A node in a process of its own, because all nodes of a process share its log.
 struct Server {
-    _process: Process,
+    process: Process,
     kafka: String,
-    log: PathBuf,
     connection: TcpStream,
 }
 
 impl Server {
     async fn start(directory: &Path, settings: &[&str]) -> Self {
-        let (kafka, http, log) = (free_address(), free_address(), directory.join("log"));
-        let process = program(&["--node-id", "1", "--listen", &kafka, "--http-listen", &http, "--data-dir"])
-            .arg(directory.join("data"))
-            .args(settings.iter().flat_map(|setting| ["--set", *setting]))
-            .stderr(File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        let connection = until("a connection", async || TcpStream::connect(&kafka).await.ok()).await;
-        Self { _process: Process(process), kafka, log, connection }
+        let mut command = program(&["--node-id", "1"]);
+        let [kafka, _] = place(&mut command, directory);
+        let process = Process::start(command.args(assignments(settings)));
+        Self { process, connection: connect(&kafka).await, kafka }
     }
 
     /// Sets the level of a logger, or deletes it. Returns the error code.
@@ -83,7 +76,7 @@ async fn a_changed_level_is_in_force_until_the_node_restarts() {
     assert_eq!(server.level("root").await, Ok("INFO".to_owned()), "other levels stay as they are");
     until("a message of this level", async || {
         drop(TcpStream::connect(&server.kafka).await.unwrap());
-        fs::read_to_string(&server.log).unwrap().contains("DEBUG helix_server::net").then_some(())
+        server.process.log().contains("DEBUG helix_server::net").then_some(())
     })
     .await;
     assert_eq!(server.alter(NET, None).await, 0);

@@ -1,25 +1,20 @@
 //! Tests the program as operators use it: its configuration, its log, and the commands for a stopped node.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::mpsc;
-use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use tokio::net::TcpStream;
+use rustix::process::Signal;
 
-use crate::support::node::{call, free_address, until};
-use crate::support::process::{Process, program};
-
-/// How long to wait for a line of the log.
-const DEADLINE: Duration = Duration::from_secs(60);
+use crate::support::node::{call, connect};
+use crate::support::process::{Process, place, program};
 
 /// Runs a command, and returns whether it succeeds and what it writes.
 fn outcome(command: &mut Command) -> (bool, String) {
@@ -27,49 +22,11 @@ fn outcome(command: &mut Command) -> (bool, String) {
     (status.success(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
 }
 
-/// A running server, and the lines of its log.
-struct Server {
-    process: Process,
-    kafka: String,
-    log: mpsc::Receiver<String>,
-}
-
-impl Server {
-    fn start(data: &Path, more: &[&str]) -> Self {
-        Self::start_with_log(data, more, Stdio::piped())
-    }
-
-    fn start_with_log(data: &Path, more: &[&str], log: Stdio) -> Self {
-        let (kafka, http) = (free_address(), free_address());
-        let addresses = ["--listen", &kafka, "--http-listen", &http, "--data-dir", data.to_str().unwrap()];
-        let mut process = program(&addresses).args(more).stderr(log).spawn().unwrap();
-        let (sender, log) = mpsc::channel();
-        if let Some(stderr) = process.stderr.take() {
-            let lines = BufReader::new(stderr).lines();
-            std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        }
-        Self { process: Process(process), kafka, log }
-    }
-
-    /// Returns the next line of the log with all of these words.
-    fn line(&self, words: &[&str]) -> String {
-        loop {
-            let line = self.log.recv_timeout(DEADLINE).unwrap_or_else(|_| panic!("no line with {words:?}"));
-            if words.iter().all(|word| line.contains(word)) {
-                return line;
-            }
-        }
-    }
-
-    fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([name, &self.process.0.id().to_string()]).status().unwrap();
-        assert!(sent.success());
-    }
-
-    fn stop(mut self) {
-        self.signal("-TERM");
-        assert!(self.process.0.wait().unwrap().success());
-    }
+/// Starts a node, and returns it with its Kafka address.
+fn start(data: &Path, arguments: &[&str], log: Option<Stdio>) -> (Process, String) {
+    let mut command = program(arguments);
+    let [kafka, _] = place(&mut command, data);
+    (Process::with_stderr(&mut command, log), kafka)
 }
 
 #[test]
@@ -116,13 +73,13 @@ fn an_invalid_log_filter_is_an_error() {
 #[tokio::test]
 async fn the_log_has_the_version_and_the_changes_of_clients() {
     let directory = tempfile::tempdir().unwrap();
-    let server =
-        Server::start(directory.path(), &["--log-format", "json", "--set", "log.retention.hours=24"]);
+    let (mut server, kafka) =
+        start(directory.path(), &["--log-format", "json", "--set", "log.retention.hours=24"], None);
     let version = format!("\"version\":\"{}\"", env!("CARGO_PKG_VERSION"));
-    server.line(&[&version]);
-    server.line(&["log.retention.hours=24"]);
-    server.line(&["ready"]);
-    let mut connection = until("a connection", async || TcpStream::connect(&server.kafka).await.ok()).await;
+    server.line(&[&version]).await;
+    server.line(&["log.retention.hours=24"]).await;
+    server.line(&["ready"]).await;
+    let mut connection = connect(&kafka).await;
     let config = CreatableTopicConfig::default()
         .with_name(StrBytes::from_static_str("retention.ms"))
         .with_value(Some(StrBytes::from_static_str("5000")));
@@ -134,7 +91,7 @@ async fn the_log_has_the_version_and_the_changes_of_clients() {
         .with_configs(vec![config]);
     let create = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     let _: CreateTopicsResponse = call(&mut connection, ApiKey::CreateTopics, 7, &create).await;
-    let line = server.line(&["topic created"]);
+    let line = server.line(&["topic created"]).await;
     for part in [
         "\"topic\":\"orders\"",
         "\"partitions\":3",
@@ -146,17 +103,17 @@ async fn the_log_has_the_version_and_the_changes_of_clients() {
     }
     let delete = DeleteTopicsRequest::default().with_topic_names(vec![name]).with_timeout_ms(30_000);
     let _: DeleteTopicsResponse = call(&mut connection, ApiKey::DeleteTopics, 5, &delete).await;
-    server.line(&["topic deleted", "\"topic\":\"orders\""]);
+    server.line(&["topic deleted", "\"topic\":\"orders\""]).await;
     server.stop();
 }
 
-#[test]
-fn sighup_does_not_stop_a_node() {
+#[tokio::test]
+async fn sighup_does_not_stop_a_node() {
     let directory = tempfile::tempdir().unwrap();
-    let server = Server::start(directory.path(), &[]);
-    server.line(&["ready"]);
-    server.signal("-HUP");
-    server.line(&["SIGHUP"]);
+    let (mut server, _) = start(directory.path(), &[], None);
+    server.line(&["ready"]).await;
+    server.signal(Signal::HUP);
+    server.line(&["SIGHUP"]).await;
     server.stop();
 }
 
@@ -177,8 +134,8 @@ async fn a_node_whose_log_hangs_still_serves() {
 
 async fn serve_and_stop_with_log(log: Stdio) {
     let directory = tempfile::tempdir().unwrap();
-    let server = Server::start_with_log(directory.path(), &[], log);
-    let mut connection = until("a connection", async || TcpStream::connect(&server.kafka).await.ok()).await;
+    let (server, kafka) = start(directory.path(), &[], Some(log));
+    let mut connection = connect(&kafka).await;
     let topic = CreatableTopic::default()
         .with_name(TopicName(StrBytes::from_static_str("orders")))
         .with_num_partitions(1)

@@ -33,6 +33,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::support::authority::{Authority, write_certificate};
+use crate::support::http::{self, JSON};
 use crate::support::logins::{choose, salted, scram, send};
 use crate::support::node::{Node, call, free_address, metric_over, response, until, within};
 use crate::support::requests::{encoded, framed};
@@ -453,12 +454,8 @@ async fn users_can_be_created_through_the_api() {
     assert_eq!(within("the end", response(&mut bob)).await, None, "the session ends with its user");
 
     // Behind a proxy, every HTTP request comes from the own machine.
-    let mut http = TcpStream::connect(&authorized.node.http).await.unwrap();
-    let request =
-        b"POST /admin/recover HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}";
-    http.write_all(request).await.unwrap();
-    let mut answer = String::new();
-    tokio::io::AsyncReadExt::read_to_string(&mut http, &mut answer).await.unwrap();
+    let http = TcpStream::connect(&authorized.node.http).await.unwrap();
+    let answer = http::send(http, "POST /admin/recover HTTP/1.0", &[JSON], "{}").await.unwrap().headers;
     assert!(answer.starts_with("HTTP/1.0 404"), "{answer}");
     authorized.node.end().await;
 }
