@@ -171,10 +171,18 @@ async fn a_batch_that_cannot_be_read_stays_whole_with_all_later_tombstones() {
     put(&mut connection, 3000, "Bccd").await;
     node.end().await;
 
+    let compacted = "0a 3[2] 5B 7c 8d";
     for deletes in [false, true] {
         let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
+        until("the removal of the first tombstone", async || {
+            let table = table(&mut connection).await;
+            // A fetch that fails cuts the table short.
+            assert!(table.contains("5B") || !table.ends_with("8d"), "the later tombstone is gone: {table}");
+            (table == compacted).then_some(())
+        })
+        .await;
         until_kept(&node, 3).await;
-        until_table(&mut connection, "0a 3[2] 5B 7c 8d").await;
+        assert_eq!(table(&mut connection).await, compacted);
         assert_eq!(list_offset(&mut connection, 1500).await.offset, 3);
         if deletes {
             assert_eq!(delete_records(&mut connection, 5).await, (0, 5));
