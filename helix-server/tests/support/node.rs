@@ -2,11 +2,10 @@
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
 use std::future::Future;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use helix_server::cli::{self, Command};
@@ -17,9 +16,11 @@ use helix_server::{node, watch};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
+use parking_lot::Mutex;
+use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream};
 
 use super::http::get;
 use super::requests::{encoded, framed};
@@ -47,6 +48,7 @@ impl Node {
 
     /// The same with a release that supports feature levels up to `newest`.
     pub(crate) fn of_release(newest: Level, directory: &Path, addresses: [&str; 2], more: &[&str]) -> Self {
+        until_unlocked(directory);
         let [kafka, http] = addresses;
         let mut arguments =
             vec!["helix-server".into(), "--data-dir".into(), directory.as_os_str().to_owned()];
@@ -170,21 +172,43 @@ pub(crate) const ANY_TIME: &str = "log.message.timestamp.after.max.ms=9223372036
 /// These ports are above those that the system uses for outgoing connections. Otherwise a client that keeps
 /// dialling a node that does not listen yet could get the node's port for itself, and connect to itself.
 const PORTS: std::ops::Range<u16> = 61_000..65_535;
-static PORTS_GIVEN: AtomicU32 = AtomicU32::new(0);
+const BLOCK_PORTS: u16 = 50;
 
-/// An address on which no process listens. A process gets each address only once, because its user may not
-/// listen yet.
+/// An address on which no process listens. Its user may not listen yet, so no other test gets it while this
+/// process runs.
 pub(crate) fn free_address() -> String {
-    let first = std::process::id().wrapping_mul(101);
-    for _ in PORTS {
-        let at = first.wrapping_add(PORTS_GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, PORTS.start + at as u16));
-        // Unlike std's listener, this also refuses a port that closed connections still use.
-        if TcpSocket::new_v4().and_then(|socket| socket.bind(address)).is_ok() {
-            return address.to_string();
+    static FREE: Mutex<Vec<u16>> = Mutex::new(Vec::new());
+    let mut free = FREE.lock();
+    loop {
+        match free.pop() {
+            Some(port) => return format!("127.0.0.1:{port}"),
+            None => *free = claim_ports(),
         }
     }
-    panic!("every port of {PORTS:?} is in use");
+}
+
+/// Claims a block of ports by holding its first UDP port until the process ends. Returns its free TCP ports.
+fn claim_ports() -> Vec<u16> {
+    let mut blocks: Vec<u16> = (PORTS.start..PORTS.end - BLOCK_PORTS).step_by(BLOCK_PORTS.into()).collect();
+    let skipped = std::process::id() as usize % blocks.len();
+    blocks.rotate_left(skipped);
+    let claim = |first: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *first)).map(std::mem::forget).is_ok();
+    let first = blocks.into_iter().find(claim).expect("a free block of ports");
+    // A trial bind could keep the port in use: another test's child inherits the socket until its `exec`.
+    let read = |table: &str| std::fs::read_to_string(table).unwrap_or_default();
+    let used = ["/proc/net/tcp", "/proc/net/tcp6"].map(read).concat();
+    (first..first + BLOCK_PORTS).filter(|port| !used.contains(&format!(":{port:04X} "))).collect()
+}
+
+/// Waits until an earlier node's lock is gone: another test's child inherits it until its `exec`.
+fn until_unlocked(directory: &Path) {
+    let Ok(lock) = std::fs::File::open(directory.join("lock")) else { return };
+    let begun = Instant::now();
+    while flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
+        assert!(begun.elapsed() < DEADLINE, "{} stays locked", directory.display());
+        thread::sleep(Duration::from_millis(5));
+    }
+    flock(&lock, FlockOperation::Unlock).unwrap();
 }
 
 pub(crate) async fn within<T>(what: &str, work: impl Future<Output = T>) -> T {

@@ -65,14 +65,13 @@ async fn check_and_doctor_refuse_the_directory_of_another_node() {
 fn doctor_warns_of_what_works_but_is_not_safe() {
     let folder = tempfile::tempdir().unwrap();
     let warnings = ["tmpfs", "survive no more failures", "can act as a node"];
-    let found = |flags: &str| {
+    let found = |flags: &str, parent: &str| {
+        let data = tempfile::tempdir_in(parent).unwrap();
+        let line = format!("doctor {flags} --data-dir {}/helix", data.path().display());
         let secured = "listeners=SASL_PLAINTEXT://127.0.0.1:7\nsasl.enabled.mechanisms=SCRAM-SHA-512";
-        let said = in_image(folder.path(), &format!("doctor {flags}"), secured).out;
+        let said = in_image(folder.path(), &line, secured).out;
         warnings.map(|warning| said.contains(warning))
     };
-    assert_eq!(found("--peers 1@a:1,2@b:1 --data-dir /dev/shm/helix"), [true; 3]);
-    assert_eq!(
-        found("--peers 1@a:1,2@b:1,3@c:1 --peer-listen 127.0.0.1:8 --data-dir /var/tmp/helix"),
-        [false; 3]
-    );
+    assert_eq!(found("--peers 1@a:1,2@b:1", "/dev/shm"), [true; 3]);
+    assert_eq!(found("--peers 1@a:1,2@b:1,3@c:1 --peer-listen 127.0.0.1:8", "/var/tmp"), [false; 3]);
 }
