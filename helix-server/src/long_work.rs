@@ -2,7 +2,8 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `work` here, while another thread takes over the other tasks of this one. The simulation has one thread.
+/// Runs `work` here, while another thread takes over the other tasks of this one. The simulation has one
+/// thread.
 pub(crate) fn run<T>(work: impl FnOnce() -> T) -> T {
     let has_threads = Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
     if has_threads { tokio::task::block_in_place(work) } else { work() }

@@ -43,7 +43,8 @@ const MAX_QUEUED: Duration = Duration::from_secs(10);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a large request may wait for data while others wait for its memory.
 const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
-/// The most unknown or forbidden partitions in a session. Each is in every response, however small the request.
+/// The most unknown or forbidden partitions in a session. Each is in every response, however small the
+/// request.
 const MAX_UNKNOWN_IN_SESSION: usize = 1000;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
@@ -113,7 +114,8 @@ async fn interrupted(mut reading: watch::Receiver<()>, memory: Option<&Permit>) 
     }
 }
 
-/// Handles a request. Waits for data at most as long as the client allows, and only until it is `interrupted`.
+/// Handles a request. Waits for data at most as long as the client allows, and only until it is
+/// `interrupted`.
 async fn fetch(
     broker: &Arc<Broker>,
     session: &Arc<Session>,

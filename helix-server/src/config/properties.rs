@@ -441,16 +441,16 @@ properties! {
     "helix.metrics.max.series" => metrics_max_series: usize = 2000, "", Some(0..=1_000_000);
 
     limits {
-        /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates. By
-        /// default as much again as `helix.memory.bytes`.
+        /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates.
+        /// By default as much again as `helix.memory.bytes`.
         "helix.groups.total.max.bytes";
         /// Memory for one group. By default half of `helix.groups.total.max.bytes`.
         "helix.group.max.bytes";
-        /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are refused
-        /// from a quarter of it on. By default 256 bytes for each of `helix.transactional.ids.max`.
+        /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are
+        /// refused from a quarter of it on. By default 256 bytes for each of `helix.transactional.ids.max`.
         "helix.transactional.ids.max.bytes";
-        /// Memory for the open transactions that this node coordinates. The last quarter is for those with up to
-        /// about 500 partitions. By default half as much as `helix.memory.bytes`.
+        /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
+        /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
         "helix.transactions.open.max.bytes";
     }
 }

@@ -28,8 +28,8 @@ impl OnBrokers {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicDefaults {
     values: BTreeMap<&'static str, String>,
-    /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new fields,
-    /// and this is its only opaque one.
+    /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new
+    /// fields, and this is its only opaque one.
     pub(super) limits: BTreeMap<&'static str, usize>,
 }
 

@@ -122,7 +122,7 @@ async fn committed(viewer: &Viewer, node: NodeId, ids: &[String]) -> ByGroup<BTr
     Ok(groups.collect())
 }
 
-/// The offsets of those of these topics that exist and that the user may see.
+/// The offsets of the given topics that exist and that the user may see.
 pub(super) async fn extents(viewer: &Viewer, topics: BTreeSet<&String>) -> BTreeMap<String, Extents> {
     let existing = topics.into_iter().filter_map(|name| viewer.image.topic_named(name));
     let seen: Vec<_> = existing.filter(|topic| viewer.sees_topic(&topic.name)).collect();

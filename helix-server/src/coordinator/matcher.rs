@@ -50,7 +50,8 @@ impl Matcher {
         Self { env, lanes: LANES.map(lane), failures: LogLimit::default() }
     }
 
-    /// Runs `select` for a user whose request holds `held_bytes` meanwhile. Dropping the future ends the work.
+    /// Runs `select` for a user whose request holds `held_bytes` meanwhile. Dropping the future ends the
+    /// work.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         user: &str,

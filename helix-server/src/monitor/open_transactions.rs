@@ -109,7 +109,7 @@ pub(crate) async fn add_ids(coordinators: &TransactionCoordinators, blocking: &m
     }
 }
 
-/// The transactional ids of those of these producers whose coordinator is on this node.
+/// The transactional ids of the given producers whose coordinator is on this node.
 pub(crate) async fn ids_here(
     coordinators: &TransactionCoordinators,
     producer_ids: BTreeSet<i64>,

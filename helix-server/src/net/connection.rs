@@ -5,8 +5,8 @@
 //! there is no memory for a produce request, the connection stops reading, so that TCP slows the client down.
 //! If that takes too long, it skips the body and refuses the request with a code that every client retries.
 //!
-//! Other requests count with what they decode to. Small ones share an allowance of their connection. A large one
-//! takes memory of the node, but only once those before it are answered: they may wait for a long time.
+//! Other requests count with what they decode to. Small ones share an allowance of their connection. A large
+//! one takes memory of the node, but only once those before it are answered: they may wait for a long time.
 
 use std::io;
 use std::net::SocketAddr;
@@ -483,7 +483,8 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         Ok(Admitted { body, permits, share, hold_until: Instant::now() })
     }
 
-    /// Waits until earlier requests leave room for this one. `None` if the node stops: then it is the last one.
+    /// Waits until earlier requests leave room for this one. `None` if the node stops: then it is the last
+    /// one.
     async fn take(&mut self, own: Budget, bytes: usize) -> io::Result<Option<Permit>> {
         if let Some(share) = own.try_acquire(bytes) {
             return Ok(Some(share));

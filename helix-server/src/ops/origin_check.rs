@@ -1,4 +1,5 @@
-//! Checks that a program or a page of this node has sent a request, and not another site through the user's browser.
+//! Checks that a program or a page of this node has sent a request, and not another site through the user's
+//! browser.
 //!
 //! A site can make its own name point to this node (DNS rebinding). Its page then counts as one of this node,
 //! but its requests name that site as their host. Addresses can't be misused like this, so all are accepted.

@@ -9,8 +9,9 @@ const FIRST_PIECE: u64 = 1 << 62;
 /// A tombstone may stay this share of `delete.retention.ms` longer, so that few passes have to be remembered.
 const RETENTION_PARTS: i64 = 16;
 
-/// As the first tombstone, it has always expired and makes a pass due. A head with a batch that stays whole has it, so
-/// that a node finds the batch again after a start, and removes tombstones once the batch is deleted.
+/// As the first tombstone, it has always expired and makes a pass due. A head with a batch that stays whole
+/// has it, so that a node finds the batch again after a start, and removes tombstones once the batch is
+/// deleted.
 pub(crate) const LOOK_AGAIN: Option<i64> = Some(-1);
 
 /// Names the WAL group of a piece.

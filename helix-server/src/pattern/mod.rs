@@ -81,8 +81,8 @@ pub(crate) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Whether the client `sees` the name, and it matches. Hidden names never meet the expression, so the time
-    /// of a search tells nothing of their spelling.
+    /// Whether the client `sees` the name, and it matches. Hidden names never meet the expression, so the
+    /// time of a search tells nothing of their spelling.
     pub(crate) fn selects(
         &mut self,
         name: &str,
@@ -119,8 +119,8 @@ impl Search<'_> {
     }
 }
 
-/// For the fuzzer: whether a pattern for topics, or for transactional ids, matches a name. `None` if the pattern
-/// is refused, or needs more than a million steps.
+/// For the fuzzer: whether a pattern for topics, or for transactional ids, matches a name. `None` if the
+/// pattern is refused, or needs more than a million steps.
 #[must_use]
 pub fn match_pattern(text: &str, name: &str, is_topic: bool) -> Option<bool> {
     let expression = Expression::new(text, if is_topic { Alphabet::Ascii } else { Alphabet::Unicode });

@@ -255,7 +255,8 @@ impl OfKind {
     }
 }
 
-/// Those of a sorted list that name this user, or all users. A resource such as `*` may have thousands of others.
+/// The ACLs of a sorted list that name this user, or all users. A resource such as `*` may have thousands of
+/// others.
 fn of_user<'a>(sorted: &'a [Acl], user: &'a Principal) -> impl Iterator<Item = &'a Acl> {
     user.spellings().chain([ANY_USER]).flat_map(|user| {
         let first = sorted.partition_point(|acl| acl.principal.as_str() < user);

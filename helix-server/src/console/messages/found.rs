@@ -34,7 +34,8 @@ pub(super) struct Limits {
     form: Form,
 }
 
-/// A record for a page. One that is too large has its place on the page too, so that exactly one page names it.
+/// A record for a page. One that is too large has its place on the page too, so that exactly one page names
+/// it.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) offset: i64,

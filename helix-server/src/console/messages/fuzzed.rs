@@ -24,8 +24,8 @@ pub fn search_record(search: &str, value: &[u8]) {
     prepare_search(search, value, 0)();
 }
 
-/// Stores such a record with further, empty headers. Returns what the console does with it, so that its cost can
-/// be measured alone.
+/// Stores such a record with further, empty headers. Returns what the console does with it, so that its cost
+/// can be measured alone.
 #[doc(hidden)]
 pub fn prepare_search<'a>(search: &'a str, value: &[u8], empty_headers: usize) -> impl FnOnce() + use<'a> {
     const HEADER_BYTES: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! What all who read messages on a node share: its schemas, its memory and its cores.
+//! What all readers of messages on a node share: its schemas, its memory and its cores.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! Looks through fetched batches for the messages that a filter finds. It runs on a blocking thread.
 //!
-//! A scan stops when its time is over, and says where the next one continues. It always gets a little further.
+//! A scan stops when its time is over, and says where the next one continues. It always gets a little
+//! further.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use super::found::{Found, Limits};
 use super::selection::{Direction, MAX_PAGE_BYTES};
 use crate::console::viewer::Awaited;
 use crate::partition::batch::codec::{FetchedBatch, committed_batches};
-use crate::partition::batch::thin::{self, Visited};
+use crate::partition::batch::stored::{StoredRecord, Visited, for_each_within};
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchError, BatchHeader, decompressor_bytes};
 
 /// After this many bytes, a scan lets threads run that wait for its core, such as those that serve producers.
@@ -164,7 +165,8 @@ impl Scan<'_> {
                 Ok(()) | Err(Stop::Done) => {}
                 Err(Stop::Unreadable) => scanned.unreadable = 1,
                 Err(Stop::Late(offset)) if self.window.is_forwards() => scanned.stopped_at = Some(offset),
-                // A batch unpacks only forwards. The next pass takes its end: half as much as this one managed.
+                // A batch unpacks only forwards. The next pass takes its end: half as much as this one
+                // managed.
                 Err(Stop::Late(offset)) => {
                     offsets.start = offsets.end - ((offset - offsets.start) / 2).max(1);
                     scanned = Scanned { stopped_at: Some(offsets.start), ..Scanned::default() };
@@ -191,7 +193,7 @@ impl Scan<'_> {
             return Err(Stop::Unreadable);
         }
         let (mut began, record_bytes) = (None, window.limits.in_batch(batch.bytes.len()).record_bytes);
-        thin::for_each_within(&batch.bytes, record_bytes, |visited| {
+        for_each_within(&batch.bytes, record_bytes, |visited| {
             let (offset, timestamp_ms, bytes, stored) = match visited {
                 Visited::Whole(it) => (it.offset, it.timestamp_ms, it.encoded.len(), Some(it)),
                 Visited::TooLarge { offset, timestamp_ms, bytes } => (offset, timestamp_ms, bytes, None),
@@ -230,7 +232,7 @@ impl Scan<'_> {
         &mut self,
         header: &BatchHeader,
         (offset, time_ms): (i64, i64),
-        stored: Option<thin::StoredRecord<'_>>,
+        stored: Option<StoredRecord<'_>>,
         scanned: &mut Scanned,
     ) {
         scanned.searched += 1;

@@ -225,8 +225,8 @@ impl Groups {
     }
 }
 
-/// What an offset adds. One write or transaction at a time may replace a committed offset, even without room for
-/// both. Each further one holds another record with the names of the group and the topic.
+/// What an offset adds. One write or transaction at a time may replace a committed offset, even without room
+/// for both. Each further one holds another record with the names of the group and the topic.
 fn growth(group: &Group, new: &NewOffset, transaction: Option<InTransaction>) -> usize {
     let NewOffset { key, metadata, .. } = new;
     let is_further = group.undecided.has_offset(key)

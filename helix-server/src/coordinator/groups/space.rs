@@ -1,7 +1,7 @@
 //! Decides whether a group may grow. Pure.
 //!
-//! Sizes are estimates of memory, with all copies. The last part of each limit is kept for those who are there
-//! already, and a request that adds nothing is never refused.
+//! Sizes are estimates of memory, with all copies. The last part of each limit is kept for those who are
+//! there already, and a request that adds nothing is never refused.
 
 use super::call::GroupError;
 use crate::config::BrokerConfig;

@@ -1,7 +1,7 @@
 //! Decides whether a transactional id may be created, or its transaction may grow. Pure.
 //!
-//! Ids and open transactions have separate limits, so that known producers go on when no new id fits. Large ones
-//! get only a part of each, so that a few of them can't crowd out the ordinary ones.
+//! Ids and open transactions have separate limits, so that known producers go on when no new id fits. Large
+//! ones get only a part of each, so that a few of them can't crowd out the ordinary ones.
 
 use super::state::Transaction;
 use crate::budget::Permit;

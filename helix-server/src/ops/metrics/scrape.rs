@@ -117,7 +117,7 @@ impl Collector for NodeCollector {
             MetricType::Counter,
         )?;
         ConstCounter::new(sample.unknown_messages).encode(unknown)?;
-        let help = "Whether everyone who reaches this way in is served (1), or has to prove who they are and what they may do";
+        let help = "1 if this endpoint is open to every caller, 0 if it checks identity and rights";
         let mut family = encoder.encode_descriptor("open", help, None, MetricType::Gauge)?;
         for (what, is_open) in &sample.open {
             gauge((*is_open).into()).encode(family.encode_family(&[("what", *what)])?)?;

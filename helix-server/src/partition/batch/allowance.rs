@@ -1,7 +1,7 @@
 //! What a reader may spend on unpacking a batch. Pure.
 //!
-//! The size of a compressed batch says little about its cost. So a reader begins with a small allowance, and repeats
-//! the work with a larger one where that delays fewer others.
+//! The size of a compressed batch says little about its cost. So a reader begins with a small allowance, and
+//! repeats the work with a larger one where that delays fewer others.
 
 use std::cell::Cell;
 

@@ -137,8 +137,8 @@ impl FetchedBatch {
     }
 }
 
-/// Splits a fetch response into whole batches; its last one may be cut off. Each aborted transaction is given by its
-/// first offset and its producer id.
+/// Splits a fetch response into whole batches; its last one may be cut off. Each aborted transaction is given
+/// by its first offset and its producer id.
 pub(crate) fn committed_batches(
     mut batches: Bytes,
     mut aborted: Vec<(i64, i64)>,

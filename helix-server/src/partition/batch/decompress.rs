@@ -16,8 +16,8 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 /// The tables and small buffers of any decompressor.
 const FIXED_BYTES: usize = 512 << 10;
 
-/// The decompressed records, and how many bytes of them the caller may read. It must stop at the first end of the
-/// stream, because another LZ4 frame could have larger blocks.
+/// The decompressed records, and how many bytes of them the caller may read. It must stop at the first end of
+/// the stream, because another LZ4 frame could have larger blocks.
 pub(super) fn open(
     compression: Compression,
     records: &[u8],

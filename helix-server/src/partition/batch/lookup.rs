@@ -90,7 +90,8 @@ pub(crate) fn newest_record(
     Ok(best.filter(|best| best.timestamp_ms != NO_TIMESTAMP))
 }
 
-/// One look-up through many batches. The header speaks for a batch that can't be read, so that no consumer skips it.
+/// One look-up through many batches. It uses the header of a batch that can't be read, so that no consumer
+/// skips it.
 pub(crate) struct Lookup {
     allowance: Allowance,
     needs_more: Cell<bool>,

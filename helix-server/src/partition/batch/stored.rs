@@ -71,8 +71,8 @@ impl<'a> StoredRecords<'a> {
         Ok(Self { stream: RecordStream::open(batch, allowance)?, spare: Vec::new() })
     }
 
-    /// The next record, with any offset of its batch. Earlier releases stored compressed records that share one, or
-    /// claim one outside the batch, at which a reader would skip them or stop.
+    /// The next record, with any offset of its batch. Earlier releases stored compressed records that share
+    /// one, or claim one outside the batch, at which a reader would skip them or stop.
     pub(crate) fn next(&mut self) -> Result<Option<StoredRecord<'_>>, BatchError> {
         let Some(mut record) = self.stream.next()? else { return Ok(None) };
         let header = self.stream.header();

@@ -20,7 +20,8 @@ pub(super) struct StreamedRecord {
     pub(super) front: Front,
 }
 
-/// The records of one batch. After [`Self::next`], the caller may check, copy or take the record, but only once.
+/// The records of one batch. After [`Self::next`], the caller may check, copy or take the record, but only
+/// once.
 pub(super) struct RecordStream<'a> {
     header: BatchHeader,
     ordinal: i32,

@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::compression::{Encoder, Limited};
 pub use super::stored::{StoredRecord, for_each_record};
-pub(crate) use super::stored::{Visited, for_each_within};
 use super::stream::RecordStream;
 use super::{
     Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, Effort, LENGTH_OVERHEAD_BYTES,

@@ -67,7 +67,8 @@ impl Files<'_> {
         self.exports[name].clone().ok_or_else(|| SchemaError::new("its imports form a circle"))
     }
 
-    /// The file of this name, if there is one. `descriptor.proto` is large, and serves only to define options.
+    /// The file of this name, if there is one. `descriptor.proto` is large, and serves only to define
+    /// options.
     fn find(&mut self, name: &str) -> Result<Option<FileDescriptorProto>, SchemaError> {
         if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
             return Ok(

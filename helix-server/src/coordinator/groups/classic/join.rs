@@ -325,9 +325,9 @@ fn refuse(reply: Reply<JoinResult>, error: GroupError, member: String) {
 }
 
 impl Group {
-    /// Writes the last record of the group again with the new ids of joining static members, and returns these.
-    /// A new id must be stored before the member learns it: otherwise the next coordinator would know only
-    /// the old id, and would refuse the member for good. (Kafka's coordinator has this defect.)
+    /// Writes the last record of the group again with the new ids of joining static members, and returns
+    /// these. A new id must be stored before the member learns it: otherwise the next coordinator would know
+    /// only the old id, and would refuse the member for good. (Kafka's coordinator has this defect.)
     fn store_new_ids(&mut self, effects: &mut Effects) -> BTreeSet<String> {
         let (mut written, mut ids) = (self.last_written().cloned().unwrap_or_default(), BTreeSet::new());
         for place in &mut written.members {

@@ -1,4 +1,4 @@
-//! The patterns of a group and their topics. Matching takes place elsewhere, and no heartbeat of a known pattern
+//! The patterns of a group and their topics. Matching runs elsewhere, and no heartbeat of a known pattern
 //! waits for it. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,8 +84,8 @@ impl Patterns {
         self.states.get(pattern).is_some_and(|state| state.is_matching)
     }
 
-    /// Takes a result, and returns whether the topics have changed. Without room, or if the pattern is refused
-    /// although it is stored, it gains no topics. It still loses those that its user may not see.
+    /// Takes a result, and returns whether the topics have changed. Without room, or if the pattern is
+    /// refused although it is stored, it gains no topics. It still loses those that its user may not see.
     pub(super) fn finish(&mut self, matched: Matched, has_room: bool) -> bool {
         let Matched { matching, topics } = matched;
         let (pattern, sight) = (&matching.pattern, &matching.sight);
