@@ -1,14 +1,19 @@
 //! Secures an open cluster under load, as the manual says: each node gets a listener with TLS and logins, and
 //! a certificate for the other nodes; then nodes without one are refused. No message fails.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
 use helix_workload::certificates::{self, Authority};
 use helix_workload::client::TopicSpec;
-use helix_workload::cluster::{Cluster, free_ports};
+use helix_workload::cluster::{Cluster, DEADLINE, free_ports};
 use helix_workload::flood::{self, FloodOptions, Stream, TlsTarget};
 use helix_workload::progress::{Progress, line};
+use helix_workload::wait;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
 
 use crate::support::{OrPanic, TwoLoads, await_can_stop, prepare_cluster, start_cluster};
 
@@ -70,7 +75,8 @@ fn flood_over_tls(cluster: &Cluster, addresses: &[String], trusted: &[&Authority
             bootstrap: addresses.join(","),
             client: certificates::client(trusted).or_panic(),
         }),
-        topic: TopicSpec::new("encrypted", 12, Some(3)),
+        // A flood does not follow leaders. With more replicas, a node that stalls for a second loses its own.
+        topic: TopicSpec::new("encrypted", 12, Some(1)),
         streams: vec![Stream { rate: 300, messages: 10, ..Stream::default() }],
         warmup: Duration::ZERO,
         duration: Duration::from_secs(3),
@@ -85,6 +91,39 @@ fn flood_over_tls(cluster: &Cluster, addresses: &[String], trusted: &[&Authority
 fn show(addresses: &[String], trusted: &Authority) -> bool {
     let client = certificates::client(&[trusted]).or_panic();
     addresses.iter().all(|address| certificates::is_trusted(address, &client).or_panic())
+}
+
+/// A connection over TLS that stays open.
+struct Session(StreamOwned<ClientConnection, TcpStream>);
+
+impl Session {
+    fn open(address: &str, trusted: &Authority) -> Self {
+        let socket = TcpStream::connect(address).or_panic();
+        socket.set_read_timeout(Some(DEADLINE)).or_panic();
+        let name = ServerName::from(socket.peer_addr().or_panic().ip());
+        let client = certificates::client(&[trusted]).or_panic();
+        Self(StreamOwned::new(ClientConnection::new(client, name).or_panic(), socket))
+    }
+
+    /// How many nodes the clients of this listener are told about.
+    fn brokers(&mut self) -> u32 {
+        // Metadata in version 1, without a client id and for no topic.
+        self.0.write_all(&[0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 0, 255, 255, 0, 0, 0, 0]).or_panic();
+        self.0.flush().or_panic();
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length).or_panic();
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.0.read_exact(&mut response).or_panic();
+        u32::from_be_bytes([response[4], response[5], response[6], response[7]])
+    }
+
+    fn await_all_brokers(&mut self) {
+        let listed = wait::until("all nodes on the listener with TLS", DEADLINE, || match self.brokers() {
+            3 => Ok(()),
+            brokers => Err(format!("it has {brokers}")),
+        });
+        listed.or_panic();
+    }
 }
 
 /// The new certificate is signed by another authority, which clients trust before the nodes change.
@@ -103,14 +142,17 @@ fn certificates_are_replaced_under_load() {
     }
     cluster.start_all().or_panic();
     assert!(show(&addresses, &old));
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !show(&addresses, &new) {
-                flood_over_tls(&cluster, &addresses, &[&old, &new]);
-            }
-        });
-        new.write(&folder).or_panic();
+    // A new cluster learns of its second listeners just after its nodes are ready.
+    let mut sessions: Vec<Session> = addresses.iter().map(|address| Session::open(address, &old)).collect();
+    sessions.iter_mut().for_each(Session::await_all_brokers);
+    new.write(&folder).or_panic();
+    let replaced = wait::until("the new certificate", DEADLINE, || {
+        flood_over_tls(&cluster, &addresses, &[&old, &new]);
+        if show(&addresses, &new) { Ok(()) } else { Err("a node shows the old one".to_owned()) }
     });
+    replaced.or_panic();
+    // These connections span the change even if it came between two floods.
+    sessions.iter_mut().for_each(Session::await_all_brokers);
     assert!(!show(&addresses, &old));
     flood_over_tls(&cluster, &addresses, &[&new]);
 }
