@@ -91,8 +91,26 @@ abstract class Crashes {
             awaitProgress("the start");
             crash();
             compare();
+        } catch (IllegalStateException failure) {
+            recordState();
+            throw failure;
         } finally {
             close();
+        }
+    }
+
+    /** Tells an application that has ended or hangs from a transaction that holds up the consumer. */
+    private void recordState() {
+        System.err.println(committed.size() + " of " + fed + " numbers are committed; the application is " + application);
+        try {
+            if (application != null && application.isAlive()) {
+                Process dump = new ProcessBuilder("jstack", "" + application.pid()).redirectErrorStream(true).start();
+                dump.getInputStream().transferTo(System.err);
+            }
+            System.err.println(admin.describeProducers(partitions).all().get(10, TimeUnit.SECONDS));
+            System.err.println(admin.listTransactions().all().get(10, TimeUnit.SECONDS));
+        } catch (Exception error) {
+            System.err.println("the rest of the state is unknown: " + error);
         }
     }
 
