@@ -21,6 +21,10 @@ use crate::world::World;
 const SETTLED: Duration = Duration::from_secs(1);
 
 pub(crate) fn block_on<T>(script: impl Future<Output = T>) -> T {
+    // `RUST_LOG=info` shows what the nodes do.
+    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
+        let _is_first = tracing_subscriber::fmt().with_env_filter(filter).without_time().try_init();
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without IO needs nothing from the system").block_on(script)
 }

@@ -82,6 +82,9 @@ fn a_disk_that_registered_just_before_a_crash_stops_waiting() {
         // The leader has just applied the registration, and no metadata has reached the disk.
         machine.kill_process();
         machine.set_replace_disk(DiskReplacement::Wait);
+        // If it reached more nodes than the leader, it would become the leader and tell the survivor.
+        world.network.cut(TESTED, REPLACED);
+        world.network.cut(REPLACED, TESTED);
         assert!(starts(&mut world, TESTED).await, "the registered disk waits");
         assert_eq!(world.witness.verdict(), None);
     });
