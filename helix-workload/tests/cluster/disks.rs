@@ -9,7 +9,7 @@ use helix_workload::cluster::{Cluster, DEADLINE};
 use helix_workload::metrics;
 use helix_workload::wait;
 
-use crate::support::{OrPanic, TwoLoads, await_newest_level, prepare_cluster, start_cluster};
+use crate::support::{OrPanic, TwoLoads, await_can_stop, await_newest_level, prepare_cluster, start_cluster};
 
 /// Waits until a node's answer on readiness, or its log, contains a text.
 fn await_text(cluster: &Cluster, node: u32, text: &str) {
@@ -95,8 +95,12 @@ fn a_restored_copy_is_recognised() {
     assert!(copied.success());
     cluster.resume(3).or_panic();
     let state = |directory: &Path| fs::read(directory.join("state")).or_panic();
+    // After a long pause the nodes connect again, and the others would miss a mark until then.
+    loads.await_in_sync(&mut cluster);
+    await_can_stop(&cluster, 1, 200);
+    let before = state(&data);
     let marked = wait::until("the next mark on the disk", DEADLINE, || {
-        if state(&data) == state(&copy) { Err("the same".to_owned()) } else { Ok(()) }
+        if state(&data) == before { Err("the same".to_owned()) } else { Ok(()) }
     });
     marked.or_panic();
     loads.await_in_sync(&mut cluster);
