@@ -5,7 +5,8 @@ set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
-# Downloads, shared by all checkouts.
+[[ $target == /* ]] || target=$root/$target
+# Downloads and built tools, shared by all checkouts.
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
 # The release of Apache Kafka that Helix is compared with.
 kafka_version=4.4.0
@@ -79,6 +80,10 @@ build_server() {
     fi
     [ -x "$server" ] || fail "there is no $server"
 }
+
+# The build of all tests, which scripts/test and scripts/planted share. They check results and not speed, and optimising
+# the load generator would take minutes.
+cargo_test() { cargo test --workspace --locked --config profile.dev.package.helix-workload.opt-level=0 "$@"; }
 
 # Sets simulator to the program that runs simulated schedules, built if needed.
 build_simulator() {

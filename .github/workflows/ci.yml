@@ -25,16 +25,16 @@ jobs:
       matrix:
         stages:
           - format scripts clippy doc
-          - prerequisites broker tests
-          - upgrade
+          - prerequisites build tests all-schedules planted
+          - broker stored-data chaos measurements
+          - upgrade libraries
           - licences
-          - planted
           - msrv
     steps:
       - uses: actions/checkout@v5
         with:
           # The upgrade builds the last release from the history; 0 fetches all of it.
-          fetch-depth: ${{ matrix.stages == 'upgrade' && '0' || '1' }}
+          fetch-depth: ${{ startsWith(matrix.stages, 'upgrade') && '0' || '1' }}
           persist-credentials: false
       - run: scripts/test ${{ matrix.stages }}
 
@@ -53,4 +53,4 @@ jobs:
           persist-credentials: false
       # The clone belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: scripts/test manual browser packages clients
+      - run: scripts/test manual browser packages clients secure-clients
