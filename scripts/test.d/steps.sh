@@ -51,15 +51,34 @@ await_job() {
     for index in "${!jobs_running[@]}"; do
         read -r pid name <<<"${jobs_running[index]}"
         [ "$name" = "$1" ] || continue
-        tail --lines +1 --follow --sleep-interval 0.1 --pid "$pid" "$logs/$name"
-        wait "$pid"
+        tail --lines +1 --follow --sleep-interval 0.1 --pid "$pid" "$logs/$name" &
+        # A signal interrupts wait, but no command in the foreground.
+        wait $!
         unset 'jobs_running[index]'
+        wait "$pid"
     done
 }
 
+# Prints -PID for a process and its descendants. For kill, these are the process groups that they lead.
+groups_below() {
+    local child
+    echo "-$1"
+    for child in $(pgrep -P "$1"); do groups_below "$child"; done
+}
+
+# Also shows the output of jobs that have failed, but were not awaited yet.
 stop_jobs() {
-    local job
-    for job in "${jobs_running[@]}"; do kill -- "-${job%% *}" 2>/dev/null || true; done
+    local job status
+    for job in "${jobs_running[@]}"; do
+        # Some programs leave the job's process group, as timeout does.
+        # shellcheck disable=SC2046 # one word for each group
+        kill -- $(groups_below "${job%% *}") 2>/dev/null || true
+    done
+    for job in "${jobs_running[@]}"; do
+        status=0
+        wait "${job%% *}" 2>/dev/null || status=$?
+        [[ $status == 0 || $status == 143 ]] || cat "$logs/${job#* }"
+    done
     wait 2>/dev/null
 }
 
