@@ -47,8 +47,10 @@ pub(crate) struct Cluster {
     settings: Settings,
     nodes: BTreeMap<i32, HostPort>,
     controller: i32,
-    /// A connection to one of the addresses that the user gave.
+    /// The connection of [`Self::any`]. At first it goes to one of the addresses that the user gave.
     first: Option<Connection>,
+    /// The node that has just made a change. The others may not know of it yet.
+    changed_by: Option<i32>,
     open: HashMap<i32, Connection>,
     /// Nodes that have let [`Self::each`] wait in vain.
     silent: BTreeSet<i32>,
@@ -68,8 +70,15 @@ impl Cluster {
     /// Connects to the first address that answers, and asks for the nodes.
     pub(crate) async fn connect(settings: Settings) -> Result<Self, ClientError> {
         let (nodes, controller) = (BTreeMap::new(), -1);
-        let mut cluster =
-            Self { settings, nodes, controller, first: None, open: HashMap::new(), silent: BTreeSet::new() };
+        let mut cluster = Self {
+            settings,
+            nodes,
+            controller,
+            first: None,
+            changed_by: None,
+            open: HashMap::new(),
+            silent: BTreeSet::new(),
+        };
         cluster.metadata(Some(&[])).await?;
         Ok(cluster)
     }
@@ -99,6 +108,9 @@ impl Cluster {
         request: &R,
         versions: RangeInclusive<i16>,
     ) -> Result<R::Response, ClientError> {
+        if let Some(informed) = self.changed_by.take().and_then(|node| self.open.remove(&node)) {
+            self.first = Some(informed);
+        }
         loop {
             let (mut connection, is_old) = match self.first.take() {
                 Some(connection) => (connection, true),
@@ -201,7 +213,10 @@ impl Cluster {
             let error = match self.node(self.controller, request, versions.clone()).await {
                 Ok(response) => match check("the controller", code(&response), None) {
                     Err(error) if error.is_retriable() => error,
-                    _ => return Ok(response),
+                    _ => {
+                        self.changed_by = Some(self.controller);
+                        return Ok(response);
+                    }
                 },
                 Err(error) => error,
             };
@@ -334,6 +349,58 @@ impl Cluster {
             };
             let is_retriable = is_temporary(&error);
             retry.after(error, is_retriable).await?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::api_versions_response::ApiVersion;
+    use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
+    use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, BrokerId};
+    use kafka_protocol::protocol::Encodable;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Answers one client with this metadata.
+    async fn serve(listener: TcpListener, metadata: MetadataResponse) {
+        let (mut client, _) = listener.accept().await.unwrap();
+        let served = ApiVersion::default().with_api_key(ApiKey::Metadata as i16).with_max_version(4);
+        let versions = ApiVersionsResponse::default().with_api_keys(vec![served]);
+        while let Ok(bytes) = client.read_u32().await {
+            let mut request = vec![0; bytes as usize];
+            client.read_exact(&mut request).await.unwrap();
+            let mut response = request[4..8].to_vec();
+            if request[1] == ApiKey::Metadata as u8 {
+                metadata.encode(&mut response, 4).unwrap();
+            } else {
+                versions.encode(&mut response, 3).unwrap();
+            }
+            client.write_u32(response.len() as u32).await.unwrap();
+            client.write_all(&response).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn after_a_change_the_node_that_made_it_is_asked() {
+        let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (lagging, controller) = (listen().await, listen().await);
+        let bootstrap = vec![HostPort::new("127.0.0.1", lagging.local_addr().unwrap().port())];
+        let node = MetadataResponseBroker::default()
+            .with_node_id(BrokerId(1))
+            .with_host(text("127.0.0.1"))
+            .with_port(controller.local_addr().unwrap().port().into());
+        let metadata = MetadataResponse::default().with_brokers(vec![node]).with_controller_id(BrokerId(1));
+        tokio::spawn(serve(lagging, metadata.clone().with_cluster_id(Some(text("old")))));
+        tokio::spawn(serve(controller, metadata.with_cluster_id(Some(text("new")))));
+
+        let mut cluster = Cluster::connect(Settings { bootstrap, tls: None, login: None }).await.unwrap();
+        assert_eq!(cluster.metadata(None).await.unwrap().cluster_id, Some(text("old")));
+        cluster.controller(&MetadataRequest::default(), 4..=4, |_| 0).await.unwrap();
+        for _ in 0..2 {
+            assert_eq!(cluster.metadata(None).await.unwrap().cluster_id, Some(text("new")));
         }
     }
 }
