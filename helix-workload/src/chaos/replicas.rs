@@ -70,22 +70,25 @@ impl ReplicaLog {
         let starts = records.iter().filter(|record| record.kind == Kind::Start);
         let start = starts.max_by_key(|record| record.lsn).cloned();
         let (base, floor) = start.map_or((0, 0), |start| (start.index, start.floor_lsn));
-        let mut log = Self { start: base, ..Self::default() };
-        for record in records {
-            if record.kind == Kind::Entry && record.index > base && record.lsn >= floor {
-                log.append(&record);
+        // Newest first: a node removes replaced entries in any order, so gaps between those mean nothing.
+        let mut live: Vec<&Record> = Vec::new();
+        for record in records.iter().rev() {
+            let is_replaced = live.last().is_some_and(|newer| newer.index <= record.index);
+            if record.kind == Kind::Entry && record.index > base && record.lsn >= floor && !is_replaced {
+                live.push(record);
+            }
+        }
+        let last = live.first().map_or(base, |record| record.index);
+        let mut log = Self { start: base, entries: Vec::new(), holes: last - base - live.len() as u64 };
+        for record in live.into_iter().rev() {
+            if record.index == log.last() + 1 {
+                log.append(record);
             }
         }
         Some(log)
     }
 
     fn append(&mut self, record: &Record) {
-        let at = usize::try_from(record.index - self.start - 1).unwrap_or(usize::MAX);
-        if at > self.entries.len() {
-            self.holes += (at - self.entries.len()) as u64;
-            return;
-        }
-        self.entries.truncate(at);
         self.entries.push(Entry {
             term: record.term,
             base_offset: record.base_offset,
@@ -311,6 +314,16 @@ mod tests {
     }
 
     #[test]
+    fn a_replaced_entry_may_outlast_the_one_before_it() {
+        // Node 1 wrote 3 and 4 in term 1, to two segments. It has rewritten the first one without the dead 3.
+        let replacement = line("entry", 3, 2, 50, 77) + &line("entry", 4, 2, 51, 78);
+        let rewritten = entries(1..=2) + &entries(4..=4) + &replacement;
+        let found = compared(&[&rewritten, &(entries(1..=2) + &replacement)]);
+        assert!(found.is_clean(), "{found:?}");
+        assert_eq!((found.entries, found.behind), (4, 0));
+    }
+
+    #[test]
     fn a_log_may_start_later_but_must_not_have_holes() {
         let later = line("start", 3, 1, 20, 0)
             + &(4..=5).map(|i| line("entry", i, 1, 20 + i, i as u32)).collect::<String>();
@@ -318,7 +331,10 @@ mod tests {
         assert!(found.is_clean(), "{found:?}");
         assert_eq!((found.entries, found.behind), (2, 0));
         let hole = entries(1..=2) + &entries(4..=5);
-        assert!(compared(&[&entries(1..=5), &hole]).holes > 0);
+        assert_eq!(compared(&[&entries(1..=5), &hole]).holes, 1);
+        // A replaced entry does not fill a hole.
+        let replaced = entries(1..=4) + &line("entry", 3, 2, 50, 77) + &line("entry", 5, 2, 52, 79);
+        assert_eq!(compared(&[&replaced]).holes, 1);
     }
 
     #[test]
