@@ -10,7 +10,7 @@ use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression};
 
 /// The magic of snappy-java is followed by two version numbers of 4 bytes each.
 const XERIAL_HEADER_BYTES: usize = 16;
-const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4D, 0x18];
+pub(super) const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4D, 0x18];
 const LZ4_LEGACY_BLOCK_BYTES: usize = 8 << 20;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 /// The tables and small buffers of any decompressor.

@@ -4,7 +4,7 @@
 
 use super::error::{InvalidRecord, InvalidRecords, RecordFault};
 use super::stream::{RecordStream, StreamedRecord};
-use super::{Allowance, BatchError, BatchHeader, NO_TIMESTAMP, ProduceRules};
+use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, NO_TIMESTAMP, ProduceRules, framing};
 use crate::config::TimestampRule;
 
 /// Checks the records of a batch in any compression. Returns their largest timestamp.
@@ -33,6 +33,7 @@ pub(super) fn check_records(
         max_timestamp_ms = max_timestamp_ms.max(timestamp_ms);
     }
     records.expect_end()?;
+    framing::check(header.compression()?, &batch[BATCH_HEADER_BYTES..header.total_bytes()])?;
     if invalid.is_empty() { Ok(max_timestamp_ms) } else { Err(BatchError::Invalid(invalid)) }
 }
 

@@ -11,6 +11,7 @@ mod compression;
 mod decompress;
 mod error;
 pub(crate) mod export;
+mod framing;
 mod inspect;
 mod lookup;
 mod marker;

@@ -67,20 +67,27 @@ pub(super) struct Content {
     pub(super) has_value: bool,
 }
 
-/// Checks a record from its key on. `key` gets the key, in parts.
+/// The most records and headers of a batch. Each takes far longer to check than to unpack.
+pub(super) const MAX_ITEMS: usize = 64 << 20;
+
+/// Checks a record from its key on. `key` gets the key, in parts. The record and its headers count against
+/// `items_left`.
 #[inline(always)]
 pub(super) fn check_content(
     record: &mut impl Source,
     key: impl FnMut(&[u8]),
+    items_left: &mut usize,
 ) -> Result<Content, &'static str> {
     let content = Content { has_key: record.field(key)?, has_value: record.field(|_| ())? };
-    check_headers(record)?;
+    check_headers(record, items_left)?;
     if record.is_at_end() { Ok(content) } else { Err("length does not match the record's content") }
 }
 
 #[inline(always)]
-pub(super) fn check_headers(record: &mut impl Source) -> Result<(), &'static str> {
-    for _ in 0..usize::try_from(record.varint()?).map_err(|_| "negative header count")? {
+pub(super) fn check_headers(record: &mut impl Source, items_left: &mut usize) -> Result<(), &'static str> {
+    let headers = usize::try_from(record.varint()?).map_err(|_| "negative header count")?;
+    *items_left = items_left.checked_sub(1 + headers).ok_or("the batch has too many records and headers")?;
+    for _ in 0..headers {
         if !record.field(|_| ())? {
             return Err("negative header key length");
         }

@@ -39,6 +39,7 @@ pub(super) struct RecordStream<'a> {
     /// The size of the records up to and including the current one.
     records_bytes: u64,
     limit_bytes: u64,
+    items_left: usize,
     last_delta: i32,
     allowance: &'a Allowance,
 }
@@ -68,6 +69,7 @@ impl<'a> RecordStream<'a> {
             left_bytes: 0,
             records_bytes: 0,
             limit_bytes,
+            items_left: records::MAX_ITEMS,
             last_delta: -1,
             allowance,
         })
@@ -111,12 +113,15 @@ impl<'a> RecordStream<'a> {
     /// Checks all lengths in the record. `key` gets its key, in parts.
     #[inline]
     pub(super) fn check(&mut self, front: Front, key: impl FnMut(&[u8])) -> Result<Content, BatchError> {
+        let mut items_left = self.items_left;
         let checked = if self.is_buffered() {
-            records::check_content(&mut Cursor { rest: &self.consume(self.left_bytes)[front.bytes..] }, key)
+            let rest = &self.consume(self.left_bytes)[front.bytes..];
+            records::check_content(&mut Cursor { rest }, key, &mut items_left)
         } else {
             self.consume(front.bytes);
-            records::check_content(self, key)
+            records::check_content(self, key, &mut items_left)
         };
+        self.items_left = items_left;
         checked.map_err(|reason| self.malformed(reason))
     }
 
@@ -243,6 +248,15 @@ mod tests {
     use super::super::Effort;
     use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder};
     use super::*;
+
+    #[test]
+    fn records_and_headers_share_one_limit() {
+        let (batch, allowance) = (BatchBuilder::new().records(3).build(), Allowance::new(Effort::Check));
+        let mut records = RecordStream { items_left: 5, ..RecordStream::open(&batch, &allowance).unwrap() };
+        let mut check = || records.next().and_then(|it| records.check(it.unwrap().front, |_| ()));
+        assert!(check().is_ok() && check().is_ok());
+        assert!(check().unwrap_err().to_string().contains("too many records and headers"));
+    }
 
     #[test]
     fn decompression_stops_at_the_limit() {
