@@ -33,8 +33,9 @@ const MAX_LOADING: usize = 16;
 const MAX_SUBJECT_BYTES: usize = 4 << 10;
 /// The cache counts the memory of schemas, and at least this for each id.
 const MIN_ENTRY_BYTES: usize = 16 << 10;
-/// The schemas of a key and of a value always fit.
-const MAX_CACHE_BYTES: usize = 2 * MAX_PARSED_BYTES;
+/// The schemas of a key and of a value always fit. Each schema holds its own copy of the files that it imports.
+const MIN_CACHE_BYTES: usize = 2 * MAX_PARSED_BYTES;
+const MAX_CACHE_BYTES: usize = 512 << 20;
 
 type Found = Result<Arc<Schema>, SchemaError>;
 
@@ -105,7 +106,7 @@ impl Registry {
             url,
             user_info,
             credentials_file: None,
-            cache: Arc::default(),
+            cache: Cache::shared(MAX_CACHE_BYTES),
             loading: Semaphore::new(MAX_LOADING),
             parser: Arc::default(),
             env: Env::real(),
@@ -116,7 +117,8 @@ impl Registry {
     #[must_use]
     pub fn of_config(config: &BrokerConfig) -> Option<Self> {
         let credentials_file = config.console_registry_credentials.clone();
-        Some(Self { credentials_file, ..Self::new(config.console_registry_url.clone()?, None) })
+        let cache = Cache::shared(config.memory_bytes.clamp(MIN_CACHE_BYTES, MAX_CACHE_BYTES));
+        Some(Self { credentials_file, cache, ..Self::new(config.console_registry_url.clone()?, None) })
     }
 
     /// Parses on the blocking threads of this environment.
@@ -222,11 +224,14 @@ impl Registry {
             }
             HttpError::TooLarge
             | HttpError::Status(
-                StatusCode::BAD_REQUEST | StatusCode::URI_TOO_LONG | StatusCode::UNPROCESSABLE_ENTITY,
+                StatusCode::BAD_REQUEST
+                | StatusCode::URI_TOO_LONG
+                | StatusCode::UNPROCESSABLE_ENTITY
+                | StatusCode::INTERNAL_SERVER_ERROR,
             ) => Missing::Unusable(format!("{error} at {url}")),
             other => Missing::Outage(other.to_string()),
         })?;
-        serde_json::from_slice(&body).map_err(|_| Missing::Outage("its response is not a schema".to_owned()))
+        serde_json::from_slice(&body).map_err(|_| Missing::Unusable(format!("{url} is not a schema")))
     }
 
     fn authorization(&self) -> Result<Option<String>, Missing> {
@@ -259,6 +264,7 @@ struct Cache {
     entries: HashMap<u32, Entry>,
     order: VecDeque<u32>,
     bytes: usize,
+    max_bytes: usize,
     /// Until when the registry is left alone, and why.
     outage: Option<(Instant, SchemaError)>,
     /// When the last few ids failed.
@@ -272,6 +278,10 @@ struct Entry {
 }
 
 impl Cache {
+    fn shared(max_bytes: usize) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self { max_bytes, ..Self::default() }))
+    }
+
     fn get(&self, id: u32) -> Option<Found> {
         let outage = || self.outage.as_ref().filter(|(until, _)| Instant::now() < *until);
         self.entry(id).or_else(|| outage().map(|(_, error)| Err(error.clone())))
@@ -293,7 +303,7 @@ impl Cache {
             Some(earlier) => self.bytes -= earlier.bytes,
             None => self.order.push_back(id),
         }
-        while self.bytes > MAX_CACHE_BYTES
+        while self.bytes > self.max_bytes
             && let Some(oldest) = self.order.pop_front()
         {
             self.bytes -= self.entries.remove(&oldest).map_or(0, |entry| entry.bytes);
@@ -349,6 +359,8 @@ mod tests {
             "/schemas/ids/3" => Ok(" ".repeat(1_100_000)),
             "/schemas/ids/4" => Err(StatusCode::UNPROCESSABLE_ENTITY),
             "/schemas/ids/5" => Ok(holder("A", &"b".repeat(70_000))),
+            "/schemas/ids/6" => Err(StatusCode::INTERNAL_SERVER_ERROR),
+            "/schemas/ids/7" => Ok("{}".to_owned()),
             _ => Err(StatusCode::NOT_FOUND),
         }
     }
@@ -373,7 +385,7 @@ mod tests {
         let (listener, url) = listen().await;
         tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
         let registry = Registry::new(url, Some("a:b".to_owned()));
-        for (id, reason) in [(3, "1 MiB"), (4, "422"), (5, "too long")] {
+        for (id, reason) in [(3, "1 MiB"), (4, "422"), (5, "too long"), (6, "500"), (7, "not a schema")] {
             let error = registry.schema(id).await.unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
@@ -382,11 +394,22 @@ mod tests {
     }
 
     #[test]
+    fn the_cache_of_the_console_follows_the_memory_of_its_node() {
+        let console_registry_url = Some("http://127.0.0.1:1/".parse().unwrap());
+        let cache_mib = |mib: usize| {
+            let mut config = BrokerConfig::default();
+            (config.memory_bytes, config.console_registry_url) = (mib << 20, console_registry_url.clone());
+            Registry::of_config(&config).unwrap().cache.lock().max_bytes >> 20
+        };
+        assert_eq!([16, 192, 4096].map(cache_mib), [64, 192, 512]);
+    }
+
+    #[test]
     fn the_cache_counts_what_schemas_expand_to() {
         let fields: String = (1..200).map(|number| format!("optional M f{number} = {number};")).collect();
         let text = format!("package {}; message M {{ {fields} }}", "p".repeat(500));
         let schema = Arc::new(Schema::parse("PROTOBUF", &text, &[]).unwrap());
-        let mut cache = Cache::default();
+        let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in 0..200 {
             cache.insert(id, Ok(Arc::clone(&schema))).unwrap();
         }
@@ -406,11 +429,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
-        let mut cache = Cache::default();
+        let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in (0..5000).flat_map(|id| [id, id]) {
             cache.insert(id, Err(SchemaError::too_large())).unwrap_err();
         }
-        assert_eq!([cache.entries.len(), cache.order.len()], [MAX_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
+        assert_eq!([cache.entries.len(), cache.order.len()], [MIN_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
         assert!(!cache.entries.contains_key(&0) && cache.entries.contains_key(&4999));
         assert!(cache.get(5000).unwrap().unwrap_err().to_string().contains("many ids"));
     }

@@ -208,12 +208,22 @@ fn large_schemas_work() {
 }
 
 #[test]
+fn large_protobuf_records_of_small_messages_work() {
+    let text = "message Track { repeated Point all = 1; } message Point { int32 x = 1; int32 y = 2; }";
+    let track = [vec![0], field(1, &[8, 1, 16, 2]).repeat(40_000)].concat();
+    let json = decode(&protobuf(text, &[]).unwrap(), &track).unwrap();
+    assert_eq!(json.matches(r#"{"x":1,"y":2}"#).count(), 40_000);
+}
+
+#[test]
 fn schemas_that_expand_are_refused() {
     let (name, uses) = ("n".repeat(100_000), r#""R","#.repeat(1000));
     let text =
         format!(r#"{{"type":"record","name":"{name}.R","fields":[{{"name":"a","type":[{uses}"int"]}}]}}"#);
     assert!(Schema::parse("AVRO", &text, &[]).unwrap_err().to_string().contains("too large"));
     assert!(protobuf(&format!("package {name};"), &[]).unwrap_err().contains("1024 bytes"));
+    let extended = format!("extend {}M {{ optional bool f = 1; }}", "part.".repeat(300));
+    assert!(protobuf(&extended, &[]).unwrap_err().contains("1024 bytes"));
     let text = format!("package {name:.500}; message {name:.500} {{ {} }}", numbered("bool f$ = $;", 5000));
     assert!(protobuf(&text, &[]).unwrap_err().contains("too large"));
     assert!(protobuf(&" ".repeat(1 << 20), &[]).unwrap_err().contains("1 MiB"));

@@ -6,15 +6,19 @@ mod pool_cost;
 mod syntax;
 mod tree;
 
+use parking_lot::Mutex;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
 
 use super::bounded::{DepthLimit, SizeLimit};
 use super::cost::Cost;
 use super::source::{MAX_DEPTH, SchemaError, Source, max_json_bytes, take_long};
 
-/// The library builds a tree, which can take 200 times the bytes of its record.
 const MAX_RECORD_BYTES: usize = 512 << 10;
-const MAX_TREE_BYTES: usize = 32 << 20;
+/// The library builds a tree, which can take this many times the bytes of an ordinary record.
+const TREE_GROWTH: usize = 256;
+/// Any record may have a tree of this size. Those that may have a larger one take turns.
+const USUAL_TREE_BYTES: usize = 32 << 20;
+static LARGE_TREE: Mutex<()> = Mutex::new(());
 
 const OPTIONS: SerializeOptions = SerializeOptions::new()
     .use_proto_field_name(true)
@@ -37,7 +41,9 @@ impl Protobuf {
             return Err(SchemaError::too_large());
         }
         let path = take_path(&mut payload)?;
-        let message = self.decode(&path, payload)?;
+        let tree_bytes = (payload.len() * TREE_GROWTH).max(USUAL_TREE_BYTES);
+        let _turn = (tree_bytes > USUAL_TREE_BYTES).then(|| LARGE_TREE.lock());
+        let message = self.decode(&path, payload, Cost::up_to(tree_bytes))?;
         let out = SizeLimit { out, max_bytes: max_json_bytes(payload.len()) };
         let mut json = serde_json::Serializer::with_formatter(out, DepthLimit::default());
         message.serialize_with_options(&mut json, &OPTIONS).map_err(SchemaError::new)
@@ -45,11 +51,10 @@ impl Protobuf {
 
     /// Some serializers count the hidden messages of maps in a path, and others don't. If that leaves two
     /// messages, the one that knows all fields wins.
-    fn decode(&self, path: &[usize], payload: &[u8]) -> Result<DynamicMessage, SchemaError> {
+    fn decode(&self, path: &[usize], payload: &[u8], mut cost: Cost) -> Result<DynamicMessage, SchemaError> {
         let mut candidates: Vec<_> =
             [false, true].into_iter().filter_map(|it| self.message(path, it)).collect();
         candidates.dedup();
-        let mut cost = Cost::up_to(MAX_TREE_BYTES);
         let decoded = candidates.iter().map(|message| tree::decode(message, payload, 0, &mut cost));
         let best = decoded.min_by_key(|it| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count()));
         // The one that was too large may be the right one.

@@ -11,7 +11,7 @@ use crate::schemas::source::{MAX_DEPTH, SchemaError};
 /// What a token adds to the parser's trees, and what each level of nesting adds to that.
 const TOKEN_BYTES: usize = 640;
 const LEVEL_BYTES: usize = 16;
-/// The library takes stack for each character of a text.
+/// The library takes stack for each character of a text, and copies the name after `extend` for each field.
 const MAX_TOKEN_BYTES: usize = 1024;
 
 /// Comments and texts match even without their end. Otherwise each would be searched to the end of the file.
@@ -39,12 +39,14 @@ fn essentials(text: &str, cost: &mut Cost) -> Result<String, SchemaError> {
         .map(|token| token.as_str())
         .filter(|token| !is_comment(token));
     let (mut kept, mut previous, mut depth) = (String::new(), ";", 0_usize);
+    let mut name_bytes = 0;
     while let Some(token) = tokens.next() {
+        name_bytes = token.len() + if token == "." || previous == "." { name_bytes } else { 0 };
         match token {
             "[" => skip_past("]", &mut tokens)?,
             "option" if matches!(previous, ";" | "{" | "}") => skip_past(";", &mut tokens)?,
             "{" if depth == MAX_DEPTH / 2 => return Err(SchemaError::new("it is nested too deeply")),
-            _ if token.len() > MAX_TOKEN_BYTES => {
+            _ if name_bytes > MAX_TOKEN_BYTES => {
                 return Err(SchemaError::new(format_args!("a name has more than {MAX_TOKEN_BYTES} bytes")));
             }
             // The parser would keep an error for each.
