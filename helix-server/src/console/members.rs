@@ -21,7 +21,8 @@ pub(super) struct Allowance(AtomicUsize);
 impl Allowance {
     /// Counts the members of a group, if they fit.
     pub(super) fn admits(&self, bytes: usize) -> bool {
-        bytes <= MAX_GROUP_BYTES && self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_ANSWER_BYTES
+        let add = |used: usize| Some(used + bytes).filter(|sum| *sum <= MAX_ANSWER_BYTES);
+        bytes <= MAX_GROUP_BYTES && self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 }
 
@@ -64,7 +65,8 @@ mod tests {
         let many = [&[0, 1, 0, 1, 0, 0][..], &[0, 1, b't', 0, 0, 0, 0].repeat(1 << 16)].concat();
         let allowance = Allowance::default();
         assert!(!allowance.admits(assignment_bytes(&many)));
-        assert_eq!((0..9).filter(|_| allowance.admits(MAX_GROUP_BYTES)).count(), 4);
+        assert_eq!((0..9).filter(|_| allowance.admits(MAX_GROUP_BYTES - 1)).count(), 4);
+        assert!(allowance.admits(4), "refused groups take nothing");
     }
 
     #[test]

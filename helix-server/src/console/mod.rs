@@ -81,6 +81,7 @@ pub(crate) struct Console {
     readers: Readers,
     long_questions: Turns,
     group_surveys: Turns,
+    stall_checks: Turns,
     password_checks: Budget,
     refused_logins: LogLimit,
 }
@@ -110,6 +111,7 @@ impl Console {
             ),
             long_questions: Turns::new(config.broker.memory_bytes),
             group_surveys: Turns::new(config.broker.memory_bytes),
+            stall_checks: Turns::new(config.broker.memory_bytes),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),
         })

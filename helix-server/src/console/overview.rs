@@ -77,7 +77,7 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     let (nodes, blocking, stalls, moves) = tokio::join!(
         nodes(viewer, &survey.places, sees_cluster),
         transactions::alarms(viewer, |_| true),
-        stuck::stalls(viewer),
+        stuck::stalls_in_turn(viewer, &console.stall_checks),
         moves(viewer),
     );
     survey.findings.consumers = [stuck::alarms(&stalls), blocking].concat();

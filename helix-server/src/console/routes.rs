@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::answer::Answer;
 use super::question::{self, SHORT_BYTES, read};
 use super::refusal::Refusal;
-use super::turns::Turns;
+use super::turns::{Turn, Turns};
 use super::viewer::Viewer;
 use super::{Console, access, assets, changes, groups, history, messages, overview, resets, topics, writing};
 use crate::ids::NodeId;
@@ -112,7 +112,7 @@ impl Console {
             ));
         }
         let viewer = Arc::new(Viewer::new(services, user.unwrap_or_default(), from));
-        let _long = match question::is_short(body) {
+        let mut long = match question::is_short(body) {
             true => None,
             false => Some(self.long_questions.take_after(viewer.name(), async {}).await),
         };
@@ -121,6 +121,8 @@ impl Console {
             viewer.wait_for_quota().await;
             return self.show(call, &viewer, &body).await.map(Answer::into_response);
         };
+        // Otherwise long searches would make the long list of another user wait.
+        long.iter_mut().for_each(Turn::keep_place);
         let turn = queue.take(&viewer).await;
         Ok(self.show(call, &viewer, &body).await?.send_in(turn, &self.env))
     }

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 
 use super::alarms::{Alarm, Level, Link};
 use super::described_groups::{Described, describe};
+use super::turns::Turns;
 use super::viewer::Viewer;
 use super::words::age;
 use crate::ids::NodeId;
@@ -20,7 +21,20 @@ const MAX_ALARMS: usize = 5;
 pub(super) type Stalls = BTreeMap<String, Vec<Stall>>;
 
 pub(super) async fn stalls(viewer: &Viewer) -> Stalls {
+    stalls_after(viewer, async {}).await
+}
+
+/// The same for a question without a turn. It waits for one only if there are groups to describe.
+pub(super) async fn stalls_in_turn(viewer: &Viewer, turns: &Turns) -> Stalls {
+    stalls_after(viewer, turns.take_after(viewer.name(), async {})).await
+}
+
+async fn stalls_after(viewer: &Viewer, turn: impl Future<Output: Send>) -> Stalls {
     let reported = reports::stalls(&viewer.services).await;
+    if reported.values().flatten().all(Vec::is_empty) {
+        return Stalls::new();
+    }
+    let _turn = turn.await;
     let checked = reported.into_iter().filter_map(|(node, stalls)| Some(confirmed(viewer, node, stalls?)));
     let mut all = Stalls::new();
     for stall in join_all(checked).await.into_iter().flatten() {

@@ -69,6 +69,11 @@ impl Turns {
 }
 
 impl Turn {
+    /// Lets other users begin, but no other question of this user.
+    pub(super) fn keep_place(&mut self) {
+        self.permits.drain(..self.permits.len() - 1);
+    }
+
     /// Lets the next question begin, if there is memory for this answer while it is sent.
     pub(super) fn keep_only(&mut self, answer_bytes: usize) {
         if let Some(memory) = self.unsent.try_acquire(answer_bytes) {
@@ -89,6 +94,15 @@ mod tests {
     use futures_util::poll;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_kept_place_holds_up_only_its_user() {
+        let turns = Turns::new(0);
+        let take = |user| Box::pin(turns.take_after(user, async {}));
+        let mut held = [take("alice").await, take("bob").await];
+        held.iter_mut().for_each(Turn::keep_place);
+        assert!(poll!(take("alice")).is_pending() && poll!(take("carol")).is_ready());
+    }
 
     #[tokio::test]
     async fn many_questions_of_one_user_take_one_turn() {
