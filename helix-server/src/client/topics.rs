@@ -53,7 +53,8 @@ impl From<&MetadataResponsePartition> for Partition {
         let ids = |nodes: &[kafka_protocol::messages::BrokerId]| nodes.iter().map(|node| node.0).collect();
         // Without a leader, nothing takes dead replicas out of the set.
         let mut in_sync = partition.isr_nodes.clone();
-        in_sync.retain(|node| !partition.offline_replicas.contains(node));
+        let offline = BTreeSet::from_iter(&partition.offline_replicas);
+        in_sync.retain(|node| !offline.contains(node));
         Self {
             index: partition.partition_index,
             leader: Some(partition.leader_id.0).filter(|leader| *leader >= 0),

@@ -4,6 +4,9 @@ use std::fmt;
 
 use serde_json::{Map, Value};
 
+/// A longer cell does not widen its column. Clients choose names of up to 32 kB.
+const MAX_WIDTH: usize = 255;
+
 /// Rows with the same columns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Table {
@@ -61,7 +64,7 @@ impl fmt::Display for Table {
             self.columns.iter().map(|name| name.to_uppercase().replace('_', "-")).collect();
         let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(cell).collect()).collect();
         let width = |column: usize| {
-            let lengths = cells.iter().map(|row| row[column].chars().count());
+            let lengths = cells.iter().map(|row| row[column].chars().count()).filter(|it| *it <= MAX_WIDTH);
             lengths.chain([header[column].chars().count()]).max().unwrap_or_default()
         };
         let widths: Vec<usize> = (0..header.len()).map(width).collect();
@@ -110,6 +113,14 @@ mod tests {
         let expected =
             "TOPIC   LOG-END  REPLICAS\norders       12  1,2,3\na?[2J      3000  -\n-             -  yes\n";
         assert_eq!(table.to_string(), expected);
+    }
+
+    #[test]
+    fn a_long_cell_is_whole_and_pads_no_other_row() {
+        let (mut table, long) = (Table::new(&["group", "lag"]), "g".repeat(70_000));
+        table.row([json!(long), json!(1)]);
+        table.row([json!("short"), json!(2)]);
+        assert_eq!(table.to_string(), format!("GROUP  LAG\n{long}    1\nshort    2\n"));
     }
 
     #[test]
