@@ -233,7 +233,7 @@ struct UserArgs {
 }
 
 const RECOVER_HELP: &str = "\
-Shows which groups of a running node have no leader. After a power loss, too few voters may be verified to elect one. Then every voter \
+Shows which groups of a running node have no leader. After a power loss, too few voters may be sound to elect one. Then every voter \
 has to answer, and a group that has lost a voter for good would wait forever. So would a group that has lost most of its disks.
 
 With --force a plain majority of the voters elects the leader, recovering voters included. If most disks of a group were replaced, this \
@@ -246,7 +246,7 @@ If no running node has any record of a partition, --force --topic starts it agai
 Run it as the node's user, or as root, and name the node by its data directory. Without --data-dir and --http, the node of ./helix-data \
 (or HELIX_DATA_DIR) is asked if it runs, otherwise the one at 127.0.0.1:9644.
 
-Exit code: 0 if every group has a leader in the end, 1 otherwise.";
+Exit code: 0 if every named group has a leader in the end, 1 otherwise. --all counts only this node's groups.";
 
 #[derive(Debug, Args)]
 struct RecoverArgs {

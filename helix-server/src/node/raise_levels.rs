@@ -106,7 +106,7 @@ impl LevelRaiser {
             warn!(
                 ?topics,
                 "once the feature level is raised to 6, these topics are compacted and lose their old values; \
-                 to keep them, set min.compaction.lag.ms or change cleanup.policy"
+                 to keep them, set min.compaction.lag.ms, or first retention.ms=-1 and then cleanup.policy=delete"
             );
         }
     }

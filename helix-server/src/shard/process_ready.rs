@@ -134,7 +134,7 @@ impl Shard {
             self.install(group, *snapshot);
         }
         if ready.unclean_recovery {
-            warn!(%group, "unclean recovery: too few replicas were verified after machine crashes or lost disks; the one with the longest log leads");
+            warn!(%group, "unclean recovery: too few replicas were sound after machine crashes or lost disks; the one with the longest log leads");
             self.context.metrics.unclean_recovery();
             self.context.env.show(group, &Event::UncleanRecovery);
         }
