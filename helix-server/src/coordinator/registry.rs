@@ -17,6 +17,7 @@ use super::machine::{CoordinatorError, Reply, StateMachine};
 use super::partition_log::PartitionLog;
 use super::runtime::{Deliver, Ended, Runtime};
 use crate::broker::Broker;
+use crate::budget::Budget;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::is_internal;
 use crate::partition::view::{Leadership, PartitionView};
@@ -37,6 +38,8 @@ pub(crate) struct Coordinators<M: StateMachine> {
     pub(super) topic: &'static str,
     new_machine: NewMachine<M>,
     deliver: Deliver<M>,
+    /// The limits of their state, each with its name in the metrics.
+    budgets: Vec<(&'static str, Budget)>,
     /// By partition of the topic.
     handles: RwLock<BTreeMap<usize, Handle<M::Call>>>,
 }
@@ -73,8 +76,13 @@ impl<M: StateMachine> Coordinators<M> {
         topic: &'static str,
         new_machine: NewMachine<M>,
         deliver: Deliver<M>,
+        budgets: Vec<(&'static str, Budget)>,
     ) -> Self {
-        Self { broker, topic, new_machine, deliver, handles: RwLock::default() }
+        Self { broker, topic, new_machine, deliver, budgets, handles: RwLock::default() }
+    }
+
+    pub(crate) fn budgets(&self) -> &[(&'static str, Budget)] {
+        &self.budgets
     }
 
     pub(crate) fn broker(&self) -> &Arc<Broker> {
@@ -96,7 +104,7 @@ impl<M: StateMachine> Coordinators<M> {
     ///
     /// # Errors
     /// If the coordinator is not on this node, or not ready.
-    pub(crate) async fn call<T>(
+    pub(crate) async fn call<T: Send + 'static>(
         &self,
         key: &str,
         call: impl FnOnce(Reply<T>) -> M::Call,
@@ -110,7 +118,7 @@ impl<M: StateMachine> Coordinators<M> {
     ///
     /// # Errors
     /// If the coordinator is not on this node (any more), or not ready.
-    pub(crate) async fn call_confirmed<T>(
+    pub(crate) async fn call_confirmed<T: Send + 'static>(
         &self,
         key: &str,
         call: impl FnOnce(Reply<T>) -> M::Call,
@@ -119,7 +127,7 @@ impl<M: StateMachine> Coordinators<M> {
     }
 
     /// The same for the coordinator of a partition.
-    pub(super) async fn call_partition_confirmed<T>(
+    pub(super) async fn call_partition_confirmed<T: Send + 'static>(
         &self,
         partition: usize,
         call: impl FnOnce(Reply<T>) -> M::Call,
@@ -135,7 +143,7 @@ impl<M: StateMachine> Coordinators<M> {
     }
 
     /// As [`Self::call`], but confirms the leadership afterwards if the response `may_be_outdated`.
-    pub(super) async fn call_checked<T>(
+    pub(super) async fn call_checked<T: Send + 'static>(
         &self,
         key: &str,
         call: impl FnOnce(Reply<T>) -> M::Call,
@@ -152,7 +160,7 @@ impl<M: StateMachine> Coordinators<M> {
     }
 
     /// Calls the coordinator of a partition, which has this Raft group.
-    pub(super) async fn call_partition<T>(
+    pub(super) async fn call_partition<T: Send + 'static>(
         &self,
         partition: usize,
         group: GroupId,
@@ -174,7 +182,7 @@ impl<M: StateMachine> Coordinators<M> {
     ///
     /// # Errors
     /// If one of them is not ready.
-    pub(crate) async fn call_all<T>(
+    pub(crate) async fn call_all<T: Send + 'static>(
         &self,
         call: impl Fn(Reply<T>) -> M::Call,
     ) -> Result<Vec<T>, CoordinatorError> {
@@ -196,7 +204,11 @@ impl<M: StateMachine> Coordinators<M> {
     }
 
     /// As [`Self::call_all`], but skips coordinators that are not ready or do not respond before `until`.
-    pub(crate) async fn call_serving<T>(&self, until: Instant, call: impl Fn(Reply<T>) -> M::Call) -> Vec<T> {
+    pub(crate) async fn call_serving<T: Send + 'static>(
+        &self,
+        until: Instant,
+        call: impl Fn(Reply<T>) -> M::Call,
+    ) -> Vec<T> {
         let handles = self.all_handles();
         let mut responses = Vec::with_capacity(handles.len());
         for handle in handles {
@@ -305,7 +317,7 @@ impl<M: StateMachine> Coordinators<M> {
 }
 
 impl<C> Handle<C> {
-    async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> C) -> Result<T, CoordinatorError> {
+    async fn call<T: Send + 'static>(&self, call: impl FnOnce(Reply<T>) -> C) -> Result<T, CoordinatorError> {
         self.check()?;
         let (reply, response) = oneshot::channel();
         if self.calls.send(call(Reply::new(reply))).await.is_err() {

@@ -11,7 +11,7 @@ use crate::log_limit::LogLimit;
 #[derive(Debug, Clone)]
 pub(super) struct Room {
     pub(super) property: &'static str,
-    budget: Budget,
+    pub(super) budget: Budget,
     refusals: Arc<LogLimit>,
 }
 

@@ -35,6 +35,7 @@ impl TransactionCoordinators {
     pub(crate) fn for_transactions(groups: Arc<GroupCoordinators>) -> Self {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
         let limits = Limits::of(&broker.config());
+        let budgets = limits.budgets();
         let new_machine = move |epoch| {
             let connections = Connections::starting_at(machine_broker.next_connection());
             Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
@@ -48,7 +49,7 @@ impl TransactionCoordinators {
                     TransactionCall::MarkersWritten(id)
                 })
             });
-        Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver)
+        Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver, budgets)
     }
 
     /// Passes a request to the coordinator of a transactional id on this node. `connection` is given for

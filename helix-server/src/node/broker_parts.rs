@@ -144,6 +144,7 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     let wal = broker.wal().clone();
     parts.metrics.watch_wal(move || wal.stats());
     let budgets = broker.budgets().clone();
+    let of_coordinators = [services.groups.budgets(), services.transactions.budgets()].concat();
     let sessions = Arc::clone(broker.fetch_sessions());
     let (partitions, cluster) = (Arc::clone(&parts.partitions), cluster.clone());
     let peer_limit = parts.config.broker.memory().peer_bytes;
@@ -165,7 +166,7 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
             groups: partitions.len() as u64 + 1,
             level: image.load().levels().helix().0,
             unknown_messages: cluster.unknown_messages(),
-            budgets: vec![
+            budgets: [
                 budget("produce", &budgets.produce_bytes),
                 arrivals("produce_arriving", &budgets.produce_arrivals),
                 budget("produce_requests", &budgets.produce_requests),
@@ -184,7 +185,10 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
                     used: cluster.receive_bytes_held() as u64,
                     limit: peer_limit as u64,
                 },
-            ],
+            ]
+            .into_iter()
+            .chain(of_coordinators.iter().map(|(name, limit)| budget(name, limit)))
+            .collect(),
         }
     });
 }

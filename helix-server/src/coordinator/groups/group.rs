@@ -1,12 +1,13 @@
 //! One group: its members, its committed offsets, and its writes in flight.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::classic::membership::Membership;
 use super::classic::membership::State;
-use super::committed::Offsets;
+use super::committed::{OffsetKey, Offsets};
 use super::consumer::members::Members;
 use super::consumer::state::Consumers;
 use super::pending::PendingOffsets;
@@ -14,9 +15,12 @@ use super::records::StoredGroup;
 use super::space::{Limits, Space};
 use super::undecided::Undecided;
 use crate::budget::Permit;
+use crate::long_work;
 
 /// What a group takes by itself, with the first nodes of its trees.
 const GROUP_BYTES: usize = 4 << 10;
+/// Going through the subscriptions of a larger group would hold up other clients.
+const LARGE_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Group {
@@ -67,7 +71,14 @@ impl Group {
     }
 
     pub(super) fn space<'a>(&self, limits: &'a Limits) -> Space<'a> {
-        Space { limits, group: self.id.clone(), used_bytes: self.bytes(), is_new: !self.must_be_kept() }
+        Space {
+            limits,
+            group: self.id.clone(),
+            used_bytes: self.bytes(),
+            is_new: !self.must_be_kept(),
+            has_members: !self.is_empty() || !self.classic.pending.is_empty(),
+            offsets: self.offsets.len(),
+        }
     }
 
     /// Whether the group has no members and no offsets. Pending member ids do not count: they become invalid
@@ -81,12 +92,23 @@ impl Group {
         self.classic.state == State::Empty && self.consumers.members.as_ref().is_none_or(Members::is_empty)
     }
 
-    /// The topics that the members read; `None` if that is unknown.
-    pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
-        match &self.consumers.members {
-            Some(members) => Some(members.subscribed_topics()),
-            None => self.classic.subscribed_topics(),
-        }
+    /// Those topics of these offsets that the members read; `None` if that is unknown.
+    pub(super) fn subscribed_topics<'a>(
+        &self,
+        among: impl IntoIterator<Item = &'a OffsetKey>,
+    ) -> Option<BTreeSet<Arc<str>>> {
+        let mut unread: HashSet<Arc<str>> = among.into_iter().map(|key| Arc::clone(&key.topic)).collect();
+        let mut read = BTreeSet::new();
+        let visit = |topic: &str| read.extend(unread.take(topic));
+        let visit_all = || match &self.consumers.members {
+            Some(members) => {
+                members.subscribed_topics().for_each(visit);
+                Some(())
+            }
+            None => self.classic.for_each_topic(visit),
+        };
+        let is_known = if self.bytes() < LARGE_BYTES { visit_all() } else { long_work::run(visit_all) };
+        is_known.map(|()| read)
     }
 
     /// Deadlines wait while the protocol changes.

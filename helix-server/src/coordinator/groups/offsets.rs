@@ -147,7 +147,7 @@ impl Groups {
         let Some(group) = self.groups.get_mut(&request.group) else {
             return reply.send(Err(GroupError::GroupIdNotFound));
         };
-        let subscribed = match group.subscribed_topics() {
+        let subscribed = match group.subscribed_topics(&request.keys) {
             _ if group.is_empty() => BTreeSet::new(),
             Some(topics) => topics,
             // The topics that such members read are unknown.
@@ -270,7 +270,7 @@ fn has_expired(since_ms: i64, retention_ms: i64, now: Now) -> bool {
 }
 
 fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
-    let subscribed = group.subscribed_topics();
+    let subscribed = group.subscribed_topics(group.offsets.keys());
     let (state, since_ms) = match &group.consumers.members {
         Some(members) if members.is_empty() => (State::Empty, Some(members.since_ms())),
         Some(_) => (State::Stable, None),

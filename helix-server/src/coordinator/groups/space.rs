@@ -4,6 +4,7 @@
 //! there already, and a request that adds nothing is never refused.
 
 use super::call::GroupError;
+use crate::budget::Budget;
 use crate::config::BrokerConfig;
 use crate::coordinator::room::Room;
 
@@ -23,6 +24,10 @@ impl Limits {
     pub(in super::super) fn of(config: &BrokerConfig) -> Self {
         Self { group: Room::new(config.group_limit()), node: Room::new(config.all_groups_limit()) }
     }
+
+    pub(in super::super) fn budgets(&self) -> Vec<(&'static str, Budget)> {
+        vec![("groups", self.node.budget.clone())]
+    }
 }
 
 /// The room of one group during one call.
@@ -31,9 +36,19 @@ pub(super) struct Space<'a> {
     pub(super) group: String,
     pub(super) used_bytes: usize,
     pub(super) is_new: bool,
+    /// It has members, or has given out ids for some.
+    pub(super) has_members: bool,
+    pub(super) offsets: usize,
 }
 
 impl Space<'_> {
+    /// Checks a member that joins. A known group always has room for an ordinary first one, so that its
+    /// application can restart on a full node.
+    pub(super) fn admit_joining(&self, growth: usize, is_member: bool) -> Result<(), GroupError> {
+        let is_first = !self.is_new && !self.has_members;
+        if is_first && growth <= MEMBER_BYTES { Ok(()) } else { self.admit(growth, is_member) }
+    }
+
     /// Checks growth for a member of the group, or for another client.
     pub(super) fn admit(&self, growth: usize, is_member: bool) -> Result<(), GroupError> {
         let Limits { group, node } = self.limits;

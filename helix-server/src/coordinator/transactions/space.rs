@@ -4,7 +4,7 @@
 //! ones get only a part of each, so that a few of them can't crowd out the ordinary ones.
 
 use super::state::Transaction;
-use crate::budget::Permit;
+use crate::budget::{Budget, Permit};
 use crate::config::BrokerConfig;
 use crate::coordinator::room::Room;
 
@@ -28,6 +28,10 @@ impl Limits {
             ids: Room::new(config.transactional_ids_limit()),
             open: Room::new(config.open_transactions_limit()),
         }
+    }
+
+    pub(in super::super) fn budgets(&self) -> Vec<(&'static str, Budget)> {
+        vec![("transactional_ids", self.ids.budget.clone()), ("open_transactions", self.open.budget.clone())]
     }
 
     /// Takes the room for a change while it is written. `None` if there is none.

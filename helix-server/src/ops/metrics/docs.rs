@@ -228,7 +228,10 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "process_resident_memory_bytes",
                 "If it grows beyond the sum of `helix_budget_limit`, report a bug.",
             ),
-            ("helix_budget_used", "Near the limit, requests wait: raise the property that sets the limit."),
+            (
+                "helix_budget_used",
+                "Near the limit, requests wait or are refused: raise the property that sets the limit.",
+            ),
             ("helix_budget_limit", "Compare with `helix_budget_used`."),
             ("process_open_fds", ""),
             ("process_max_fds", "See `HelixTooManyOpenFiles`."),

@@ -1,13 +1,10 @@
 //! What committed offsets need to know of the members: who may commit, and which topics are read.
 
-use std::collections::BTreeSet;
-
-use bytes::Buf;
-
 use super::membership::{Membership, State};
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::CommitOffsets;
 use crate::coordinator::machine::Now;
+use crate::wire::consumer::Decoder;
 
 /// The protocol type of consumers.
 const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
@@ -46,30 +43,18 @@ impl Membership {
         Ok(())
     }
 
-    /// The topics that the members read; `None` if they are not consumers, or a subscription cannot be
+    /// Visits the topics that each member reads; `None` if they are not consumers, or a subscription cannot be
     /// decoded.
-    pub(in super::super) fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
+    pub(in super::super) fn for_each_topic(&self, mut visit: impl FnMut(&str)) -> Option<()> {
         if self.protocol_type.as_deref() != Some(CONSUMER_PROTOCOL_TYPE) || self.protocol.is_none() {
             return None;
         }
-        let mut all = BTreeSet::new();
         for member in self.members.values() {
-            all.extend(topics_of(&member.metadata_for(self.protocol.as_deref()))?);
+            let subscription = member.metadata_for(self.protocol.as_deref());
+            for topic in Decoder::new(&subscription).ok()?.topics().ok()? {
+                visit(topic.ok()?);
+            }
         }
-        Some(all)
+        Some(())
     }
-}
-
-/// The topics of a consumer's subscription: every version of ConsumerProtocolSubscription begins with them.
-fn topics_of(mut bytes: &[u8]) -> Option<Vec<String>> {
-    let _version = bytes.try_get_i16().ok()?;
-    let count = usize::try_from(bytes.try_get_i32().ok()?).ok()?;
-    let mut topics = Vec::new();
-    for _ in 0..count {
-        let len = usize::try_from(bytes.try_get_i16().ok()?).ok()?;
-        let (name, rest) = bytes.split_at_checked(len)?;
-        topics.push(String::from_utf8_lossy(name).into_owned());
-        bytes = rest;
-    }
-    Some(topics)
 }

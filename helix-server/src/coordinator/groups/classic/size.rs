@@ -32,7 +32,7 @@ impl Groups {
         // Each restart of a static member writes the whole group.
         let adds_write = predecessor.is_some() && request.member.is_empty() && group.undecided.has_group();
         let growth = wanted.saturating_sub(had) + if adds_write { group.stored_bytes } else { 0 };
-        group.space(&self.config.limits).admit(growth, known.is_some())
+        group.space(&self.config.limits).admit_joining(growth, known.is_some())
     }
 
     /// A group of ordinary members can always complete its rebalance.

@@ -115,4 +115,6 @@ pub(crate) struct DescribedConsumers {
     pub(crate) target_epoch: i32,
     pub(crate) assignor: Assignor,
     pub(crate) members: Vec<(Arc<str>, Subscription, Assignment)>,
+    /// The most memory of this copy.
+    pub(crate) bytes: usize,
 }

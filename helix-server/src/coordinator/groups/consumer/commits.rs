@@ -1,6 +1,7 @@
 //! What committed offsets need to know of the members: who may commit, and which topics are read. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::members::Members;
 use crate::controller::image::ClusterImage;
@@ -45,10 +46,14 @@ impl Members {
         }
     }
 
-    pub(in super::super) fn subscribed_topics(&self) -> BTreeSet<String> {
-        let names: BTreeSet<&String> =
-            self.all.values().flat_map(|it| self.topics_of(&it.subscription)).collect();
-        names.into_iter().cloned().collect()
+    pub(in super::super) fn subscribed_topics(&self) -> impl Iterator<Item = &str> {
+        let subscriptions = || self.all.values().map(|member| &member.subscription);
+        // Members share lists and patterns, so each is visited once.
+        let lists: BTreeMap<_, _> =
+            subscriptions().map(|it| (Arc::as_ptr(&it.topics), &*it.topics)).collect();
+        let patterns: BTreeSet<_> = subscriptions().filter_map(|it| it.pattern.as_ref()).collect();
+        let matches = patterns.into_iter().filter_map(|pattern| self.patterns.matches.get(pattern));
+        lists.into_values().chain(matches).flatten().map(String::as_str)
     }
 
     /// When members last came or went, in milliseconds since 1970.

@@ -12,7 +12,7 @@ impl Members {
     pub(in super::super) fn state(&self) -> &'static str {
         if self.is_empty() {
             "Empty"
-        } else if self.epochs.group != self.epochs.target {
+        } else if self.epochs.group != self.epochs.target || self.freshness.lacks_room {
             "Assigning"
         } else if self.all.values().all(|member| member.assignment.is_reconciled(self.epochs.target)) {
             "Stable"
@@ -40,6 +40,7 @@ impl Groups {
             target_epoch: if members.is_empty() { members.epochs.group } else { members.epochs.target },
             assignor: members.assignor(&(self.cluster)(id).settings),
             members: all.collect(),
+            bytes: members.bytes(),
         })
     }
 }

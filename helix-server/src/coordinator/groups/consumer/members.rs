@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use helix_raft::planted;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::call::PAUSES;
 use super::member::{Assignment, PARTITION_BYTES, Partitions, Pattern, Subscription};
@@ -52,6 +53,8 @@ pub(super) struct Freshness {
     pub(super) loaded_at: Instant,
     /// The index of the metadata at which the topics were last compared.
     pub(super) topics_index: Option<u64>,
+    /// The target lacks partitions for which the group has no room.
+    pub(super) lacks_room: bool,
 }
 
 #[derive(Debug)]
@@ -61,6 +64,8 @@ pub(in super::super) struct Members {
     subscriptions: Subscriptions,
     /// The number of partitions in the last target.
     pub(super) targeted: usize,
+    /// The same for each topic.
+    pub(super) targeted_topics: BTreeMap<Uuid, usize>,
     pub(super) freshness: Freshness,
     pub(super) all: BTreeMap<Arc<str>, Member>,
     /// Member ids by instance id.
@@ -85,7 +90,13 @@ impl Members {
             patterns: Patterns::default(),
             subscriptions: Subscriptions::default(),
             targeted: 0,
-            freshness: Freshness { next_at: now.instant, loaded_at: now.instant, topics_index: None },
+            targeted_topics: BTreeMap::new(),
+            freshness: Freshness {
+                next_at: now.instant,
+                loaded_at: now.instant,
+                topics_index: None,
+                lacks_room: false,
+            },
             all: BTreeMap::new(),
             instances: BTreeMap::new(),
             held: Partitions::new(),
@@ -104,6 +115,10 @@ impl Members {
         for (id, subscription, assignment) in stored.members() {
             let is_revoking = !assignment.revoking.is_empty();
             members.targeted += assignment.target.len();
+            for (topic, number) in &assignment.target {
+                let count = members.targeted_topics.entry(*topic).or_default();
+                *count = (*count).max(*number as usize + 1);
+            }
             members.insert(&id, subscription, assignment, now);
             members.renew(&id, is_revoking, settings, now);
         }
@@ -205,7 +220,8 @@ impl Members {
     ) -> Result<(), GroupError> {
         let place = self.id_of_instance(subscription.instance.as_deref()).map_or(id, |known| known);
         let before = self.all.get(place).map(|member| (place, &member.subscription));
-        space.admit(self.subscriptions.growth(id, subscription, before) + pattern_bytes, before.is_some())
+        let growth = self.subscriptions.growth(id, subscription, before) + pattern_bytes;
+        space.admit_joining(growth, before.is_some())
     }
 
     /// Adds a member, or changes its subscription. With the instance id of another one, it takes that one's
@@ -254,7 +270,7 @@ impl Members {
         }
         if self.is_empty() {
             // No heartbeat will ask for the target that frees these.
-            self.targeted = 0;
+            (self.targeted, self.targeted_topics) = Default::default();
             self.drop_unused_patterns();
         }
     }

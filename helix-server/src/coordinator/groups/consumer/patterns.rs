@@ -93,10 +93,13 @@ impl Patterns {
         let state = self.states.entry(pattern.clone()).or_default();
         let is_outdated = state.index > Some(sight.metadata_index);
         state.is_matching = false;
-        if has_room && topics != Err(PatternError::Busy) && !is_outdated {
-            (state.compiled, state.index) = (Some(matching.expression), Some(sight.metadata_index));
-        }
         let before = self.matches.get(pattern);
+        // A new coordinator may lack room only for the compiled form.
+        let is_same = before.is_some_and(|before| topics.as_ref() == Ok(before));
+        if (has_room || is_same) && topics != Err(PatternError::Busy) && !is_outdated {
+            (state.compiled, state.index) =
+                (has_room.then_some(matching.expression), Some(sight.metadata_index));
+        }
         let topics = topics.ok().filter(|_| has_room).unwrap_or_else(|| {
             before.into_iter().flatten().filter(|name| (sight.sees)(name)).cloned().collect()
         });

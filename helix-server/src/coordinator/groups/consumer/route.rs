@@ -124,7 +124,7 @@ impl Groups {
             return reply.send(Err(GroupError::UnknownMemberId));
         }
         let (cluster, space) = ((self.cluster)(&group.id), group.space(&self.config.limits));
-        if let Err(error) = space.admit(MEMBER_BYTES, false) {
+        if let Err(error) = space.admit_joining(MEMBER_BYTES, false) {
             return reply.send(Err(error));
         }
         let converted = match group.classic.members.len() {

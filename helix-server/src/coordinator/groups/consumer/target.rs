@@ -102,8 +102,7 @@ impl Members {
         votes.into_iter().max_by_key(|(_, count)| *count).map_or(settings.assignor, |(assignor, _)| assignor)
     }
 
-    /// Computes a new target if one is needed, at most once in each interval. One with more partitions waits
-    /// until the group has room for them.
+    /// Computes a new target if one is needed, at most once in each interval.
     pub(super) fn refresh_target(&mut self, cluster: &Cluster, space: &Space<'_>, now: Now) {
         let has_changed = self.epochs.group != self.epochs.target;
         if (!has_changed && self.freshness.topics_index == Some(cluster.metadata_index))
@@ -126,7 +125,8 @@ impl Members {
 
     fn compute_target(&mut self, cluster: &Cluster, space: &Space<'_>, now: Now) {
         let has_changed = self.epochs.group != self.epochs.target;
-        let (ids, problem) = self.problem(&cluster.image);
+        let (ids, mut problem) = self.problem(&cluster.image);
+        self.fit(&ids, &mut problem, space);
         let topics_checksum = checksum(&ids, &problem);
         if !has_changed && topics_checksum == self.epochs.topics_checksum {
             return;
@@ -135,16 +135,28 @@ impl Members {
             self.raise_epoch(now);
         }
         self.drop_unused_patterns();
-        let partitions: usize = problem.topics.iter().map(|topic| topic.partitions.len()).sum();
-        if space.admit(partitions.saturating_sub(self.targeted) * PARTITION_BYTES, true).is_err() {
-            return;
-        }
-        self.targeted = partitions;
+        let counts = problem.topics.iter().map(|topic| topic.partitions.len());
+        self.targeted_topics = ids.iter().copied().zip(counts).filter(|(_, count)| *count > 0).collect();
+        self.targeted = self.targeted_topics.values().sum();
         self.set_targets(&ids, assign::solve(self.assignor(&cluster.settings), &problem));
         let epochs = &mut self.epochs;
         (epochs.target, epochs.metadata_index, epochs.topics_checksum) =
             (epochs.group, cluster.metadata_index, topics_checksum);
         self.changed.insert(Part::Epochs);
+    }
+
+    /// Leaves out new partitions until the group has room for them. The others are still assigned. Each
+    /// committed offset stands for the room of one partition.
+    fn fit(&mut self, ids: &[Uuid], problem: &mut Problem, space: &Space<'_>) {
+        let partitions: usize = problem.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let growth = partitions.saturating_sub(self.targeted.max(space.offsets)) * PARTITION_BYTES;
+        self.freshness.lacks_room = space.admit(growth, true).is_err();
+        if self.freshness.lacks_room {
+            self.freshness.topics_index = None;
+            for (id, topic) in ids.iter().zip(&mut problem.topics) {
+                topic.partitions.truncate(self.targeted_topics.get(id).copied().unwrap_or(0));
+            }
+        }
     }
 
     /// The group holds the topics of a pattern once, but the assignors for each list of names beside it.

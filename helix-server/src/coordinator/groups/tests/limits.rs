@@ -63,6 +63,51 @@ fn consumers_beyond_the_limit_load_and_rebalance_but_gain_no_topics() {
 }
 
 #[test]
+fn a_full_group_with_a_new_topic_still_takes_over_the_partitions_of_a_member_that_leaves() {
+    let mut world = World::with_topic();
+    let [mut a, mut b] = world.settle(["a", "b"].map(|id| with_topics(id, "x")));
+    world.limit_kib(1, 1);
+    world.create("x1", Uuid::from_u128(3), 1);
+    world.beat(&mut a).unwrap();
+    b.epoch = LEAVES;
+    world.beat(&mut b).unwrap();
+    world.beat(&mut a).unwrap();
+    assert_eq!((a.numbers(), world.listed().unwrap().0), (vec![0, 1, 2, 3], "Assigning"));
+}
+
+#[test]
+fn a_full_group_does_not_match_an_unchanged_pattern_at_each_heartbeat() {
+    let mut world = World::with_topic();
+    let [a] = world.settle([Client { pattern: Some(("to.*", "")), ..Client::named("a") }]);
+    world.limit_kib(1, 1);
+    let [a] = world.settle([a]);
+    world.send_beat(&a);
+    assert!(world.matchings.is_empty());
+}
+
+#[test]
+fn a_known_group_has_room_for_one_member_of_either_protocol() {
+    let mut world = World::with_topic();
+    for partition in 0..4 {
+        world.commit_offset(
+            "",
+            -1,
+            NewOffset { key: OffsetKey { partition, ..key("topic") }, ..offset("", 1) },
+        );
+    }
+    world.commit();
+    world.limit_kib(1024, 1);
+    let [a] = world.settle([Client::named("a")]);
+    assert_eq!((a.numbers(), world.beat(&mut Client::named("b"))), (vec![0, 1, 2, 3], Err(NODE_IS_FULL)));
+    world.beat(&mut Client { epoch: LEAVES, ..a }).unwrap();
+    let first = world.newcomer("c");
+    world.commit();
+    assert_eq!(world.newcomer("d").refused().error, NODE_IS_FULL);
+    world.wait_ms(10_000);
+    world.assign(&[first.joined()]);
+}
+
+#[test]
 fn classic_metadata_and_assignments_count_and_members_go_on_beyond_the_limit() {
     let mut world = World::new();
     world.limit_kib(128, 1024);
