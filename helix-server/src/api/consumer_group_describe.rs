@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors::ApiError;
 use super::operations;
-use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
+use super::response_budget::{Copied, RESPONSE_TOO_LARGE, charging, part_bytes};
 use crate::controller::image::ClusterImage;
 use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
@@ -37,10 +37,7 @@ pub(super) async fn handle(
     for id in request.group_ids {
         let bytes = |group: &DescribedGroup| part_bytes::<_, Member>(group, group.members.len(), version);
         let group = response_budget.hold(describe(groups, id.clone(), version, allowed), bytes).await;
-        // On this error, clients retry these groups only.
-        let too_large =
-            || refused(id, &ApiError::new(ResponseError::CoordinatorLoadInProgress, RESPONSE_TOO_LARGE));
-        described.push(group.unwrap_or_else(too_large));
+        described.push(group.unwrap_or_else(|| response_too_large(id)));
         tokio::task::consume_budget().await;
     }
     ConsumerGroupDescribeResponse::default().with_groups(described)
@@ -50,8 +47,16 @@ pub(super) fn refused(id: GroupId, error: &ApiError) -> DescribedGroup {
     DescribedGroup::default().with_group_id(id).with_error_code(error.code).with_error_message(error.text())
 }
 
+/// On this error, clients retry these groups only.
+fn response_too_large(id: GroupId) -> DescribedGroup {
+    refused(id, &ApiError::new(ResponseError::CoordinatorLoadInProgress, RESPONSE_TOO_LARGE))
+}
+
 async fn describe(groups: &GroupCoordinators, id: GroupId, version: i16, allowed: i32) -> DescribedGroup {
-    match groups.call(&id, |reply| GroupCall::DescribeConsumers(id.to_string(), reply)).await {
+    let bytes = |found: &Result<DescribedConsumers, _>| found.as_ref().map_or(0, |group| group.bytes);
+    let call = |reply| GroupCall::DescribeConsumers(id.to_string(), charging(groups.broker(), reply, bytes));
+    let Some(found) = groups.call(&id, call).await.transpose() else { return response_too_large(id) };
+    match found.map(Copied::into_inner) {
         Ok(Ok(group)) => shape(group, &groups.broker().image(), version)
             .with_group_id(id)
             .with_authorized_operations(allowed),

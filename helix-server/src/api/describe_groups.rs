@@ -6,7 +6,7 @@ use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
-use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
+use super::response_budget::{Copied, RESPONSE_TOO_LARGE, charging, part_bytes};
 use super::{errors, operations};
 use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::{GroupCall, call};
@@ -35,14 +35,23 @@ pub(super) async fn handle(context: &mut Context, request: DescribeGroupsRequest
 }
 
 async fn describe(groups: &GroupCoordinators, id: GroupId, version: i16, allowed: i32) -> DescribedGroup {
-    let call = |reply| GroupCall::Describe(id.to_string(), reply);
-    match groups.call(&id, call).await {
+    let call = |reply| GroupCall::Describe(id.to_string(), charging(groups.broker(), reply, copied_bytes));
+    let Some(found) = groups.call(&id, call).await.transpose() else {
+        return response_too_large(id, version);
+    };
+    match found.map(Copied::into_inner) {
         Ok(Some(group)) => shape(id, group, version).with_authorized_operations(allowed),
         // Older versions describe an unknown group as one without members.
         Ok(None) if version < NOT_FOUND_FROM => dead(id, errors::NONE).with_authorized_operations(allowed),
         Ok(None) => missing(id),
         Err(error) => dead(id, ResponseError::from(error).code()),
     }
+}
+
+/// The copy shares subscriptions and assignments with the group.
+fn copied_bytes(group: &Option<call::DescribedGroup>) -> usize {
+    let members = group.iter().flat_map(|group| &group.members);
+    members.map(|it| size_of_val(it) + 2 * it.id.len() + it.client_id.len()).sum()
 }
 
 /// The result for a group that does not fit into the response. On this error, clients retry these groups

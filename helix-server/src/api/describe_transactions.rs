@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
 };
 
 use super::context::{Context, Services};
-use super::response_budget::part_bytes;
+use super::response_budget::{charging, part_bytes};
 use crate::controller::internal_topics::{TRANSACTIONS_TOPIC, is_internal};
 use crate::coordinator::transactions::call::TransactionCall;
 use crate::coordinator::transactions::state::{Member, Transaction};
@@ -38,16 +38,15 @@ async fn describe(services: &Services, id: &str) -> Result<TransactionState, Res
         return Err(ResponseError::InvalidRequest);
     }
     // Before the first transaction there are no coordinators.
-    let found =
-        match services.broker.image().topic_named(TRANSACTIONS_TOPIC).is_some_and(|it| is_internal(it)) {
-            true => {
-                services
-                    .transactions
-                    .call_confirmed(id, |reply| TransactionCall::Describe(id.to_owned(), reply))
-                    .await?
-            }
-            false => None,
-        };
+    if !services.broker.image().topic_named(TRANSACTIONS_TOPIC).is_some_and(|it| is_internal(it)) {
+        return Err(ResponseError::TransactionalIdNotFound);
+    }
+    let bytes = |found: &Option<Transaction>| {
+        found.iter().flat_map(|state| &state.members).map(|it| size_of_val(it) + it.topic.len()).sum()
+    };
+    let call = |reply| TransactionCall::Describe(id.to_owned(), charging(&services.broker, reply, bytes));
+    let found = services.transactions.call_confirmed(id, call).await?;
+    let found = found.ok_or(ResponseError::CoordinatorLoadInProgress)?.into_inner();
     found.map(shape).ok_or(ResponseError::TransactionalIdNotFound)
 }
 

@@ -8,8 +8,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::{Context, Session};
 use super::errors;
+use super::response_budget::charging;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::groups::call::{JoinGroup, JoinRefused, Joined, Protocol};
+use crate::coordinator::groups::call::{JoinGroup, JoinRefused, JoinResult, Joined, Protocol};
 
 /// First version whose clients accept a member id and join again with it (KIP-394).
 const MEMBER_ID_FROM: i16 = 4;
@@ -27,12 +28,20 @@ pub(super) async fn handle(context: &mut Context, request: JoinGroupRequest) -> 
     // The call has copied everything.
     context.release_request();
     let group = call.group.clone();
-    let answer = context.groups().call(&group, |reply| GroupCall::Join(call, reply)).await;
-    match answer {
-        Ok(Ok(joined)) => shape(joined, version),
-        Ok(Err(JoinRefused { error, member })) => refused(ResponseError::from(&error), member, version),
+    let call = |reply| GroupCall::Join(call, charging(context.broker(), reply, bytes));
+    let answer = context.groups().call(&group, call).await;
+    match answer.map(|copy| copy.map(|copy| context.response_budget.keep(copy))) {
+        Ok(Some(Ok(joined))) => shape(joined, version),
+        Ok(Some(Err(JoinRefused { error, member }))) => refused(ResponseError::from(&error), member, version),
+        Ok(None) => refused(ResponseError::CoordinatorNotAvailable, member, version),
         Err(error) => refused(error.into(), member, version),
     }
+}
+
+/// The leader's response has the subscriptions of all members.
+fn bytes(result: &JoinResult) -> usize {
+    let members = result.iter().flat_map(|joined| &joined.members);
+    members.map(|it| it.id.len() + it.instance.as_ref().map_or(0, String::len) + it.metadata.len()).sum()
 }
 
 fn call(request: JoinGroupRequest, version: i16, session: &Session) -> JoinGroup {

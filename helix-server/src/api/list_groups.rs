@@ -8,7 +8,8 @@ use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
-use crate::coordinator::groups::GroupCall;
+use super::response_budget::Copies;
+use crate::coordinator::groups::{GroupCall, call};
 
 /// First version with the group's state (KIP-518).
 const STATE_FROM: i16 = 4;
@@ -17,16 +18,22 @@ const TYPE_FROM: i16 = 5;
 
 pub(super) async fn handle(context: &mut Context, request: ListGroupsRequest) -> ListGroupsResponse {
     let (groups, version) = (context.groups(), context.version);
-    let listed = match groups.call_all(GroupCall::List).await {
-        Ok(listed) => listed,
-        Err(error) => {
-            return ListGroupsResponse::default().with_error_code(ResponseError::from(error).code());
-        }
+    let refused = |error: ResponseError| ListGroupsResponse::default().with_error_code(error.code());
+    // Each id is held twice: as a value and encoded.
+    let bytes = |listed: &Vec<call::ListedGroup>| {
+        listed.iter().map(|it| size_of::<ListedGroup>() + 2 * (it.id.len() + it.protocol_type.len())).sum()
+    };
+    let copies = Copies::of(&context.broker().budgets().answers);
+    let listed = groups.call_all(|reply| GroupCall::List(copies.charging(reply, bytes))).await;
+    let listed = match listed.map(Option::<Vec<_>>::from_iter) {
+        Ok(Some(listed)) => listed,
+        Ok(None) => return refused(ResponseError::CoordinatorLoadInProgress),
+        Err(error) => return refused(error.into()),
     };
     let (states, types) = (Filter::of(&request.states_filter), Filter::of(&request.types_filter));
     let listed = listed
         .into_iter()
-        .flatten()
+        .flat_map(|part| context.response_budget.keep(part))
         .filter(|group| states.accepts(group.state) && types.accepts(group.kind))
         .map(|group| {
             let mut out = ListedGroup::default()

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
+use super::response_budget::{Copied, Copies};
 use super::rights::Rights;
 use crate::coordinator::transactions::call::{Filter, Listed, TransactionCall};
 use crate::coordinator::transactions::state::Phase;
@@ -30,9 +31,13 @@ pub(super) async fn handle(
     let unknown = unknown_states(&request.state_filters);
     let unknown_bytes = unknown.iter().map(|state| size_of::<StrBytes>() + state.len()).sum();
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
-    let listed =
-        match context.transactions().call_all(|reply| TransactionCall::List(filter.clone(), reply)).await {
-            Ok(listed) => listed.concat(),
+    let bytes = |listed: &Vec<Listed>| size_of_val(&listed[..]);
+    let copies = Copies::of(&context.broker().budgets().answers);
+    let call = |reply| TransactionCall::List(filter.clone(), copies.charging(reply, bytes));
+    let listed: Vec<Listed> =
+        match context.transactions().call_all(call).await.map(Option::<Vec<_>>::from_iter) {
+            Ok(Some(listed)) => listed.into_iter().flat_map(Copied::into_inner).collect(),
+            Ok(None) => return response.with_error_code(ResponseError::CoordinatorNotAvailable.code()),
             Err(error) => return response.with_error_code(ResponseError::from(error).code()),
         };
     let listed = match expression {

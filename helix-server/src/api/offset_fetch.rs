@@ -15,9 +15,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::errors;
-use super::response_budget::ResponseBudget;
+use super::response_budget::{Copied, ResponseBudget, charging};
 use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
+use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{FetchOffsets, FetchedOffset, FetchedOffsets};
 
 /// First version with several groups in a request (KIP-709).
@@ -32,6 +33,7 @@ const RESPONSE_TOO_LARGE: ResponseError = ResponseError::CoordinatorLoadInProgre
 
 /// The requested partitions by topic, each once.
 type Partitions = BTreeMap<Arc<str>, BTreeSet<i32>>;
+type Found = Result<Copied<Result<FetchedOffsets, GroupError>>, ResponseError>;
 
 pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let Context { services, version, response_budget, .. } = context;
@@ -73,7 +75,7 @@ async fn fetch_one_of_many(
     group: OffsetFetchRequestGroup,
     requires_stable: bool,
     full: bool,
-) -> (GroupId, Result<FetchedOffsets, ResponseError>) {
+) -> (GroupId, Found) {
     if full {
         return (group.group_id, Err(RESPONSE_TOO_LARGE));
     }
@@ -91,8 +93,9 @@ async fn fetch_one_of_many(
 /// Charges the offsets to the response's budget. Returns an error if they do not fit.
 async fn charged(
     response_budget: &mut ResponseBudget,
-    found: Result<FetchedOffsets, ResponseError>,
+    found: Found,
 ) -> Result<FetchedOffsets, ResponseError> {
+    let found = found.and_then(|copy| copy.into_inner().map_err(|error| ResponseError::from(&error)));
     let found = response_budget.hold(async { found }, |found| found.as_ref().map_or(0, bytes)).await;
     found.unwrap_or(Err(RESPONSE_TOO_LARGE))
 }
@@ -120,10 +123,11 @@ async fn fetch(
     partitions: Option<Partitions>,
     member: Option<(String, i32)>,
     requires_stable: bool,
-) -> Result<FetchedOffsets, ResponseError> {
+) -> Found {
     let call = FetchOffsets { group: group.to_owned(), partitions, member, requires_stable };
-    let answer = groups.call_confirmed(group, |reply| GroupCall::FetchOffsets(call, reply)).await?;
-    answer.map_err(|error| ResponseError::from(&error))
+    let bytes = |found: &Result<_, GroupError>| found.as_ref().map_or(0, bytes);
+    let call = |reply| GroupCall::FetchOffsets(call, charging(groups.broker(), reply, bytes));
+    groups.call_confirmed(group, call).await?.ok_or(RESPONSE_TOO_LARGE)
 }
 
 /// The response in versions with a single group.

@@ -5,9 +5,14 @@
 //! until the response has been sent. A part that does not fit is replaced by an error, and later parts are
 //! not built at all.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use kafka_protocol::protocol::Encodable;
 
+use crate::broker::Broker;
 use crate::budget::{Budget, Permit};
+use crate::coordinator::machine::Reply;
 
 /// The most bytes of one such response, so that a client that does not read its response leaves memory for
 /// others.
@@ -15,6 +20,64 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The message for a part that does not fit, where the response has a field for it.
 pub(super) const RESPONSE_TOO_LARGE: &str = "the response would become too large: request less at a time";
+
+/// A smaller copy of a coordinator's state is not charged on its way, so ordinary groups always rebalance.
+const SMALL_COPY_BYTES: usize = 16 << 10;
+
+/// A copy of a coordinator's state, with the permit for its memory.
+#[derive(Debug)]
+pub(super) struct Copied<T>(T, Option<Permit>);
+
+impl<T> Copied<T> {
+    /// For a handler that charges its own form of the copy at once.
+    pub(super) fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+/// Makes the coordinator charge its response, and send `None` if that does not fit. The handler can't do it:
+/// it does not run while its client leaves an earlier response unread.
+pub(super) fn charging<T: Send + 'static>(
+    broker: &Broker,
+    reply: Reply<Option<Copied<T>>>,
+    bytes: fn(&T) -> usize,
+) -> Reply<T> {
+    Copies::of(&broker.budgets().answers).charging(reply, bytes)
+}
+
+/// The copies of several coordinators for one response. They may exceed the budget while nobody else holds any
+/// of it: a client can't ask for a list in parts.
+#[derive(Debug, Clone)]
+pub(super) struct Copies {
+    budget: Budget,
+    held_bytes: Arc<AtomicUsize>,
+}
+
+impl Copies {
+    pub(super) fn of(budget: &Budget) -> Self {
+        Self { budget: budget.clone(), held_bytes: Arc::default() }
+    }
+
+    /// See [`charging`].
+    pub(super) fn charging<T: Send + 'static>(
+        &self,
+        reply: Reply<Option<Copied<T>>>,
+        bytes: fn(&T) -> usize,
+    ) -> Reply<T> {
+        let copies = self.clone();
+        reply.after(move |copy| match bytes(&copy) {
+            ..=SMALL_COPY_BYTES => Some(Copied(copy, None)),
+            bytes => copies.charge(bytes).map(|permit| Copied(copy, Some(permit))),
+        })
+    }
+
+    fn charge(&self, bytes: usize) -> Option<Permit> {
+        let is_alone = self.budget.used() <= self.held_bytes.load(Ordering::Relaxed);
+        let permit = if is_alone { self.budget.overdraw(bytes) } else { self.budget.try_acquire(bytes)? };
+        self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Some(permit)
+    }
+}
 
 /// The memory for one response.
 #[derive(Debug)]
@@ -53,6 +116,12 @@ impl ResponseBudget {
         (!self.full).then_some(part)
     }
 
+    /// Keeps a copy charged until the response has been sent.
+    pub(super) fn keep<T>(&mut self, Copied(copy, permit): Copied<T>) -> T {
+        permit.into_iter().for_each(|permit| self.add(permit));
+        copy
+    }
+
     /// Whether no more parts fit.
     pub(super) fn is_full(&self) -> bool {
         self.full
@@ -64,11 +133,15 @@ impl ResponseBudget {
         }
         let Some(more) = self.budget.try_acquire(bytes) else { return false };
         self.left = self.left.saturating_sub(bytes);
+        self.add(more);
+        true
+    }
+
+    fn add(&mut self, more: Permit) {
         match &mut self.held {
             Some(held) => held.join(more),
             None => self.held = Some(more),
         }
-        true
     }
 
     /// The permit to hold until the response has been sent.
@@ -105,6 +178,21 @@ mod tests {
         assert_eq!(made.await, None);
         assert_eq!(budget.used(), 30);
         drop(response_budget.into_permit());
+        assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn copies_are_charged_before_their_handler_runs_and_one_list_always_fits() {
+        let budget = Budget::new(100_000);
+        let send = |copies: &Copies, bytes: usize| {
+            let (sender, copy) = tokio::sync::oneshot::channel();
+            copies.charging(Reply::new(sender), |bytes| *bytes).send(bytes);
+            copy
+        };
+        let (one, other) = (Copies::of(&budget), Copies::of(&budget));
+        let mut waiting = [send(&one, 70_000), send(&one, 70_000), send(&other, 20_000), send(&other, 100)];
+        assert_eq!(budget.used(), 140_000);
+        assert_eq!(waiting.each_mut().map(|it| it.try_recv().unwrap().is_some()), [true, true, false, true]);
         assert_eq!(budget.used(), 0);
     }
 

@@ -7,8 +7,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::errors;
+use super::response_budget::charging;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::groups::call::{SyncGroup, Synced};
+use crate::coordinator::groups::call::{SyncGroup, SyncResult, Synced};
 
 /// First version with the protocol (KIP-559).
 const PROTOCOL_FROM: i16 = 5;
@@ -36,9 +37,14 @@ pub(super) async fn handle(context: &mut Context, request: SyncGroupRequest) -> 
     drop(request);
     context.release_request();
     let group = call.group.clone();
-    match context.groups().call(&group, |reply| GroupCall::Sync(call, reply)).await {
-        Ok(Ok(synced)) => shape(synced, version),
-        Ok(Err(error)) => refused(ResponseError::from(&error)),
+    let bytes = |result: &SyncResult| result.as_ref().map_or(0, |synced| synced.assignment.len());
+    let call = |reply| GroupCall::Sync(call, charging(context.broker(), reply, bytes));
+    let answer = context.groups().call(&group, call).await;
+    match answer.map(|copy| copy.map(|copy| context.response_budget.keep(copy))) {
+        Ok(Some(Ok(synced))) => shape(synced, version),
+        Ok(Some(Err(error))) => refused(ResponseError::from(&error)),
+        // Java's consumer gives up on COORDINATOR_LOAD_IN_PROGRESS here.
+        Ok(None) => refused(ResponseError::CoordinatorNotAvailable),
         Err(error) => refused(error.into()),
     }
 }

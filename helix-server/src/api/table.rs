@@ -144,12 +144,13 @@ macro_rules! interruptible {
                     if let Checked::Refused(refused) = permissions::check(&context, &mut decoded) {
                         return reply.whole(&refused);
                     }
-                    tokio::select! {
+                    let outcome = tokio::select! {
                         biased;
                         // No value is ever sent: the sender is gone.
                         _ = reading.changed() => Outcome::Close,
                         response = super::$api::handle(&mut context, decoded) => reply.whole(&response),
-                    }
+                    };
+                    context.finish(outcome)
                 });
                 outcome
             });

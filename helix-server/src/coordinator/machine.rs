@@ -1,5 +1,7 @@
 //! The state machine of a coordinator: its calls and its records, without IO or a clock.
 
+use std::fmt;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -25,17 +27,29 @@ impl LogRecord {
 
 /// Where to send the response to a call. Dropping it unanswered tells the client that another node is the
 /// coordinator.
-#[derive(Debug)]
-pub(crate) struct Reply<T>(oneshot::Sender<T>);
+pub(crate) struct Reply<T>(Box<dyn FnOnce(T) + Send + Sync>);
 
-impl<T> Reply<T> {
-    pub(crate) const fn new(sender: oneshot::Sender<T>) -> Self {
-        Self(sender)
+impl<T: Send + 'static> Reply<T> {
+    pub(crate) fn new(sender: oneshot::Sender<T>) -> Self {
+        Self(Box::new(|response| drop(sender.send(response))))
     }
 
+    /// A reply that converts its response first, in the coordinator's task.
+    pub(crate) fn after<U>(self, convert: impl FnOnce(U) -> T + Send + Sync + 'static) -> Reply<U> {
+        Reply(Box::new(|response| self.send(convert(response))))
+    }
+}
+
+impl<T> Reply<T> {
     /// Sends the response, if the caller still waits for it.
     pub(crate) fn send(self, response: T) {
-        drop(self.0.send(response));
+        (self.0)(response);
+    }
+}
+
+impl<T> fmt::Debug for Reply<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reply").finish_non_exhaustive()
     }
 }
 

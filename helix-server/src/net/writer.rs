@@ -31,7 +31,7 @@ pub(super) struct Patience {
     /// `connections.max.idle.ms`.
     max_idle: Duration,
     /// The budgets that may hold memory for a response in progress.
-    in_progress: [Budget; 3],
+    in_progress: [Budget; 4],
     /// The budget of requests that wait for their turn.
     waiting: Budget,
     pace: Arc<ReadingPace>,
@@ -43,7 +43,7 @@ impl Patience {
         let waiting = budgets.other_requests.clone();
         Self {
             max_idle: broker.config().connections_max_idle(),
-            in_progress: [budgets.fetch.clone(), budgets.slow_fetch.clone(), waiting.clone()],
+            in_progress: [&budgets.fetch, &budgets.slow_fetch, &budgets.answers, &waiting].map(Budget::clone),
             waiting,
             pace,
         }
@@ -214,7 +214,7 @@ mod tests {
         let (client, server) = tokio::io::duplex(7);
         let (sender, queue) = mpsc::channel(8);
         let waiting = Budget::new(100);
-        let in_progress = [fetch.clone(), Budget::new(100), waiting.clone()];
+        let in_progress = [fetch.clone(), Budget::new(100), Budget::new(100), waiting.clone()];
         let patience = Patience { max_idle: MAX_IDLE, in_progress, waiting, pace: Arc::default() };
         (client, sender, tokio::spawn(run(server, queue, patience)))
     }

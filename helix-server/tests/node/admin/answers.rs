@@ -1,6 +1,17 @@
 //! Tests responses to requests that name many things, or the same thing many times.
 
+use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    JoinGroupRequest, JoinGroupResponse, ListGroupsRequest, ListGroupsResponse, SyncGroupRequest,
+    SyncGroupResponse,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
 use super::*;
+use crate::support::requests::{encoded, framed};
+
+const COORDINATOR_NOT_AVAILABLE: i16 = 15;
 
 #[tokio::test]
 async fn an_unknown_resource_type_fails_the_whole_request() {
@@ -116,6 +127,62 @@ async fn a_group_that_is_named_many_times_is_described_while_there_is_memory() {
     let response: OffsetFetchResponse = call(&mut client.connection, ApiKey::OffsetFetch, 7, &request).await;
     let partitions = &response.topics[0].partitions;
     assert_eq!((response.error_code, partitions.len(), partitions[0].committed_offset), (NONE, 1, 7));
+    node.end().await;
+}
+
+/// Joins a new group alone, and returns the request that assigns so many bytes.
+async fn lead(connection: &mut TcpStream, group: &str, assignment_bytes: usize) -> SyncGroupRequest {
+    let join = JoinGroupRequest::default()
+        .with_group_id(GroupId(text(group)))
+        .with_session_timeout_ms(600_000)
+        .with_protocol_type(text("test"))
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("only"))]);
+    let joined = until("a coordinator that accepts a member", async || {
+        let request = FindCoordinatorRequest::default().with_key(text(group));
+        let _: FindCoordinatorResponse = call(connection, ApiKey::FindCoordinator, 3, &request).await;
+        let joined: JoinGroupResponse = call(connection, ApiKey::JoinGroup, 0, &join).await;
+        (joined.error_code == NONE).then_some(joined)
+    })
+    .await;
+    let assignment = SyncGroupRequestAssignment::default()
+        .with_member_id(joined.member_id.clone())
+        .with_assignment(vec![0; assignment_bytes].into());
+    SyncGroupRequest::default()
+        .with_group_id(join.group_id)
+        .with_generation_id(joined.generation_id)
+        .with_member_id(joined.member_id)
+        .with_assignments(vec![assignment])
+}
+
+#[tokio::test]
+async fn unread_copies_of_groups_share_a_budget_and_small_groups_go_on() {
+    let settings = ["helix.memory.bytes=16777216", "helix.groups.total.max.bytes=268435456"];
+    let node = Node::alone(&[&settings[..], &["group.initial.rebalance.delay.ms=0"]].concat());
+    let mut connection = node.connect().await;
+    let mut large = lead(&mut connection, &"g".repeat(20_000), 7_000_000).await;
+    let small = lead(&mut connection, "small", 100).await;
+    let mut sync = async |request: &SyncGroupRequest| {
+        let response: SyncGroupResponse = call(&mut connection, ApiKey::SyncGroup, 0, request).await;
+        (response.error_code, response.assignment.len())
+    };
+    assert_eq!(sync(&large).await, (NONE, 7_000_000));
+    large.assignments.clear();
+    let is_free = async || (node.metric("helix_budget_used{budget=\"answers\"}").await? == 0.0).then_some(());
+    until("the first response to be sent", is_free).await;
+
+    // No socket buffers a whole response of this size.
+    let mut unread = node.connect().await;
+    unread.write_all(&framed(ApiKey::SyncGroup, 0, &encoded(&large, 0))).await.unwrap();
+    assert!(unread.read_u32().await.unwrap() > 7_000_000);
+    assert_eq!([sync(&large).await, sync(&small).await], [(COORDINATOR_NOT_AVAILABLE, 0), (NONE, 100)]);
+    let listed: ListGroupsResponse =
+        call(&mut node.connect().await, ApiKey::ListGroups, 0, &ListGroupsRequest::default()).await;
+    assert_eq!((listed.error_code, listed.groups.len()), (COORDINATOR_LOAD_IN_PROGRESS, 0));
+    assert!(node.metric("helix_budget_used{budget=\"groups\"}").await.unwrap() > 7_000_000.0);
+
+    drop(unread);
+    until("the memory to be free", is_free).await;
+    assert_eq!(sync(&large).await, (NONE, 7_000_000));
     node.end().await;
 }
 

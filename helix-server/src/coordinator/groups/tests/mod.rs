@@ -119,7 +119,7 @@ impl World {
         self.matchings.extend(effects.sends);
     }
 
-    fn call<T>(&mut self, call: impl FnOnce(Reply<T>) -> GroupCall) -> Answer<T> {
+    fn call<T: Send + 'static>(&mut self, call: impl FnOnce(Reply<T>) -> GroupCall) -> Answer<T> {
         let (reply, answer) = oneshot::channel();
         let call = call(Reply::new(reply));
         self.step(|groups, now, effects| groups.handle(call, now, effects));
