@@ -48,7 +48,10 @@ fn run(input: &[u8]) {
     let parsed = at_most(most_bytes(text.len()), 5000, || Schema::parse(kind, &files[0].text, &files[1..]));
     let Ok(schema) = parsed else { return };
     let mut json = Vec::new();
-    if at_most(most_bytes(record.len()), 3000, || schema.write_json(record, &mut json)).is_ok() {
+    // The tree of a Protobuf record may grow with it, as the manual's table of limits says.
+    let tree_bytes = if kind == "PROTOBUF" { 256 * record.len().min(512 << 10) + (16 << 20) } else { 0 };
+    let record_bytes = most_bytes(record.len()).max(tree_bytes.min(4096 * record.len()));
+    if at_most(record_bytes, 3000, || schema.write_json(record, &mut json)).is_ok() {
         serde_json::from_str::<IgnoredAny>(str::from_utf8(&json).unwrap()).unwrap();
     }
 }
