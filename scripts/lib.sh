@@ -10,6 +10,8 @@ target=${CARGO_TARGET_DIR:-$root/target}
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
 # The release of Apache Kafka that Helix is compared with.
 kafka_version=4.4.0
+# librdkafka compiles sooner without debug symbols, and runs as fast.
+export MKL_NO_DEBUG_SYMBOLS=y
 
 say() { printf '\n== %s  [%(%H:%M:%S)T]\n' "$*" -1; }
 fail() {
