@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -332,6 +333,7 @@ func (franz *franz) ReadFromTime(topic string, from time.Time) (harness.Record, 
 
 func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*harness.Member, error) {
 	member := &harness.Member{}
+	var hasJoined atomic.Bool
 	gone := func(_ context.Context, _ *kgo.Client, lost map[string][]int32) {
 		member.Own(func(owned []int32) []int32 {
 			return slices.DeleteFunc(owned, func(one int32) bool { return slices.Contains(lost[topic], one) })
@@ -340,6 +342,7 @@ func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*h
 	consumer, err := franz.consumer(append(franz.memberOptions(topic, group), kgo.OnPartitionsRevoked(gone), kgo.OnPartitionsLost(gone),
 		kgo.FetchIsolationLevel(isolations[isolation]),
 		kgo.OnPartitionsAssigned(func(_ context.Context, _ *kgo.Client, added map[string][]int32) {
+			hasJoined.Store(true)
 			member.Own(func(owned []int32) []int32 { return append(owned, added[topic]...) })
 		}))...)
 	if err != nil {
@@ -353,7 +356,9 @@ func (franz *franz) Member(topic, group string, isolation harness.Isolation) (*h
 			if fetches.IsClientClosed() {
 				return
 			}
-			if err := fetches.Err(); err != nil {
+			// A classic member is stored with its first assignment. If the coordinator moves before that, the next one
+			// doesn't know it, as in Kafka. The client reports that, and joins again.
+			if err := fetches.Err(); err != nil && (hasJoined.Load() || !errors.Is(err, kerr.UnknownMemberID)) {
 				member.Fail(err)
 			}
 			member.Add(recordsOf(fetches)...)
