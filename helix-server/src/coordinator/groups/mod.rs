@@ -232,8 +232,11 @@ impl Groups {
         if let Some(stored) = group.stored.clone() {
             group.classic.restore(stored, now);
         }
-        if group.classic.members.len() > self.config.max_size {
-            // `group.max.size` was lowered. The first members to rejoin stay.
+        // Partitions of the last member that left may have no owner, and no leader watches the topics.
+        let has_turned_back =
+            group.stored.as_ref().is_some_and(|stored| stored.leader.is_none() && !stored.members.is_empty());
+        // If `group.max.size` was lowered, the first members to rejoin stay.
+        if has_turned_back || group.classic.members.len() > self.config.max_size {
             self.prepare_rebalance(group, now, effects);
         }
     }

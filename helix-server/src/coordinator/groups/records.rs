@@ -62,6 +62,7 @@ pub(super) struct StoredGroup {
     pub(super) protocol_type: String,
     pub(super) generation: i32,
     pub(super) protocol: Option<String>,
+    /// With members, `None` means that the group has returned from the consumer protocol, and must rebalance.
     pub(super) leader: Option<String>,
     /// When its state last changed.
     pub(super) since_ms: i64,

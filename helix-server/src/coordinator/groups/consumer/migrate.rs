@@ -60,7 +60,7 @@ impl Members {
 
     /// `None` unless all members are classic, have the same generation, and are not in the middle of a step.
     pub(super) fn to_classic(&self, image: &ClusterImage, now: Now) -> Option<StoredGroup> {
-        let (leader, first) = self.all.first_key_value()?;
+        let first = self.all.values().next()?;
         let generation = first.assignment.epoch;
         let is_at_rest = self.all.values().all(|it| {
             it.assignment.epoch == generation
@@ -86,7 +86,7 @@ impl Members {
             protocol_type: PROTOCOL_TYPE.to_owned(),
             generation,
             protocol: Some(protocol.clone()),
-            leader: Some(leader.to_string()),
+            leader: None,
             since_ms: now.unix_ms,
             members: members.collect::<Option<_>>()?,
         })

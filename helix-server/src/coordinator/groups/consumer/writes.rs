@@ -114,10 +114,6 @@ impl Groups {
         group.classic.members.values_mut().for_each(|member| member.refuse(&GroupError::RebalanceInProgress));
         (group.classic, group.consumers.return_at) = (Membership::new(now.unix_ms), None);
         self.restore(group, now, effects);
-        if !group.classic.members.is_empty() {
-            // Only a leader that has assigned the partitions itself watches the topics.
-            self.prepare_rebalance(group, now, effects);
-        }
     }
 }
 

@@ -111,6 +111,23 @@ fn a_group_changes_its_protocol_and_turns_back_while_its_member_keeps_reading() 
 }
 
 #[test]
+fn a_group_that_has_turned_back_rebalances_with_whichever_coordinator() {
+    let ((mut world, old), mut new) = (World::classic(), Client::named("new"));
+    world.beat(&mut new).unwrap();
+    world.join_owning(&old.member, &[0, 1, 2, 3]);
+    let old = world.join_owning(&old.member, &[0, 1]);
+    world.sync_with(&old, &[]);
+    world.beat(&mut Client { epoch: LEAVES, ..new }).unwrap();
+    world.fail_over();
+    assert_eq!(world.kind(), "classic");
+    assert_eq!(world.heartbeat(&old.member, old.generation), Err(GroupError::RebalanceInProgress));
+    let leader = world.join_owning(&old.member, &[0, 1]);
+    assert_eq!((&leader.leader, world.sync_with(&leader, &[0, 1, 2, 3])), (&old.member, vec![0, 1, 2, 3]));
+    world.fail_over();
+    assert_eq!(world.heartbeat(&leader.member, leader.generation), Ok(()));
+}
+
+#[test]
 fn a_partition_that_a_classic_member_is_giving_up_stays_with_it() {
     let ((mut world, old), mut new) = (World::classic(), Client::named("new"));
     let old = world.join_owning(&old.member, &[0, 1, 2, 3]);
