@@ -83,9 +83,11 @@ build_server() {
     [ -x "$server" ] || fail "there is no $server"
 }
 
-# The build of all tests, which scripts/test and scripts/planted share. They check results and not speed, and optimising
-# the load generator would take minutes.
-cargo_test() { cargo test --workspace --locked --config profile.dev.package.helix-workload.opt-level=0 "$@"; }
+# All checks pass this to cargo, so that they share their dependencies.
+test_profile=--config=$root/scripts/test.d/profile.toml
+
+# Incremental state would slow down the first build. `scripts/test --quick`, which runs after each change, keeps it.
+cargo_test() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo test "$test_profile" --workspace --locked "$@"; }
 
 # Sets simulator to the program that runs simulated schedules, built if needed.
 build_simulator() {

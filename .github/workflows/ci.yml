@@ -25,8 +25,8 @@ jobs:
       matrix:
         stages:
           - format scripts clippy doc
-          - prerequisites build tests all-schedules planted
-          - broker stored-data chaos measurements
+          - prerequisites build tests planted
+          - broker all-schedules stored-data chaos measurements
           - upgrade libraries
           - licences
           - msrv

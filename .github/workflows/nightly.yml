@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long-simulation, all-planted]
+        stage: [long-simulation, all-planted, release]
     steps:
       - uses: actions/checkout@v5
         with:
