@@ -25,7 +25,7 @@ jobs:
       matrix:
         stages:
           - format scripts clippy doc
-          - prerequisites build tests planted
+          - prerequisites build tests models planted
           - broker all-schedules stored-data chaos measurements
           - upgrade libraries
           - licences

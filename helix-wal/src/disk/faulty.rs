@@ -392,7 +392,7 @@ impl DiskFile for FaultyFile {
         state.reserve(grows as u64)?;
         let file = &mut state.inodes[inode];
         if end > file.cached.len() {
-            file.cached.resize(end, 0);
+            resize_with_zeros(&mut file.cached, end);
         }
         file.cached[at..end].copy_from_slice(&bytes);
         file.touch(at, end);
@@ -465,7 +465,7 @@ impl DiskFile for FaultyFile {
 impl Inode {
     /// Writes only dirty pages. A page whose sync failed is not dirty any more, and stays as it was on disk.
     fn sync(&mut self) {
-        self.durable.resize(self.cached.len(), 0);
+        resize_with_zeros(&mut self.durable, self.cached.len());
         for page in std::mem::take(&mut self.dirty_pages) {
             let from = (page * PAGE_BYTES).min(self.cached.len());
             let to = (from + PAGE_BYTES).min(self.cached.len());
@@ -481,9 +481,15 @@ impl Inode {
 
     fn resize(&mut self, len: usize) {
         let before = self.cached.len();
-        self.cached.resize(len, 0);
+        resize_with_zeros(&mut self.cached, len);
         self.touch(before.min(len), before.max(len));
     }
+}
+
+/// In a debug build, `Vec::resize` writes byte by byte.
+fn resize_with_zeros(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
 }
 
 impl State {
@@ -551,7 +557,7 @@ impl State {
 
     fn lose_pages(&mut self, file: &mut Inode) {
         if file.durable.len() != file.cached.len() && self.below(2) == 0 {
-            file.durable.resize(file.cached.len(), 0);
+            resize_with_zeros(&mut file.durable, file.cached.len());
         }
         for page in std::mem::take(&mut file.dirty_pages) {
             let from = page * PAGE_BYTES;
