@@ -8,7 +8,7 @@ use thiserror::Error;
 use super::NodeError;
 use super::storage::OpenStorageError;
 use crate::config::ServerConfig;
-use crate::durable::layout::STATE_FILE;
+use crate::durable::layout::{STATE_FILE, VOTES_FILE, WAL_DIRECTORY};
 use crate::durable::start::check_owner;
 use crate::durable::state::NodeState;
 use crate::durable::state_file::StartError;
@@ -44,6 +44,36 @@ pub(super) fn check_image(config: &ServerConfig) -> Result<(), DataElsewhere> {
     }
 }
 
+/// Refuses a member of a cluster that has lost its log or its votes. Its disk would count as sound, and could
+/// elect a leader that lacks committed records.
+pub(super) fn check_complete(directory: &Path) -> Result<(), OpenStorageError> {
+    // Opening the directory reports files that can't be read.
+    let state = fs::read(directory.join(STATE_FILE)).ok().and_then(|stored| NodeState::decode(&stored).ok());
+    // A first start may have ended before it created them.
+    if state.is_none_or(|state| state.founding.founded().is_none()) {
+        return Ok(());
+    }
+    let (wal, votes) = (directory.join(WAL_DIRECTORY), directory.join(VOTES_FILE));
+    let (what, finding) = if lacks_segments(&wal) {
+        ("the log", format!("{} has no segments", wal.display()))
+    } else if votes.try_exists().is_ok_and(|exists| !exists) {
+        ("the votes", format!("{} is missing", votes.display()))
+    } else {
+        return Ok(());
+    };
+    let advice = "mount it or move it back, but don't use an older copy. If it is lost, move the whole data \
+                  directory away to start with a blank disk, which gets only what other nodes have";
+    let source = io::Error::new(io::ErrorKind::NotFound, format!("{finding}: {advice}"));
+    Err(OpenStorageError::Io { what, source })
+}
+
+fn lacks_segments(wal: &Path) -> bool {
+    match fs::read_dir(wal) {
+        Ok(files) => !files.flatten().any(|file| file.path().extension().is_some_and(|kind| kind == "wal")),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
 /// Records that the configuration file names the image's directory, if it does.
 pub(super) fn note_choice(config: &ServerConfig) -> io::Result<()> {
     match &config.image_data_dir {
@@ -56,11 +86,12 @@ pub(super) fn note_choice(config: &ServerConfig) -> io::Result<()> {
 /// read passes.
 ///
 /// # Errors
-/// If it belongs to another node or cluster, its state can't be used, or the data is elsewhere.
+/// If it belongs to another node or cluster, its state can't be used, or the data is elsewhere or missing.
 pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
     check_image(config).map_err(OpenStorageError::from)?;
     let Ok(stored) = fs::read(config.data_dir.join(STATE_FILE)) else { return Ok(()) };
     let state = own_state(&stored, config).map_err(OpenStorageError::from)?;
+    check_complete(&config.data_dir)?;
     let nodes: Vec<_> = config.peers.iter().map(|peer| peer.node).collect();
     match state.founding.founded().map(|record| founding::check_peers(record, &nodes)) {
         Some(Err(conflict @ PeersConflict::WithoutPeers { .. })) => Err(conflict.into()),

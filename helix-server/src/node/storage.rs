@@ -83,6 +83,7 @@ pub(super) fn open(
 ) -> Result<Storage, OpenStorageError> {
     let io = |what| move |source| OpenStorageError::Io { what, source };
     own_directory::check_image(config)?;
+    own_directory::check_complete(&config.data_dir)?;
     let directory = env.platform().open_data_dir(&config.data_dir)?;
     let disk = directory.root();
     let mode = match config.write_durability {

@@ -146,6 +146,34 @@ async fn serve_and_stop_with_log(log: Stdio) {
     server.stop();
 }
 
+#[tokio::test]
+async fn a_node_without_its_log_or_votes_does_not_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, aside) = (directory.path().join("data"), directory.path().join("aside"));
+    let run = async || {
+        let (mut server, _) = start(&data, &[], None);
+        server.line(&["ready"]).await;
+        server.stop();
+    };
+    run().await;
+    for (part, leaves_mount_point, reason) in [
+        ("wal", false, "wal has no segments"),
+        ("wal", true, "wal has no segments"),
+        ("votes", false, "votes is missing"),
+    ] {
+        std::fs::rename(data.join(part), &aside).unwrap();
+        if leaves_mount_point {
+            std::fs::create_dir(data.join(part)).unwrap();
+        }
+        let (valid, text) = outcome(&mut program(&["check", "--data-dir", data.to_str().unwrap()]));
+        assert!(!valid && text.contains(reason), "{text}");
+        let (mut refused, _) = start(&data, &[], None);
+        refused.line(&["helix-server: can't open", reason]).await;
+        std::fs::rename(&aside, data.join(part)).unwrap();
+    }
+    run().await;
+}
+
 #[test]
 fn commands_fail_if_there_is_no_log() {
     let directory = tempfile::tempdir().unwrap();
