@@ -55,7 +55,7 @@ impl Process {
     /// Waits for the next line of the log with all of these words.
     pub(crate) async fn line(&mut self, words: &[&str]) -> String {
         until(&format!("a line with {words:?}"), async || {
-            assert!(self.child.try_wait().unwrap().is_none(), "the node has ended");
+            let has_ended = self.child.try_wait().unwrap().is_some();
             let log = self.log();
             for line in log.split_inclusive('\n').skip(self.lines_read).filter(|line| line.ends_with('\n')) {
                 self.lines_read += 1;
@@ -63,6 +63,7 @@ impl Process {
                     return Some(line.to_owned());
                 }
             }
+            assert!(!has_ended, "the node has ended");
             None
         })
         .await
