@@ -5,8 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use helix_workload::cluster::{Cluster, DEADLINE};
-use helix_workload::metrics;
+use helix_workload::chaos::network::{LinkConditions, Network};
+use helix_workload::cluster::{Cluster, DEADLINE, free_ports};
+use helix_workload::metrics::{self, Samples};
 use helix_workload::wait;
 
 use crate::support::{OrPanic, TwoLoads, await_can_stop, await_newest_level, prepare_cluster, start_cluster};
@@ -29,11 +30,23 @@ fn verify(cluster: &mut Cluster, loads: TwoLoads) {
     assert!(verdict.faults.is_empty(), "{}", verdict.faults.join("\n"));
 }
 
+/// Routes what nodes 2 and 3 send to node 1 through proxies.
+fn proxy_first_node(cluster: &mut Cluster) -> Network {
+    let nodes = [1, 2, 3].map(|id| (id, cluster.peer_address(id).parse().or_panic()));
+    let network = Network::start(&nodes, &free_ports(6).or_panic()).or_panic();
+    for from in [2, 3] {
+        cluster.set_route(from, 1, network.address(from, 1).expect("a proxy for each pair").to_string());
+    }
+    network
+}
+
 /// The volumes of two machines are not mounted when they reboot, one after the other. If the second blank disk
 /// took the place of the old one while the first is still being filled, a majority of the data would be gone.
 #[test]
 fn disks_that_were_only_not_mounted_come_back() {
-    let mut cluster = start_cluster("not-mounted", 3, &[]);
+    let mut cluster = prepare_cluster("not-mounted", 3, &[]);
+    let network = proxy_first_node(&mut cluster);
+    cluster.start_all().or_panic();
     await_newest_level(&cluster);
     let loads = TwoLoads::start(&cluster);
     loads.await_acknowledged(20_000);
@@ -42,15 +55,19 @@ fn disks_that_were_only_not_mounted_come_back() {
     let mount_point = |cluster: &Cluster, node| cluster.node_directory(node).join("mount-point");
 
     cluster.kill(1).or_panic();
+    // Slower than the producers, so that the blank disk can't be filled before the next kill.
+    network.set_all(1, LinkConditions { bytes_per_second: Some(20_000), ..LinkConditions::default() });
     let blank = mount_point(&cluster, 1);
     cluster.set_data_directory(1, blank);
     cluster.start_node(1).or_panic();
     let replacing = wait::until("the first blank disk to join", DEADLINE, || {
-        let changing = cluster.metrics().map_err(|error| error.to_string())?.value("helix_groups_changing");
+        let survivor = Samples::fetch(&cluster.http_address(3)).map_err(|error| error.to_string())?;
+        let changing = survivor.value("helix_groups_changing");
         if changing.is_some_and(|changing| changing > 0.0) { Ok(()) } else { Err(format!("{changing:?}")) }
     });
     replacing.or_panic();
     cluster.kill_all(&[1, 2]).or_panic();
+    network.heal();
     let blank = mount_point(&cluster, 2);
     cluster.set_data_directory(2, blank);
     cluster.start_node(2).or_panic();

@@ -67,11 +67,11 @@ fn start(name: &str) -> (Cluster, Addresses) {
 
 /// Sends one input on a new connection. Returns whether the node sent anything back. Errors after connecting
 /// are ignored, because the node may close the connection at any time.
-fn send(address: SocketAddr, input: &[u8]) -> bool {
+fn send(address: SocketAddr, input: &[u8], timeout: Duration) -> bool {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)
         .unwrap_or_else(|error| panic!("{address} no longer accepts connections: {error}"));
-    let _ = stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
-    let _ = stream.set_write_timeout(Some(RESPONSE_TIMEOUT));
+    let _ = stream.set_read_timeout(Some(timeout));
+    let _ = stream.set_write_timeout(Some(timeout));
     let _ = stream.write_all(input);
     let _ = stream.shutdown(Shutdown::Write);
     let mut response = [0; 64 * 1024];
@@ -130,7 +130,7 @@ fn send_inputs(addresses: &Addresses, mut random: SmallRng, count: u64, counts: 
             Socket::Peers => peers,
             Socket::Http => http,
         };
-        if send(address, &input) {
+        if send(address, &input, RESPONSE_TIMEOUT) {
             counts.with_response.fetch_add(1, Ordering::Relaxed);
         }
         counts.sent.fetch_add(1, Ordering::Relaxed);
@@ -147,7 +147,8 @@ fn p99_ms(load: &Load) -> f64 {
 /// Checks that the valid requests from which the inputs are made really get responses.
 fn check_valid_requests(addresses: &Addresses) {
     for (request, _) in valid_requests() {
-        assert!(send(addresses[0][0], &framed(&request)), "a valid request got no response: {request:?}");
+        let has_response = send(addresses[0][0], &framed(&request), DEADLINE);
+        assert!(has_response, "a valid request got no response: {request:?}");
     }
 }
 
