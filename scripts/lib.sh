@@ -6,6 +6,8 @@ set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 [[ $target == /* ]] || target=$root/$target
+# Otherwise cargo's configuration could send new programs elsewhere, and the scripts would run old ones.
+export CARGO_BUILD_TARGET_DIR=$target
 # Downloads and built tools, shared by all checkouts.
 cache=${HELIX_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/helix}
 # The release of Apache Kafka that Helix is compared with.
@@ -18,6 +20,9 @@ fail() {
     printf '%s: %s\n' "${0##*/}" "$*" >&2
     exit 1
 }
+
+# scripts/test repeats these lines at its end.
+skipped() { echo "SKIPPED: $*" | tee -a "${SKIPPED_CHECKS_FILE:-/dev/null}"; }
 
 as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi

@@ -21,5 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The upgrade builds the last release from the history.
+          fetch-depth: 0
           persist-credentials: false
       - run: scripts/test ${{ matrix.stage }}

@@ -31,6 +31,8 @@ in_background() {
     local name=$1 niceness=$2
     shift 2
     echo "$name: in the background, with the log $logs/$name"
+    # It may be awaited before it has started.
+    : >"$logs/$name"
     set -m
     (
         set +m
@@ -39,7 +41,7 @@ in_background() {
         trap 'close_steps stopped; exit 143' TERM
         renice -n "$niceness" -p $BASHPID >/dev/null 2>&1 || true
         "$@"
-    ) </dev/null >"$logs/$name" 2>&1 &
+    ) </dev/null >>"$logs/$name" 2>&1 &
     set +m
     jobs_running+=("$! $name")
 }
@@ -55,8 +57,16 @@ await_job() {
         # A signal interrupts wait, but no command in the foreground.
         wait $!
         unset 'jobs_running[index]'
+        # A program that has crashed leaves its children behind.
+        kill -- "-$pid" 2>/dev/null || true
         wait "$pid"
     done
+}
+
+# as_job NAME COMMAND...
+as_job() {
+    in_background "$1" 0 "${@:2}"
+    await_job "$1"
 }
 
 # Prints -PID for a process and its descendants. For kill, these are the process groups that they lead.
