@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Rebalance};
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
@@ -44,6 +44,13 @@ pub(super) fn start(
     };
     let first = member.join()?;
     Ok(std::thread::spawn(move || member.run(first)))
+}
+
+/// If the coordinator moves just as the library asks for committed offsets, it reports one of these errors, and
+/// reads nothing until the next rebalance.
+fn lacks_offsets(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode::{CoordinatorNotAvailable, NotCoordinator};
+    matches!(error, KafkaError::MessageConsumption(NotCoordinator | CoordinatorNotAvailable))
 }
 
 struct Member {
@@ -199,11 +206,12 @@ impl Member {
     fn read(&self, consumer: &BaseConsumer<Context>, end: Instant) {
         let context = consumer.context();
         let mut committed = Instant::now();
+        let mut last_error = None;
         loop {
             match self.shared.stage() {
                 Stage::Churning if Instant::now() >= end => break,
                 Stage::Churning | Stage::Settling => {}
-                Stage::Ending => break,
+                Stage::Ending => return self.note_state(consumer, last_error.as_ref()),
             }
             // The library stops working after a fatal error, for example if another member has the same
             // instance id.
@@ -221,8 +229,14 @@ impl Member {
                 }
                 break;
             }
-            // Other errors concern unreachable brokers; the library recovers by itself.
-            if let Some(Ok(record)) = consumer.poll(POLL_TIMEOUT) {
+            let polled = consumer.poll(POLL_TIMEOUT);
+            if let Some(Err(error)) = polled {
+                if lacks_offsets(&error) {
+                    break;
+                }
+                // Other errors concern unreachable brokers; the library recovers by itself.
+                last_error = Some(error);
+            } else if let Some(Ok(record)) = polled {
                 let offset = record.offset();
                 let mut checker = self.shared.checker.lock();
                 checker.delivered(self.group, record.partition(), u64::try_from(offset).unwrap_or(0));
@@ -242,6 +256,13 @@ impl Member {
                 committed = Instant::now();
             }
         }
+    }
+
+    /// Tells a member that lacks its partitions from one that has stopped fetching, or has skipped records.
+    fn note_state(&self, consumer: &BaseConsumer<Context>, last_error: Option<&KafkaError>) {
+        let positions = consumer.position().map(|positions| positions.to_topic_map());
+        let state = format!("member {} is at {positions:?}, with the last error {last_error:?}", self.number);
+        self.shared.last_states.lock()[self.group].push(state);
     }
 
     fn stay_away(&mut self) {

@@ -87,6 +87,7 @@ impl Groups {
             stage: AtomicU8::new(Stage::Churning as u8),
             observation_wanted: Default::default(),
             checker: Mutex::new(GroupChecker::new(&GROUPS.map(|group| group.name), partitions)),
+            last_states: Mutex::default(),
         });
         let mut groups = Self { shared: Arc::clone(&shared), threads: Vec::new() };
         for (group, shape) in GROUPS.into_iter().enumerate() {
@@ -141,10 +142,10 @@ impl Groups {
         client: &ClusterClient,
         settled: Result<Duration, TimedOut>,
     ) -> (GroupsReport, Vec<String>) {
-        let mut violations = Vec::new();
+        let mut behind = Vec::new();
         for (group, shape) in GROUPS.iter().enumerate().filter(|(_, shape)| shape.reads()) {
             if let Err(late) = self.await_all_delivered(client, group, shape) {
-                violations.push(format!("group {}: not every record was delivered: {late}", shape.name));
+                behind.push((group, late));
             }
         }
         self.shared.enter(Stage::Ending);
@@ -152,6 +153,11 @@ impl Groups {
             if let Err(panic) = thread.join() {
                 std::panic::resume_unwind(panic);
             }
+        }
+        let mut violations = Vec::new();
+        for (group, late) in behind {
+            let (name, members) = (GROUPS[group].name, self.shared.last_states.lock()[group].join("; "));
+            violations.push(format!("group {name}: not every record was delivered: {late}; {members}"));
         }
         let counts = self.shared.checker.lock().counts();
         violations.extend(counts.violations());

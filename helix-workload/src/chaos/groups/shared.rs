@@ -113,6 +113,8 @@ pub(super) struct GroupsState {
     /// By group: whether it should be observed soon.
     pub(super) observation_wanted: [AtomicBool; GROUPS.len()],
     pub(super) checker: Mutex<GroupChecker>,
+    /// By group, what each librdkafka member knew when the run ended.
+    pub(super) last_states: Mutex<[Vec<String>; GROUPS.len()]>,
 }
 
 impl GroupsState {
