@@ -185,7 +185,8 @@ properties! {
     /// Compression level if the broker compresses with Zstandard. Topics can override it.
     "compression.zstd.level" => compression_zstd_level: i32 = 3, "", Some(-131_072..=22), dynamic;
     /// A write with `acks=all` is refused if fewer replicas are in sync. A write always needs a majority of
-    /// the replicas, so only values above that have an effect. Topics can override it.
+    /// the replicas, so only values above that have an effect. A partition with fewer replicas needs all of
+    /// them. Topics can override it.
     "min.insync.replicas" => min_insync_replicas: u32 = 1, "", Some(1..=1000), dynamic;
     /// Size of the largest request that is accepted from a client. The node closes the connection if a
     /// request is larger.
@@ -540,8 +541,8 @@ impl BrokerConfig {
         }
         if i64::from(self.min_insync_replicas) > i64::from(self.default_replication_factor) {
             found.push(format!(
-                "min.insync.replicas ({}) is above default.replication.factor ({}): topics with that many replicas refuse writes \
-                with acks=all",
+                "min.insync.replicas ({}) is above default.replication.factor ({}): topics with that many replicas acknowledge \
+                writes with fewer copies than it asks for",
                 self.min_insync_replicas, self.default_replication_factor
             ));
         }

@@ -221,7 +221,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Int,
         valid: AtLeast(1),
         default: Broker("min.insync.replicas"),
-        doc: "A write with `acks=all` is refused if fewer replicas are in sync. A write always needs a majority of the replicas, so only values above that have an effect.",
+        doc: "A write with `acks=all` is refused if fewer replicas are in sync. A write always needs a majority of the replicas, so only values above that have an effect. A partition with fewer replicas needs all of them.",
         effect: Number(|draft, number| draft.config.min_insync_replicas = number as u32),
     },
     TopicProperty {

@@ -118,7 +118,7 @@ impl Partition {
         if request.acks != Acks::All || request.role.is_critical() {
             return None;
         }
-        let (in_sync, required) = (self.view.in_sync(), self.view.config().min_insync_replicas);
+        let (in_sync, required) = (self.view.in_sync(), self.view.min_in_sync());
         (in_sync < required).then_some(AppendError::NotEnoughReplicas { in_sync, required })
     }
 

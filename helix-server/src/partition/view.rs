@@ -67,6 +67,8 @@ pub struct PartitionView {
     /// Whether this replica follows a leader that it hears.
     following: AtomicBool,
     in_sync: AtomicU32,
+    /// As leader: the number of replicas that could be in sync.
+    replicas: AtomicU32,
     pending_bytes: AtomicUsize,
     committed_bytes: AtomicU64,
     tail: RwLock<VecDeque<TailEntry>>,
@@ -121,6 +123,7 @@ impl PartitionView {
             quorum_contact: AtomicBool::new(false),
             following: AtomicBool::new(false),
             in_sync: AtomicU32::new(0),
+            replicas: AtomicU32::new(u32::MAX),
             pending_bytes: AtomicUsize::new(0),
             committed_bytes: AtomicU64::new(0),
             tail: RwLock::default(),
@@ -210,6 +213,11 @@ impl PartitionView {
     /// The number of in-sync replicas, according to the leader.
     pub fn in_sync(&self) -> u32 {
         self.in_sync.load(Ordering::Acquire)
+    }
+
+    /// `min.insync.replicas`. As in Kafka 4, it demands no more replicas than the partition has.
+    pub(crate) fn min_in_sync(&self) -> u32 {
+        self.config().min_insync_replicas.min(self.replicas.load(Ordering::Acquire))
     }
 
     /// The bytes of records committed here since the replica was opened. A reader compares two values to see
@@ -417,6 +425,10 @@ impl PartitionView {
     pub(crate) fn set_quorum_contact(&self, quorum_contact: bool, in_sync: u32) {
         self.quorum_contact.store(quorum_contact, Ordering::Release);
         self.in_sync.store(in_sync, Ordering::Release);
+    }
+
+    pub(crate) fn set_replicas(&self, replicas: usize) {
+        self.replicas.store(replicas as u32, Ordering::Release);
     }
 
     /// Publishes another head.

@@ -5,7 +5,7 @@ use helix_raft::{Bucket, GroupId, ReplicaId, Role, RoleChange, Status};
 use tokio::sync::oneshot;
 use tracing::{debug, info};
 
-use super::replica::{Machine, Replica};
+use super::replica::Machine;
 use crate::cluster::leaders::{self, LeaderInfo};
 use crate::env::Event;
 use crate::partition::view::Leadership;
@@ -48,6 +48,7 @@ impl Shard {
         let in_sync = self.in_sync(group, &status);
         self.newly_led.insert(group);
         self.aim_anew(group);
+        self.show_in_sync(group, &status, in_sync.len());
         let Some(replica) = self.replicas.get_mut(group) else { return };
         if !replica.leads() {
             self.context.metrics.leadership_won();
@@ -55,7 +56,6 @@ impl Shard {
         replica.announced = Some(status.term);
         self.context.env.show(group, &Event::Serving { term: status.term });
         if let Machine::Partition(partition) = &mut replica.machine {
-            partition.view().set_quorum_contact(status.quorum_contact, in_sync.len() as u32);
             partition.start_serving(status.term);
         } else {
             info!(term = %status.term, "this node leads the cluster's metadata");
@@ -86,15 +86,24 @@ impl Shard {
             };
             let Some(status) = self.raft.status(group) else { continue };
             let in_sync = self.in_sync(group, &status);
-            if let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) {
-                partition.view().set_quorum_contact(status.quorum_contact, in_sync.len() as u32);
-            }
+            self.show_in_sync(group, &status, in_sync.len());
             let info = LeaderInfo { leader: Some(self.context.me), term, in_sync };
             if self.context.leaders.get(group).as_ref() != Some(&info) {
                 updates.push((group, info));
             }
         }
         self.announce(updates);
+    }
+
+    /// Replicas that a move adds are not missing.
+    fn show_in_sync(&mut self, group: GroupId, status: &Status, in_sync: usize) {
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let before = self.context.image.load().moves().of(group).map_or(usize::MAX, |one| one.before.len());
+        let replicas = replica.target_replicas.len().min(before);
+        if let Some(partition) = replica.partition() {
+            partition.view().set_quorum_contact(status.quorum_contact, in_sync as u32);
+            partition.view().set_replicas(replicas);
+        }
     }
 
     /// Publishes for every partition whether its replica here hears a leader.

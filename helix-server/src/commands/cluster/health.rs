@@ -72,7 +72,7 @@ fn problems(state: &State, min_in_sync: &BTreeMap<String, usize>) -> Vec<(Verdic
     for (topic, partition) in state.partitions().filter(|(_, partition)| partition.is_under_replicated()) {
         let fault = match min_in_sync.get(topic) {
             _ if partition.leader.is_none() => (Verdict::Unavailable, "without a leader"),
-            Some(least) if partition.in_sync.len() < *least => {
+            Some(least) if partition.in_sync.len() < partition.replicas.len().min(*least) => {
                 (Verdict::Unavailable, "below min.insync.replicas")
             }
             _ => (Verdict::Degraded, "under-replicated"),

@@ -217,7 +217,7 @@ impl<'a> Survey<'a> {
             let (in_sync, replicas) =
                 (u64::from(view.in_sync()), self.image.expected_in_sync(partition) as u64);
             sample.under_replicated += u64::from(in_sync < replicas);
-            sample.below_min_isr += u64::from(in_sync < u64::from(view.config().min_insync_replicas));
+            sample.below_min_isr += u64::from(in_sync < u64::from(view.min_in_sync()));
             partitions.push(PartitionSample {
                 partition: number,
                 log_start: view.log_start(),
