@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::addresses::Source;
 use super::control::{self, ControlMessage};
 use super::events::PeerEvents;
 use super::heartbeats::HeartbeatService;
@@ -145,7 +146,7 @@ impl PeerContext {
     /// Links to the nodes of the metadata, and no longer to those that have left.
     pub(super) fn follow(&self, nodes: &[RegisteredNode], removed: &BTreeMap<ReplicaId, NodeId>) {
         for RegisteredNode { node, disk, address } in nodes.iter().filter(|one| one.node != self.me().node) {
-            address.iter().for_each(|address| self.roster.add(*node, address).confirm());
+            address.iter().for_each(|address| self.roster.add(*node, Source::Registered, address).confirm());
             self.learn_route(*node, *disk, false);
         }
         self.roster.set_removed(removed);
@@ -186,8 +187,8 @@ impl PeerContext {
 
     pub(super) fn meet(&self, nodes: &[(NodeId, String)]) {
         for (node, address) in nodes {
-            if *node != self.me().node && !self.roster.has_left(*node) {
-                self.roster.add(*node, address);
+            if *node != self.me().node && !self.roster.has_left(*node) && !self.roster.is_listed(*node) {
+                self.roster.add(*node, Source::Introduced, address);
             }
         }
     }
@@ -211,9 +212,11 @@ impl PeerContext {
             level: self.level(),
         };
         admit(&me, hello, &known).and(welcome)?;
-        if let Some(address) = &hello.address {
-            self.roster.add(from.node, address);
-            self.roster.readdress(from.node, address);
+        // A blank node trusts only its list. So does one that would hand credentials to whoever claims an id.
+        let keeps_listed =
+            self.roster.is_listed(from.node) && (me.cluster.is_none() || self.refuses_new_nodes);
+        if let Some(address) = hello.address.as_ref().filter(|_| !keeps_listed) {
+            self.roster.add(from.node, Source::Hello, address);
         }
         self.observe(from, &hello.about)
     }

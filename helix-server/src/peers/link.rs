@@ -14,6 +14,7 @@ use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
+use super::addresses::{Address, Addresses, Source};
 use super::backoff::Backoff;
 use super::bulk::Reassembly;
 use super::codec;
@@ -25,7 +26,6 @@ use super::hello::{
     Abilities, Hello, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane, MAX_HELLO_BYTES,
     Protocol, Refusal, decode_answer, encode_hello,
 };
-use super::look_up::LookUp;
 use super::options::PeerLimits;
 use super::queue::{NotSent, Outgoing, Part, SendQueue};
 use super::reader::{PeerFrameReader, ReadFrameError};
@@ -39,6 +39,8 @@ use crate::watch;
 
 /// Timeout for opening a connection, and again for the response to the hello.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How much later than its node a proxy at the listed address may begin to listen.
+const LISTED_GRACE: Duration = Duration::from_millis(500);
 /// A connection that lasted this long is reopened at once when it breaks.
 const STABLE: Duration = Duration::from_secs(1);
 /// A persistent failure is logged again after this time.
@@ -56,8 +58,7 @@ const OWN_CHUNK_BYTES: usize = 4 << 10;
 /// The connections to one node.
 pub(super) struct Link {
     pub(super) node: NodeId,
-    address: Mutex<String>,
-    look_up: LookUp,
+    addresses: Mutex<Addresses>,
     /// Since when the link has existed, while neither `--peers` nor the metadata has its node.
     unconfirmed_since: Mutex<Option<Instant>>,
     /// `true` ends its tasks.
@@ -127,14 +128,13 @@ impl LaneLink {
 }
 
 impl Link {
-    pub(super) fn new(node: NodeId, address: String, limits: &PeerLimits) -> Self {
+    pub(super) fn new(node: NodeId, limits: &PeerLimits) -> Self {
         let [control, data, bulk] =
             [limits.control_queue_bytes, limits.data_queue_bytes, limits.data_queue_bytes].map(LaneLink::new);
         let (last_number, reassembly) = (Mutex::new(0), Mutex::new(Reassembly::new()));
         Self {
             node,
-            address: Mutex::new(address),
-            look_up: LookUp::default(),
+            addresses: Mutex::default(),
             unconfirmed_since: Mutex::new(Some(Instant::now())),
             ended: watch::Sender::new(false),
             control,
@@ -146,11 +146,13 @@ impl Link {
     }
 
     pub(super) fn address(&self) -> String {
-        self.address.lock().clone()
+        self.addresses.lock().usual()
     }
 
-    pub(super) fn readdress(&self, address: &str) {
-        if std::mem::replace(&mut *self.address.lock(), address.to_owned()) != address {
+    pub(super) fn learn_address(&self, source: Source, address: &str) {
+        let has_moved = self.addresses.lock().learn(source, address);
+        // The metadata may be older than the connection.
+        if has_moved && (source == Source::Hello || self.control_connection().is_none()) {
             self.renew();
         }
     }
@@ -265,6 +267,19 @@ fn millis(duration: Duration) -> String {
 }
 
 impl ConnectError {
+    /// Whether the node seems not to be at the address at all.
+    const fn is_absence(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused
+                | Self::Name(_)
+                | Self::Unreachable(_)
+                | Self::Hello(_)
+                | Self::RejectedHere(_)
+                | Self::Rejected(Refusal::WrongNode { .. } | Refusal::WrongCluster { .. })
+        )
+    }
+
     fn state(&self) -> PeerState {
         match self {
             Self::Refused => PeerState::Refused,
@@ -394,43 +409,85 @@ async fn keep_connected(
     }
 }
 
-/// Connects, in the format of the first release if the other node knows no other.
+/// Connects to the first address at which the node is. That of `--peers` wins for as long as it works.
 async fn connect(
     context: &PeerContext,
     link: &Link,
     lane: Lane,
 ) -> Result<(PeerStream, Connected), ConnectError> {
-    match connect_as(context, link, lane, HelloFormat::Extensible).await {
+    let (mut found, mut address) = search(context, link, lane).await?;
+    if address.source != Source::Listed
+        && context.roster.is_listed(link.node)
+        && link.address() != address.text
+    {
+        drop(found);
+        tokio::time::sleep(LISTED_GRACE).await;
+        (found, address) = search(context, link, lane).await?;
+        if address.source != Source::Listed && lane == Lane::Control {
+            tracing::warn!(node = %link.node, address = address.text, "this node has a new address: update --peers");
+        }
+    }
+    link.addresses.lock().reached = Some(address.text.clone());
+    Ok(found)
+}
+
+/// Fails with the error of the usual address, unless the node itself refuses at another one.
+async fn search(
+    context: &PeerContext,
+    link: &Link,
+    lane: Lane,
+) -> Result<((PeerStream, Connected), Arc<Address>), ConnectError> {
+    let (candidates, mut failure) = (link.addresses.lock().candidates(), None);
+    for address in candidates {
+        let error = match connect_to(context, link, lane, &address).await {
+            Ok(found) => return Ok((found, address)),
+            Err(error) => error,
+        };
+        let is_trusted = address.source == Source::Listed && !link.addresses.lock().has_moved;
+        if !error.is_absence() && (is_trusted || matches!(error, ConnectError::Rejected(_))) {
+            return Err(error);
+        }
+        if failure.is_none() || address.text == link.address() {
+            failure = Some(error);
+        }
+    }
+    Err(failure.unwrap_or(ConnectError::Refused))
+}
+
+/// Connects, in the format of the first release if the other node knows no other.
+async fn connect_to(
+    context: &PeerContext,
+    link: &Link,
+    lane: Lane,
+    address: &Address,
+) -> Result<(PeerStream, Connected), ConnectError> {
+    let connect_as = |format| async move {
+        let stream = dial(context, address).await?;
+        let greeting = async {
+            let stream = encrypt(context, link, lane, address, stream).await?;
+            shake_hands(context, link, lane, stream, format).await
+        };
+        timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| ConnectError::Timeout)?
+    };
+    match connect_as(HelloFormat::Extensible).await {
         Err(ConnectError::Rejected(Refusal::OtherVersion)) if context.level() == Level::FIRST => {
-            connect_as(context, link, lane, HelloFormat::First).await
+            connect_as(HelloFormat::First).await
         }
         other => other,
     }
 }
 
-async fn connect_as(
-    context: &PeerContext,
-    link: &Link,
-    lane: Lane,
-    format: HelloFormat,
-) -> Result<(PeerStream, Connected), ConnectError> {
-    let stream = dial(context, link).await?;
-    timeout(CONNECT_TIMEOUT, shake_hands(context, link, lane, stream, format))
-        .await
-        .map_err(|_| ConnectError::Timeout)?
-}
-
-/// Connects to the first of the node's addresses that answers.
-async fn dial(context: &PeerContext, link: &Link) -> Result<PeerStream, ConnectError> {
+/// Connects to the first of the addresses behind a name that answers.
+async fn dial(context: &PeerContext, named: &Address) -> Result<PeerStream, ConnectError> {
     let platform = context.env.platform();
-    let addresses = link.look_up.addresses(|| platform.resolve(&link.address())).await;
+    let addresses = named.look_up.addresses(|| platform.resolve(&named.text)).await;
     let mut failure = ConnectError::Name("it has no address".to_owned());
     for address in addresses.map_err(ConnectError::Name)? {
         failure = match timeout(CONNECT_TIMEOUT, platform.dial(&address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => ConnectError::Refused,
             Ok(Err(error)) => ConnectError::Unreachable(error),
-            Err(_) => ConnectError::Timeout,
+            Err(_) => ConnectError::Unreachable(io::ErrorKind::TimedOut.into()),
         };
     }
     Err(failure)
@@ -441,6 +498,7 @@ async fn encrypt(
     context: &PeerContext,
     link: &Link,
     lane: Lane,
+    address: &Address,
     stream: PeerStream,
 ) -> Result<PeerStream, ConnectError> {
     let Some(tls) = &context.tls else { return Ok(stream) };
@@ -448,7 +506,7 @@ async fn encrypt(
     if tls.accepts_plain() && without_tls.swap(false, Ordering::Relaxed) {
         return Ok(stream);
     }
-    encryption::connect(tls, stream, &link.address(), lane).await.map_err(|error| {
+    encryption::connect(tls, stream, &address.text, lane).await.map_err(|error| {
         without_tls.store(true, Ordering::Relaxed);
         ConnectError::Encryption(error)
     })
@@ -458,10 +516,9 @@ async fn shake_hands(
     context: &PeerContext,
     link: &Link,
     lane: Lane,
-    stream: PeerStream,
+    mut stream: PeerStream,
     format: HelloFormat,
 ) -> Result<(PeerStream, Connected), ConnectError> {
-    let mut stream = encrypt(context, link, lane, stream).await?;
     let me = context.me();
     let (about, address) = (context.about.clone(), context.address.clone());
     let hello = Hello { lane, from: me, to: link.node, about, address };

@@ -12,6 +12,7 @@
 //! Read [`hello`] (who may connect), [`frame`] and [`codec`] (encoding), then `link` (sending), `inbound`
 //! (receiving), `bulk` (messages sent in two parts) and `heartbeats`.
 
+mod addresses;
 mod backoff;
 pub mod board;
 mod bulk;

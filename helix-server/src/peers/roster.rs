@@ -8,13 +8,14 @@ use helix_raft::planted;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use super::addresses::Source;
 use super::hello::{EarlierRun, Identity, Introduction, Refusal};
 use super::link::Link;
 use super::options::PeerLimits;
 use crate::ids::{Incarnation, NodeId, ReplicaId};
 
 pub(super) struct Roster {
-    /// The other nodes of `--peers`. Their addresses win over those from elsewhere.
+    /// The other nodes of `--peers`.
     listed: BTreeMap<NodeId, String>,
     limits: PeerLimits,
     links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
@@ -53,7 +54,7 @@ impl Roster {
             runs: Mutex::default(),
         };
         for (node, address) in &roster.listed {
-            roster.add(*node, address).confirm();
+            roster.add(*node, Source::Listed, address).confirm();
         }
         (roster, links)
     }
@@ -67,12 +68,13 @@ impl Roster {
         self.links.load().get(&node).cloned()
     }
 
-    /// The link to a node; a new one if there is none.
-    pub(super) fn add(&self, node: NodeId, address: &str) -> Arc<Link> {
+    /// Notes an address of a node, and returns the link to it: a new one if there is none.
+    pub(super) fn add(&self, node: NodeId, source: Source, address: &str) -> Arc<Link> {
         let added = self.added.lock();
-        self.link_to(node).unwrap_or_else(|| {
-            let address = self.listed.get(&node).map_or(address, String::as_str);
-            let link = Arc::new(Link::new(node, address.to_owned(), &self.limits));
+        self.link_to(node).inspect(|link| link.learn_address(source, address)).unwrap_or_else(|| {
+            let link = Arc::new(Link::new(node, &self.limits));
+            self.listed.get(&node).inspect(|listed| link.learn_address(Source::Listed, listed));
+            link.learn_address(source, address);
             let mut links = BTreeMap::clone(&self.links.load());
             links.insert(node, Arc::clone(&link));
             self.links.store(Arc::new(links));
@@ -82,11 +84,8 @@ impl Roster {
         })
     }
 
-    /// A node says where it is now.
-    pub(super) fn readdress(&self, node: NodeId, address: &str) {
-        if let Some(link) = self.link_to(node).filter(|_| !self.listed.contains_key(&node)) {
-            link.readdress(address);
-        }
+    pub(super) fn is_listed(&self, node: NodeId) -> bool {
+        self.listed.contains_key(&node)
     }
 
     /// Ends the link to a node.
