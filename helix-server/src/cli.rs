@@ -124,6 +124,9 @@ struct RunArgs {
     /// Never found a cluster; only join that of --peers
     #[arg(long)]
     join: bool,
+    /// Run only in the cluster with this id, and found none
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    cluster_id: Option<String>,
     /// The nodes that found the cluster, with the same list on each. A node with a new id joins through them
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
@@ -423,6 +426,7 @@ impl RunArgs {
             ("peer-listen", self.peer_listen),
             ("peer-advertise", self.peer_advertise),
             ("peers", self.peers),
+            ("cluster-id", self.cluster_id),
             ("join", self.join.then(|| "true".to_owned())),
             ("http-listen", self.http_listen),
             ("rack", self.rack),

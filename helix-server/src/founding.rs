@@ -12,15 +12,17 @@
 //! accepted the record, the cluster is founded. A crash at any point changes nothing, because nodes announce
 //! again what they have accepted.
 //!
-//! From level 9 on, a member of a cluster invites any blank node that may join. That one takes the record at
-//! once, whatever its `--peers` is.
+//! From level 9 on, a member of a cluster invites any blank node that may join. That one takes the record once
+//! its own `--peers` confirm the cluster.
 
+mod confirmation;
 mod driver;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
+pub(crate) use driver::Search;
 pub use driver::{FoundingEvent, answer, join, run};
 use helix_raft::planted;
 use thiserror::Error;

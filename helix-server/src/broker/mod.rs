@@ -255,7 +255,7 @@ impl Broker {
 
     /// Whether this node reaches no majority of the cluster.
     pub(crate) fn is_cut_off(&self) -> bool {
-        self.parts.liveness.is_cut_off(self.image().voting_disks())
+        self.parts.liveness.is_cut_off(self.image().voting_disks(), self.leaders())
     }
 
     /// The liveness of the other nodes.

@@ -1,12 +1,14 @@
 //! Which of the other nodes this one reaches, and which run without being reached.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use helix_raft::{Liveness, ReplicaId};
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
+use super::leaders::LeaderTable;
+use crate::ids::METADATA_GROUP;
 use crate::watch;
 
 /// How long the word of another node counts that it reaches a node.
@@ -48,8 +50,18 @@ impl NodeLiveness {
         self.gone.read().get(&replica).is_none_or(is_witnessed)
     }
 
+    /// Whether this node reaches no majority of the metadata's voters. One that has yet to give up its vote still
+    /// counts: its leader announces it as in sync.
+    pub(crate) fn is_cut_off(&self, voters: impl Iterator<Item = ReplicaId>, leaders: &LeaderTable) -> bool {
+        let mut voters: BTreeSet<ReplicaId> = voters.collect();
+        self.lacks_majority(voters.iter().copied()) && {
+            voters.extend(leaders.get(METADATA_GROUP).into_iter().flat_map(|info| info.in_sync));
+            self.lacks_majority(voters.into_iter())
+        }
+    }
+
     /// Whether this node reaches at most half of these disks, its own included.
-    pub(crate) fn is_cut_off(&self, disks: impl Iterator<Item = ReplicaId>) -> bool {
+    fn lacks_majority(&self, disks: impl Iterator<Item = ReplicaId>) -> bool {
         let gone = self.gone.read();
         let (all, lost) =
             disks.fold((0, 0), |(all, lost), disk| (all + 1, lost + usize::from(gone.contains_key(&disk))));
@@ -59,6 +71,12 @@ impl NodeLiveness {
     /// Whether a node has been out of reach for at least this time.
     pub(crate) fn is_gone_for(&self, replica: ReplicaId, time: Duration) -> bool {
         self.gone.read().get(&replica).is_some_and(|gone| gone.since.elapsed() >= time)
+    }
+
+    /// For how long neither this node nor a third one has reached a node; `None` while it runs.
+    pub(crate) fn down_for(&self, replica: ReplicaId) -> Option<Duration> {
+        let time = self.gone.read().get(&replica).map(|gone| gone.witnessed.unwrap_or(gone.since).elapsed());
+        time.filter(|_| !self.is_running(replica))
     }
 
     /// Records that a third node reaches this one. Returns whether that is news: this node doesn't.
@@ -110,6 +128,20 @@ impl NodeLiveness {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::leaders::LeaderInfo;
+
+    #[test]
+    fn a_voter_counts_until_it_has_given_up_its_vote() {
+        let (nodes, leaders) = (NodeLiveness::default(), LeaderTable::default());
+        [4, 5].into_iter().for_each(|disk| nodes.set_connected(ReplicaId(disk), false));
+        let is_cut_off = || nodes.is_cut_off([1, 2, 4, 5].map(ReplicaId).into_iter(), &leaders);
+        assert!(is_cut_off());
+        let (term, in_sync) = (helix_raft::Term(1), [1, 2, 3].map(ReplicaId).into());
+        leaders.learn([(METADATA_GROUP, LeaderInfo { leader: Some(ReplicaId(1)), term, in_sync })]);
+        assert!(!is_cut_off());
+        nodes.set_connected(ReplicaId(3), false);
+        assert!(is_cut_off());
+    }
 
     #[test]
     fn a_node_is_alive_only_if_it_is_connected_and_sends_heartbeats() {

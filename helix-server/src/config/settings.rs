@@ -14,7 +14,7 @@ use super::properties::BrokerConfig;
 use super::value::{
     DISK_REPLACEMENTS, DURABILITIES, DiskReplacement, LOG_FORMATS, LogFormat, WriteDurability, read_word,
 };
-use crate::ids::NodeId;
+use crate::ids::{ClusterId, NodeId, ParseClusterIdError};
 use crate::levels::SupportedLevels;
 use crate::security::login::Mechanism;
 
@@ -37,7 +37,7 @@ pub struct ServerConfig {
     pub peer_advertise: Option<HostPort>,
     /// `--peers` in ascending order of ids; empty for a single node.
     pub peers: Vec<Peer>,
-    /// Whether this node never founds a cluster: it has `--join`, or `--peers` lacks it.
+    /// Whether this node never founds a cluster: it has `--join` or `--cluster-id`, or `--peers` lacks it.
     pub only_joins: bool,
     /// `--http-listen`.
     pub http_listen: HostPort,
@@ -62,6 +62,11 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// `--cluster-id`.
+    pub(crate) const fn cluster_id(&self) -> Option<ClusterId> {
+        self.broker.topic_defaults.cluster_id
+    }
+
     /// Whether clients need a login or rights.
     #[must_use]
     pub fn is_secured(&self) -> bool {
@@ -150,6 +155,7 @@ pub(super) struct RawSettings {
     peer_listen: Option<HostPort>,
     peer_advertise: Option<HostPort>,
     join: bool,
+    cluster_id: Option<ClusterId>,
     pub(super) peers: Option<Vec<Peer>>,
     http_listen: Option<HostPort>,
     rack: Option<String>,
@@ -263,6 +269,17 @@ pub static SETTINGS: &[Setting] = &[
         show: |config| Some(config.only_joins.to_string()),
     },
     Setting {
+        name: "cluster-id",
+        value_name: "ID",
+        default: "none",
+        doc: "Run only in this cluster, and found none. `helix-server cluster` shows the id.",
+        set: |raw, text| {
+            raw.cluster_id = Some(text.parse().map_err(|error: ParseClusterIdError| error.to_string())?);
+            Ok(())
+        },
+        show: |config| config.cluster_id().as_ref().map(ToString::to_string),
+    },
+    Setting {
         name: "http-listen",
         value_name: "HOST:PORT",
         default: "127.0.0.1:9644",
@@ -343,14 +360,16 @@ impl RawSettings {
     /// Fills in defaults and checks how the settings fit together.
     pub(super) fn resolve(
         self,
-        broker: BrokerConfig,
+        mut broker: BrokerConfig,
         provenance: Provenance,
     ) -> Result<ServerConfig, ConfigError> {
+        broker.topic_defaults.cluster_id = self.cluster_id;
         let node_id = self.node_id.unwrap_or(NodeId(1));
         let listen = self.listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9092));
         let peers = self.peers.unwrap_or_default();
         let own_peer = peers.iter().find(|peer| peer.node == node_id).map(|peer| peer.address.clone());
-        let only_joins = self.join || (own_peer.is_none() && !peers.is_empty());
+        let only_joins =
+            self.join || ((own_peer.is_none() || self.cluster_id.is_some()) && !peers.is_empty());
         let peer_listen =
             self.peer_listen.or_else(|| own_peer.clone()).or_else(|| self.peer_advertise.clone());
         let peer_advertise = self.peer_advertise.or_else(|| own_peer.clone()).or_else(|| peer_listen.clone());

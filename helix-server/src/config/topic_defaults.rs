@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
+use crate::ids::ClusterId;
 
 /// The name of a topic configuration's default on Kafka's brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct TopicDefaults {
     /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new
     /// fields, and this is its only opaque one.
     pub(super) limits: BTreeMap<&'static str, usize>,
+    /// `--cluster-id`, for the same reason.
+    pub(super) cluster_id: Option<ClusterId>,
 }
 
 impl TopicDefaults {

@@ -1,23 +1,29 @@
 //! Runs a [`FoundingMachine`] over the control lane.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::confirmation::{Evidence, Listed};
 use super::{FoundingMachine, Progress};
 use crate::durable::founded::{FoundedCluster, Founding, FoundingMember};
 use crate::durable::state_file::{StateFile, WriteStateError};
 use crate::env::Env;
-use crate::ids::NodeId;
+use crate::ids::{ClusterId, NodeId};
 use crate::peers::control::{ControlMessage, FoundingStatus};
 use crate::peers::hello::Identity;
 use crate::peers::{PeerState, PeersHandle};
+use crate::watch;
 
 /// Interval at which every node announces its status.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(200);
+/// By then every node of `--peers` that runs has responded.
+const FIRST_ATTEMPTS: Duration = Duration::from_secs(3);
 /// Interval at which unchanged progress is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_INVITATIONS: usize = 8;
 
 /// Events of the control lane while a cluster is being founded. They come from the node's
 /// [`PeerEvents`](crate::peers::PeerEvents). If the queue is full, an event may be dropped, because statuses
@@ -46,7 +52,7 @@ pub async fn run(
     state: &mut StateFile,
     events: &mut Receiver<FoundingEvent>,
 ) -> Result<FoundedCluster, WriteStateError> {
-    drive(env, peers, machine(listed, state), state, events).await
+    Search::new(peers, listed).run(env, state, events).await
 }
 
 /// Like [`run`], but never founds a cluster.
@@ -60,56 +66,120 @@ pub async fn join(
     state: &mut StateFile,
     events: &mut Receiver<FoundingEvent>,
 ) -> Result<FoundedCluster, WriteStateError> {
-    drive(env, peers, machine(listed, state).only_joining(), state, events).await
+    Search { only_joins: true, ..Search::new(peers, listed) }.run(env, state, events).await
 }
 
-fn machine(listed: &[NodeId], state: &StateFile) -> FoundingMachine {
-    let me = FoundingMember { node: state.state().node, replica: state.state().replica };
-    FoundingMachine::new(me, listed.iter().copied(), state.state().founding.clone())
+/// A node's search for its cluster.
+pub(crate) struct Search<'a> {
+    peers: &'a PeersHandle,
+    listed: &'a [NodeId],
+    pub(crate) only_joins: bool,
+    /// `--cluster-id`.
+    pub(crate) wanted: Option<ClusterId>,
+    /// Gets what keeps the node out of its cluster.
+    pub(crate) obstacle: watch::Sender<Option<String>>,
+    begun: Instant,
+    /// The nodes whose last attempt to connect has failed.
+    silent: BTreeSet<NodeId>,
+    /// The last invitation of some clusters.
+    invitations: Vec<FoundedCluster>,
 }
 
-async fn drive(
-    env: &Env,
-    peers: &PeersHandle,
-    mut machine: FoundingMachine,
-    state: &mut StateFile,
-    events: &mut Receiver<FoundingEvent>,
-) -> Result<FoundedCluster, WriteStateError> {
-    let mut clock = tokio::time::interval(ANNOUNCE_INTERVAL);
-    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut log = Log::default();
-    loop {
-        let mut changed = false;
-        while let Some(step) = machine.next_step(|| env.random_cluster_id()) {
+impl<'a> Search<'a> {
+    pub(crate) fn new(peers: &'a PeersHandle, listed: &'a [NodeId]) -> Self {
+        let (obstacle, begun) = (watch::Sender::new(None), Instant::now());
+        let (silent, invitations) = Default::default();
+        Self { peers, listed, only_joins: false, wanted: None, obstacle, begun, silent, invitations }
+    }
+
+    /// See [`run`].
+    pub(crate) async fn run(
+        mut self,
+        env: &Env,
+        state: &mut StateFile,
+        events: &mut Receiver<FoundingEvent>,
+    ) -> Result<FoundedCluster, WriteStateError> {
+        let me = FoundingMember { node: state.state().node, replica: state.state().replica };
+        let machine = FoundingMachine::new(me, self.listed.iter().copied(), state.state().founding.clone());
+        let mut machine = if self.only_joins { machine.only_joining() } else { machine };
+        let mut clock = tokio::time::interval(ANNOUNCE_INTERVAL);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut log = Log::default();
+        loop {
+            let doubt = self.advance(env, &mut machine, state)?;
+            let progress = machine.progress();
+            if let Progress::Founded(record) = progress {
+                self.obstacle.send_replace(None);
+                return Ok(record);
+            }
+            let doubt = doubt.filter(|_| self.begun.elapsed() >= FIRST_ATTEMPTS);
+            if let Some(doubt) = doubt.as_ref().filter(|_| self.obstacle.get() != doubt) {
+                tracing::warn!("{doubt}");
+            }
+            self.obstacle.send_replace(doubt);
+            log.report(progress);
+            tokio::select! {
+                biased;
+                _ = clock.tick() => announce(self.peers, &self.peers.nodes(), &machine),
+                // Without further events the node is being stopped, and this future with it.
+                Some(event) = events.recv() => self.handle(event, &mut machine),
+            }
+        }
+    }
+
+    /// Takes the steps that are possible. Returns why it joins no cluster that it has heard of.
+    fn advance(
+        &self,
+        env: &Env,
+        machine: &mut FoundingMachine,
+        state: &mut StateFile,
+    ) -> Result<Option<String>, WriteStateError> {
+        let (evidence, mut doubt) = (self.evidence(machine.me), None);
+        let mut confirms =
+            |record: &FoundedCluster| evidence.confirm(record).map_err(|why| doubt = Some(why)).is_ok();
+        if let Some(record) = self.invitations.iter().find(|record| confirms(record)) {
+            machine.handle_invitation(record.clone());
+        }
+        while let Some(step) = machine.next_step(|| env.random_cluster_id())
+            && step.record().is_none_or(&mut confirms)
+        {
             store(state, &step)?;
             machine.stored(step);
-            changed = true;
+            announce(self.peers, &self.peers.nodes(), machine);
         }
-        if changed {
-            announce(peers, &peers.nodes(), &machine);
-        }
-        let progress = machine.progress();
-        if let Progress::Founded(record) = progress {
-            return Ok(record);
-        }
-        log.report(progress);
-        tokio::select! {
-            biased;
-            _ = clock.tick() => announce(peers, &peers.nodes(), &machine),
-            event = events.recv() => match event {
-                Some(FoundingEvent::Status(from, status)) => {
-                    if machine.handle_status(&from, status) {
-                        announce(peers, &[from.node], &machine);
-                    }
+        Ok(doubt)
+    }
+
+    fn evidence(&self, me: FoundingMember) -> Evidence {
+        let found = |node: NodeId| match self.peers.identity_of(node) {
+            Some(identity) => identity.cluster.map_or(Listed::Blank, Listed::Member),
+            None if self.silent.contains(&node) || self.begun.elapsed() >= FIRST_ATTEMPTS => Listed::Silent,
+            None => Listed::Untried,
+        };
+        let others = self.listed.iter().filter(|node| **node != me.node);
+        Evidence { me, wanted: self.wanted, listed: others.map(|node| (*node, found(*node))).collect() }
+    }
+
+    fn handle(&mut self, event: FoundingEvent, machine: &mut FoundingMachine) {
+        match event {
+            FoundingEvent::Status(from, status) => {
+                // A node of another cluster may have a listed id.
+                let is_listed =
+                    self.peers.identity_of(from.node).is_some_and(|it| it.replica == from.replica);
+                if is_listed && machine.handle_status(&from, status) {
+                    announce(self.peers, &[from.node], machine);
                 }
-                Some(FoundingEvent::Invitation(record)) => machine.handle_invitation(record),
-                Some(FoundingEvent::Peer(node, PeerState::Connected(_))) => {
-                    announce(peers, &[node], &machine);
-                }
-                Some(FoundingEvent::Peer(node, _)) => machine.disconnected(node),
-                // No more events come: the node is being stopped, and this future with it.
-                None => std::future::pending().await,
-            },
+            }
+            FoundingEvent::Invitation(record) if self.invitations.contains(&record) => {}
+            FoundingEvent::Invitation(record) => {
+                self.invitations.insert(0, record);
+                self.invitations.truncate(MAX_INVITATIONS);
+            }
+            FoundingEvent::Peer(node, PeerState::Connected(_)) => announce(self.peers, &[node], machine),
+            FoundingEvent::Peer(node, _) => {
+                self.silent.insert(node);
+                machine.disconnected(node);
+            }
         }
     }
 }

@@ -62,6 +62,17 @@ pub(super) struct Engine {
 }
 
 impl Engine {
+    /// If the node has left its cluster, only force can have given up the replicas that no other node had.
+    pub(super) async fn keep_sole_replicas(&self, parts: &Parts) {
+        let opened = self.followed.clone().wait_for(|(_, image)| image.was_allocated(METADATA_GROUP)).await;
+        // A node that has seen its own removal has released everything.
+        if opened.is_ok() && !parts.image.load().removed_disks().contains_key(&self.me.replica) {
+            for file in parts.shards.sole_replicas().await {
+                let _has_logged = parts.env.spawn_blocking(move || file.write()).await;
+            }
+        }
+    }
+
     /// The parts that handle messages from other nodes.
     pub(super) fn running(&self, founded: &Arc<FoundedCluster>, services: &Arc<Services>) -> Running {
         Running {
@@ -79,6 +90,7 @@ impl Engine {
 /// What the shards need from the disk.
 pub(super) struct DiskState {
     pub(super) state: StateFile,
+    pub(super) directory: Arc<dyn helix_wal::disk::Disk>,
     pub(super) recovered: HashMap<GroupId, RecoveredGroup>,
     pub(super) damaged: Vec<(GroupId, Index)>,
     pub(super) unusable: BTreeSet<GroupId>,
@@ -137,6 +149,7 @@ pub(super) fn start(
         findings: suspect_log_updates.clone(),
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
+        directory: Arc::clone(&disk.directory),
         fills: fills.clone(),
         founded: Arc::clone(founded),
         throttle: Arc::clone(&throttle),

@@ -7,6 +7,7 @@ use helix_raft::{HeartbeatEvent, Wake};
 use tokio::sync::mpsc;
 
 use super::cut_links;
+use super::foreign_peers::ForeignPeers;
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
@@ -34,6 +35,7 @@ pub(super) struct NodeEvents {
     pub(super) founding: mpsc::Sender<FoundingEvent>,
     pub(super) configured_nodes: Vec<NodeId>,
     pub(super) refuses_new_nodes: bool,
+    pub(super) foreign_peers: Arc<ForeignPeers>,
     pub(super) has_left: watch::Sender<bool>,
     pub(super) running: ArcSwapOption<Running>,
 }
@@ -159,6 +161,9 @@ impl PeerEvents for NodeEvents {
     }
 
     fn peer_state(&self, node: NodeId, state: PeerState) {
+        if self.configured_nodes.contains(&node) {
+            self.foreign_peers.note(node, &state);
+        }
         if matches!(state, PeerState::Rejected(Refusal::Removed { .. })) {
             self.has_left.send_replace(true);
         }

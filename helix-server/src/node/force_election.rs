@@ -13,6 +13,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::levels;
 use crate::controller::takeover_rules::Standing;
+use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
 use crate::shard::mailbox::ReplicaStatus;
 
@@ -57,8 +58,12 @@ impl Recovery {
                 // A new replica doesn't hear from the leader before that adds it.
                 report.led_by = broker.live_leader(status.group).map(|node| node.get());
                 report.needs_takeover = report.waits();
-                report.forced = None;
-                stranded.extend(report.waits().then_some((status.group, standing)));
+                let absent = hosted.get(&status.group).and_then(|partition| partition.absent);
+                let is_named = request.force && request.groups != Selection::All;
+                report.forced =
+                    absent.filter(|_| report.waits() && !is_named).map(|node| wait_for(&image, node));
+                stranded
+                    .extend((report.waits() && report.forced.is_none()).then_some((status.group, standing)));
             }
             reports.insert(status.group, report);
         }
@@ -71,6 +76,17 @@ impl Recovery {
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
     }
+}
+
+/// Waiting loses nothing, so only a request that names the topic gives up a node that is down.
+fn wait_for(image: &ClusterImage, node: NodeId) -> Forced {
+    let otherwise = match image.is_draining(node) {
+        true => "give up its records with --force --topic",
+        false => "start it with an empty data directory",
+    };
+    Forced::Refused(format!(
+        "node {node} is down, and may hold more: start it. Only if its disk is lost for good, {otherwise}"
+    ))
 }
 
 /// Only a request that names them starts partitions empty or takes over the metadata: under `--all`, a volume
@@ -123,6 +139,12 @@ fn waiting_elsewhere(
         image.topics().flat_map(|topic| (0..).zip(&topic.partitions).map(|one| (&topic.name, one)));
     let waiting = partitions.filter(|(_, (_, partition))| waits(partition.group));
     let lines = waiting.take(MAX_NAMED_ELSEWHERE).map(|(name, (number, partition)): (_, (u32, _))| {
+        if let Some(down) = image.holders(partition).find(|place| !broker.is_running(place.node)) {
+            return format!(
+                "{name}-{number}: waits for a leader; first start node {}, which is down",
+                down.node
+            );
+        }
         let nodes: Vec<String> = partition.replicas.iter().map(|place| place.node.to_string()).collect();
         format!("{name}-{number}: waits for a leader; run this command on node {}", nodes.join(" or "))
     });

@@ -10,6 +10,7 @@ use tracing::info;
 use super::NodeError;
 use super::events::NodeEvents;
 use super::storage::Storage;
+use crate::config::ServerConfig;
 use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::durable::state::NodeState;
 use crate::durable::state_file::{StateFile, WriteStateError};
@@ -44,6 +45,7 @@ pub(super) async fn join(
     if let Some(record) = storage.state.state().founding.founded() {
         founding::check_peers(record, &configured_nodes)?;
     }
+    check_cluster_id(&parts.config, storage.state.state())?;
     let events = Arc::new(NodeEvents {
         shards: parts.shards.clone(),
         leaders: Arc::clone(&parts.leaders),
@@ -51,6 +53,7 @@ pub(super) async fn join(
         founding,
         configured_nodes: configured_nodes.clone(),
         refuses_new_nodes: parts.config.refuses_new_nodes(),
+        foreign_peers: Arc::clone(&parts.foreign_peers),
         has_left: parts.has_left.clone(),
         running: ArcSwapOption::empty(),
     });
@@ -59,13 +62,41 @@ pub(super) async fn join(
         return Ok(Joined { storage, events, peers: None, founded });
     };
     let peers = Arc::new(Peers::start(peer_options(parts, &storage, listener, tls), events.clone())?);
-    let (env, state, statuses) = (&parts.env, &mut storage.state, &mut founding_events);
-    let founded = match parts.config.only_joins {
-        true => founding::join(env, &peers, &configured_nodes, state, statuses).await?,
-        false => founding::run(env, &peers, &configured_nodes, state, statuses).await?,
-    };
+    let mut search = founding::Search::new(&peers, &configured_nodes);
+    (search.only_joins, search.wanted) = (parts.config.only_joins, parts.config.cluster_id());
+    search.obstacle = parts.obstacle.clone();
+    let founded = search.run(&parts.env, &mut storage.state, &mut founding_events).await?;
     peers.join(&founded);
     Ok(Joined { storage, events, peers: Some(peers), founded: Arc::new(founded) })
+}
+
+/// What a node waits for that has heard of no cluster.
+pub(super) fn awaited(config: &ServerConfig) -> String {
+    let mut text = match config.peer_advertise.as_ref().filter(|_| config.only_joins) {
+        Some(own) => format!(
+            "waiting for a member of the cluster to invite it: this node founds none. They must reach it at the \
+             address {own}"
+        ),
+        None => "waiting for the other nodes of --peers".to_owned(),
+    };
+    if config.refuses_new_nodes() {
+        text += ". Without helix.peer.security=tls, a node must be at the address that their --peers names";
+    }
+    text
+}
+
+fn check_cluster_id(config: &ServerConfig, state: &NodeState) -> Result<(), NodeError> {
+    let Some(wanted) = config.cluster_id() else { return Ok(()) };
+    let problem = match state.founding.record() {
+        Some(record) if record.cluster != wanted => {
+            format!("belongs to cluster {}: check both", record.cluster)
+        }
+        None if config.peers.is_empty() => {
+            "is blank: mount its disk, or name the cluster's nodes with --peers".to_owned()
+        }
+        _ => return Ok(()),
+    };
+    Err(NodeError::Fatal(format!("--cluster-id is {wanted}, but the data directory {problem}")))
 }
 
 fn peer_options(

@@ -9,6 +9,7 @@ mod disk;
 mod engine;
 mod events;
 pub mod force_election;
+mod foreign_peers;
 mod joining;
 mod leader_return;
 pub mod listeners;
@@ -107,6 +108,8 @@ pub async fn run_with(
         live: Arc::new(LiveConfig::new(Arc::clone(&config))),
         fatal: Fatal::new(),
         has_left: watch::Sender::new(false),
+        obstacle: watch::Sender::new(None),
+        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(config.only_joins)),
         metrics: Arc::new(Metrics::new(SERVED.iter().map(|api| api.key))),
         leaders: Arc::default(),
         partitions: Arc::default(),
@@ -129,8 +132,7 @@ pub async fn run_with(
     let disk = DiskWatch::start(&parts, storage.wal.clone());
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
-    let (lagging, obstacle) = (watch::Sender::new(None), watch::Sender::new(None));
-    let progress = Progress { phase: &phase, lagging, obstacle };
+    let progress = Progress { phase: &phase, lagging: watch::Sender::new(None) };
     let open = OpenAddresses::of(&parts.config, |listener| listeners.kafka_addresses(listener));
     let console = Console::new(&parts.env, &parts.config, &security, &parts.metrics, open);
     console.announce();
@@ -180,8 +182,6 @@ struct Progress<'a> {
     phase: &'a watch::Sender<Phase>,
     /// Number of partitions that are still catching up; `None` until it is known.
     lagging: watch::Sender<Option<usize>>,
-    /// What the registration waits for.
-    obstacle: watch::Sender<Option<String>>,
 }
 
 fn listen_for_peers(env: &Env, config: &ServerConfig) -> Result<Option<Box<dyn PeerListener>>, ListenError> {
@@ -244,21 +244,16 @@ fn serve_health(
 ) -> (JoinHandle<()>, watch::Sender<bool>) {
     let (stop, stopped) = watch::channel(false);
     let (phase, lagging, obstacle) =
-        (progress.phase.subscribe(), progress.lagging.subscribe(), progress.obstacle.subscribe());
+        (progress.phase.subscribe(), progress.lagging.subscribe(), parts.obstacle.subscribe());
     let (leaders, fatal) = (Arc::clone(&parts.leaders), parts.fatal.clone());
     let (liveness, image) = (Arc::clone(&parts.liveness), Arc::clone(&parts.image));
     let (disk, disk_space) = (disk.reports(), disk.reports());
     parts.metrics.watch_disk(move || disk_space().space);
-    let only_joins = parts.config.only_joins;
+    let (awaited, foreign_peers) = (joining::awaited(&parts.config), Arc::clone(&parts.foreign_peers));
     let readiness: Arc<ReadinessCheck> = Arc::new(move || {
         let mut reasons = Vec::new();
         match phase.get() {
-            Phase::Joining if only_joins => {
-                reasons.push(
-                    "waiting for a member of the cluster to invite it: this node founds none".to_owned(),
-                );
-            }
-            Phase::Joining => reasons.push("waiting for the other nodes of --peers".to_owned()),
+            Phase::Joining => reasons.push(obstacle.get().unwrap_or_else(|| awaited.clone())),
             Phase::Registering => {
                 reasons.push(obstacle.get().unwrap_or_else(|| "registering with the cluster".to_owned()));
             }
@@ -268,10 +263,11 @@ fn serve_health(
         if leaders.get(METADATA_GROUP).is_none_or(|info| info.leader.is_none()) {
             reasons.push("no leader of the cluster's metadata is known".to_owned());
         }
-        if liveness.is_cut_off(image.load().voting_disks()) {
+        if liveness.is_cut_off(image.load().voting_disks(), &leaders) {
             reasons
                 .push("this node reaches no majority of the nodes: check them, and the network".to_owned());
         }
+        reasons.extend(foreign_peers.reason(&image.load()));
         reasons.extend(fatal.reason());
         let warnings = disk().trouble.iter().map(ToString::to_string).collect();
         Readiness { reasons, warnings }
@@ -302,7 +298,7 @@ async fn until_the_end(parts: &Parts, stop: &mut watch::Receiver<bool>) -> Resul
         reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),
         _ = has_left.wait_for(|has_left| *has_left) => {
             // Its metadata would grow old, and with it the rights of clients.
-            info!("this node has left the cluster, and stops; its data directory is no longer needed");
+            info!("this node has left the cluster, and stops");
             Ok(())
         }
         _ = stop.wait_for(|stop| *stop) => Ok(()),
@@ -318,13 +314,14 @@ async fn serve(
     progress: Progress<'_>,
     stop: &mut watch::Receiver<bool>,
 ) -> Result<(), NodeError> {
-    let Progress { phase, lagging, obstacle } = progress;
+    let Progress { phase, lagging } = progress;
     phase.send_replace(Phase::Registering);
     let Joined { storage, events, peers, founded } = joined;
     parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
     let (directory, wal, votes) = (storage.directory, storage.wal, storage.votes);
     let disk = engine::DiskState {
         state: storage.state,
+        directory: Arc::clone(directory.root()),
         recovered: storage.recovered,
         damaged: storage.damaged,
         unusable: storage.unusable,
@@ -351,7 +348,7 @@ async fn serve(
             biased;
             _ = has_left.wait_for(|has_left| *has_left) => return Err(NodeError::Removed(engine.me.node)),
             registered = async {
-                replacing_disk::wait(parts, &engine, &services.broker, &obstacle).await;
+                replacing_disk::wait(parts, &engine, &services.broker).await;
                 registration.register(parts, &engine).await
             } => registered?,
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
@@ -389,6 +386,9 @@ async fn serve(
     stop_coordinators.send_replace(true);
     if let Err(error) = coordinators.await {
         error!(%error, "the coordinator task failed");
+    }
+    if parts.has_left.get() {
+        engine.keep_sole_replicas(parts).await;
     }
     drop(services);
     producer_id_owner.abort();

@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::can_stop::CanStop;
 use super::force_election::Recovery;
+use super::foreign_peers::ForeignPeers;
 use super::listeners::ListenError;
 use super::storage::OpenStorageError;
 use crate::cluster::NodeLiveness;
@@ -72,6 +73,9 @@ pub(super) struct Parts {
     pub(super) fatal: Fatal,
     /// Becomes true when this node learns that it has left the cluster.
     pub(super) has_left: watch::Sender<bool>,
+    /// What keeps the node from joining or registering.
+    pub(super) obstacle: watch::Sender<Option<String>>,
+    pub(super) foreign_peers: Arc<ForeignPeers>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) partitions: Arc<PartitionTable>,

@@ -17,7 +17,6 @@ use crate::broker::Broker;
 use crate::config::DiskReplacement;
 use crate::entry::ToWal;
 use crate::ids::{METADATA_GROUP, NodeId, ReplicaId};
-use crate::watch;
 
 /// A node that does not respond within this time is down. What it holds can't be asked, but its groups have
 /// other replicas that respond.
@@ -28,14 +27,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits, if this disk is blank and its node had another one, until no other node reports a partition that is
-/// changing its members. `obstacle` says what it waits for.
-pub(super) async fn wait(
-    parts: &Parts,
-    engine: &Engine,
-    broker: &Broker,
-    obstacle: &watch::Sender<Option<String>>,
-) {
-    let me = engine.me.replica;
+/// changing its members.
+pub(super) async fn wait(parts: &Parts, engine: &Engine, broker: &Broker) {
+    let (me, obstacle) = (engine.me.replica, &parts.obstacle);
     if is_known(me, broker) || parts.config.replace_disk == DiskReplacement::Now {
         return;
     }

@@ -75,7 +75,7 @@ pub struct GroupReport {
     /// No election can make this replica the leader: disks were replaced, or it has no vote.
     #[serde(default)]
     pub needs_takeover: bool,
-    /// The outcome, if the request was to force an election.
+    /// The outcome, if the request was to force an election. Otherwise, why force would be refused.
     pub forced: Option<Forced>,
 }
 
@@ -144,6 +144,11 @@ impl GroupReport {
     pub const fn waits(&self) -> bool {
         self.led_by.is_none()
     }
+
+    /// Whether a takeover is refused, or would be.
+    const fn is_left_alone(&self) -> bool {
+        self.needs_takeover && matches!(self.forced, Some(Forced::Refused(_)))
+    }
 }
 
 impl fmt::Display for GroupReport {
@@ -152,6 +157,7 @@ impl fmt::Display for GroupReport {
         write!(f, "{name} (group {group}): ")?;
         match self.led_by {
             Some(node) => write!(f, "led by node {node}")?,
+            None if self.is_left_alone() => f.write_str("waits for a leader")?,
             None if self.needs_takeover => {
                 f.write_str(
                     "waits for a leader; since a disk was replaced, no election can choose this node",
@@ -207,14 +213,20 @@ pub fn run(addresses: &[NodeAddress], request: &RecoverRequest, out: &mut dyn Wr
         }
         return Ok(is_done(request, &response));
     }
-    if !request.force && response.groups.iter().any(|report| report.needs_takeover) {
+    let mut open =
+        response.groups.iter().filter(|report| report.waits() && !report.is_left_alone()).peekable();
+    if !request.force && open.peek().is_none() {
+        return Ok(false);
+    }
+    if !request.force && open.any(|report| report.needs_takeover) {
         writeln!(out, "{TAKEOVER_ADVICE}")?;
         return Ok(false);
     }
     if !request.force {
         writeln!(
             out,
-            "{waiting} of {} group(s) wait for a leader. If a disk is lost for good, `--force` lets the \
+            "{waiting} of {} group(s) wait for a leader. First start the nodes that are down. \
+             If a disk is lost for good, `--force` lets the \
              other replicas continue without it. Use it on the node whose log ends highest (term first, then \
              index). Records that only the missing disks have are lost.",
             response.groups.len()
@@ -281,8 +293,7 @@ fn is_done(request: &RecoverRequest, response: &RecoverResponse) -> bool {
 
 /// Whether a group's takeover was refused, so that waiting doesn't help.
 fn is_hopeless(report: &GroupReport, forced: &RecoverResponse) -> bool {
-    let before = earlier(report, forced);
-    before.is_some_and(|before| before.needs_takeover && matches!(before.forced, Some(Forced::Refused(_))))
+    earlier(report, forced).is_some_and(GroupReport::is_left_alone)
 }
 
 /// The report on the same group in an earlier response. Responses list their groups in order.

@@ -91,6 +91,8 @@ pub(crate) struct ShardContext {
     pub(crate) repairs: Repairs,
     pub(crate) fills: Fills,
     pub(crate) founded: Arc<FoundedCluster>,
+    /// The data directory.
+    pub(crate) directory: Arc<dyn helix_wal::disk::Disk>,
     pub(crate) throttle: Arc<Throttle>,
     /// Wakes the node's mover.
     pub(crate) moves_due: Arc<Notify>,
@@ -156,6 +158,9 @@ pub(crate) struct Shard {
     pub(super) room_bytes: BTreeMap<ReplicaId, u64>,
     /// The learners of moves for which entries are being read, or wait for the throttle.
     pub(super) throttled: BTreeSet<(GroupId, ReplicaId)>,
+    /// Given-up replicas whose records are being written to files, which they do in turn.
+    pub(super) keeping: BTreeSet<GroupId>,
+    pub(super) keeping_turn: Arc<tokio::sync::Mutex<()>>,
     /// Term and vote of the replicas that this process has released.
     pub(super) released: HashMap<GroupId, HardState>,
     /// The size of `reconfiguring` last reported to the metrics.
@@ -195,6 +200,8 @@ impl Shard {
             reconfiguring: BTreeSet::new(),
             room_bytes: BTreeMap::new(),
             throttled: BTreeSet::new(),
+            keeping: BTreeSet::new(),
+            keeping_turn: Arc::default(),
             released: HashMap::new(),
             newly_led: BTreeSet::new(),
             reconfiguring_reported: 0,
@@ -340,6 +347,8 @@ impl Shard {
             MoveMessage::ListChanging(reply) => drop(reply.send(self.changing())),
             MoveMessage::Release(floors, reply) => drop(reply.send(self.release(&floors))),
             MoveMessage::ImageConfirmed(groups) => self.on_image_confirmed(&groups),
+            MoveMessage::Kept(group, term) => self.on_kept(group, term),
+            MoveMessage::ListSole(reply) => drop(reply.send(self.sole_replicas())),
             MoveMessage::Room(room_bytes) => self.room_bytes = room_bytes,
         }
     }
@@ -357,6 +366,9 @@ impl Shard {
         tracing::trace!(%group, kind, from = %message.from, term = %message.term, "message from a peer");
         if !self.replicas.contains(group) {
             return self.early.keep(self.ticks, message);
+        }
+        if !self.may_overwrite(group, message.term) {
+            return;
         }
         let Some(message) = self.hold_for_fill(message) else { return };
         let outcome = self.raft.step(message);

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
 use super::entries::Unreadable;
+use super::given_up_file::GivenUpFile;
 use crate::config::topic::TopicConfig;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::proposed::Proposed;
@@ -153,6 +154,10 @@ pub(crate) enum MoveMessage {
     ImageConfirmed(Arc<[(GroupId, Term)]>),
     /// How many more bytes the disks of the other nodes take.
     Room(BTreeMap<ReplicaId, u64>),
+    /// The records of a given-up replica are safe from leaders up to this term; `None` after a failure.
+    Kept(GroupId, Option<Term>),
+    /// List the replicas that no other node has had.
+    ListSole(oneshot::Sender<Vec<GivenUpFile>>),
     /// These partitions have left this node, each with its floor. The reply has those that are released.
     Release(Arc<[(GroupId, Position)]>, oneshot::Sender<Vec<GroupId>>),
 }
@@ -355,6 +360,10 @@ impl Shards {
     /// Releases the replicas of partitions that have left, where that is safe, and returns those.
     pub(crate) async fn release(&self, floors: Arc<[(GroupId, Position)]>) -> Vec<GroupId> {
         self.ask_all(|reply| ShardMessage::Move(MoveMessage::Release(Arc::clone(&floors), reply))).await
+    }
+
+    pub(crate) async fn sole_replicas(&self) -> Vec<GivenUpFile> {
+        self.ask_all(|reply| ShardMessage::Move(MoveMessage::ListSole(reply))).await
     }
 
     pub(crate) fn tell_all(&self, message: impl Fn() -> MoveMessage) {

@@ -10,6 +10,8 @@ mod core;
 mod early;
 pub(crate) mod entries;
 mod force_election;
+mod given_up;
+mod given_up_file;
 pub(crate) mod head;
 mod leadership;
 mod log_start;

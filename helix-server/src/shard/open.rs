@@ -344,6 +344,7 @@ impl Shard {
             stage: Stage::Queued,
             aimed_after: Index::ZERO,
             confirmed_in: Term::ZERO,
+            kept_for: Term::ZERO,
         };
         let last = (options.last_index, options.last_term);
         let (start, applied, recovering) = (options.start_index, options.committed, options.recovering);

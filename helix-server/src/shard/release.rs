@@ -19,7 +19,7 @@ impl Shard {
         self.process_ready();
         let mut released = Vec::new();
         for &(group, floor) in floors {
-            let may_release = self.raft.may_release(group, floor);
+            let may_release = self.raft.may_release(group, floor) && self.may_overwrite(group, floor.term);
             if may_release && self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok() {
                 self.guarded(group, |shard| shard.begin_release(group));
                 released.push(group);

@@ -57,6 +57,8 @@ pub(super) struct Replica {
     pub(super) aimed_after: Index,
     /// The last term of its leadership in which its image has been current.
     pub(super) confirmed_in: Term,
+    /// Takeovers up to this term take no records from it that are not in a file.
+    pub(super) kept_for: Term,
 }
 
 /// A group's state machine.

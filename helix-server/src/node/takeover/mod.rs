@@ -16,6 +16,7 @@ use crate::broker::controller::SubmitError;
 use crate::controller::commands::MetadataCommand;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::takeovers::ProposedTakeover;
+use crate::ids::NodeId;
 
 /// How long the metadata group may take to record takeovers.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,6 +34,8 @@ pub(super) struct Hosted {
     /// Those of its target and those that it is leaving, except on dead nodes that are being drained.
     pub(super) replicas: Vec<ReplicaAssignment>,
     target: Vec<ReplicaId>,
+    /// A node that had the partition before any move, and is down. Its replica may be intact.
+    pub(super) absent: Option<NodeId>,
     /// The number of its replicas before or after its move, whichever is lower.
     pub(super) least_replicas: usize,
 }
@@ -46,7 +49,13 @@ impl Hosted {
             for (number, partition) in
                 hosted.filter(|(_, one)| image.holders(one).any(|it| it.replica == disk))
             {
+                let settled =
+                    image.moves().of(partition.group).map_or(&partition.replicas, |one| &one.before);
                 let hosted = Self {
+                    absent: settled
+                        .iter()
+                        .find(|it| !broker.liveness().is_alive(it.replica))
+                        .map(|it| it.node),
                     name: format!("{}-{number}", topic.name),
                     topic_id: topic.topic_id,
                     number,

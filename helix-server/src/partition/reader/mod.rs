@@ -6,6 +6,7 @@ pub(crate) mod dirt;
 pub(crate) mod head;
 pub(crate) mod limits;
 pub(crate) mod records;
+pub(crate) mod salvage;
 
 use helix_wal::Wal;
 

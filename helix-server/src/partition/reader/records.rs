@@ -149,7 +149,7 @@ fn scan_group(wal: &Wal, group: helix_wal::GroupId, wanted: Wanted) -> Result<Ve
     Ok(wal.scan(group, first, wanted.limit())?.into_iter().map(|stored| stored.record).collect())
 }
 
-fn has_records(entry: &Record) -> bool {
+pub(super) fn has_records(entry: &Record) -> bool {
     entry.kind == RecordKind::Entry { tag: EntryTag::Data.as_u8() }
 }
 

@@ -1,0 +1,93 @@
+//! Decides whether a blank node may join a cluster that it has heard of. Pure.
+//!
+//! Any node can connect and invite it, also one of another cluster that has had this address. So only the nodes
+//! count that respond at the addresses of its own `--peers`.
+
+use helix_raft::planted;
+
+use crate::durable::founded::{FoundedCluster, FoundingMember};
+use crate::ids::{ClusterId, NodeId};
+
+/// What is at a listed address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listed {
+    /// The first attempt to connect has not ended.
+    Untried,
+    Silent,
+    Blank,
+    Member(ClusterId),
+}
+
+/// What a blank node knows.
+pub(super) struct Evidence {
+    pub(super) me: FoundingMember,
+    /// `--cluster-id`.
+    pub(super) wanted: Option<ClusterId>,
+    /// The other nodes of `--peers`.
+    pub(super) listed: Vec<(NodeId, Listed)>,
+}
+
+impl Evidence {
+    /// The error says what the node waits for.
+    pub(super) fn confirm(&self, record: &FoundedCluster) -> Result<(), String> {
+        let cluster = record.cluster;
+        match self.wanted {
+            Some(wanted) if wanted != cluster => {
+                return Err(format!(
+                    "--cluster-id is {wanted}, but the nodes that respond belong to cluster {cluster}: check it, and --peers"
+                ));
+            }
+            None if !record.has_replica(self.me.replica) && !planted("any-invitation-counts") => {}
+            _ => return Ok(()),
+        }
+        let mut members = self.listed.iter().filter_map(|(node, listed)| match listed {
+            Listed::Member(cluster) => Some((node, *cluster)),
+            _ => None,
+        });
+        let is_confirmed = match members.next() {
+            Some((one, first)) => {
+                if let Some((other, second)) = members.find(|(_, second)| *second != first) {
+                    return Err(format!(
+                        "the nodes of --peers disagree: node {one} belongs to cluster {first}, and node {other} to \
+                         {second}. Stop the wrong one, or name the right cluster with --cluster-id"
+                    ));
+                }
+                first == cluster && self.listed.iter().all(|(_, listed)| *listed != Listed::Untried)
+            }
+            // All founders have lost their disks, and nodes that joined later have the data.
+            None => {
+                record.replica_of(self.me.node).is_some()
+                    && self.listed.iter().all(|(_, listed)| *listed == Listed::Blank)
+            }
+        };
+        is_confirmed.then_some(()).ok_or_else(|| {
+            format!(
+                "cluster {cluster} invites this node, but no node of --peers has confirmed it yet: start them, or \
+                 name the right cluster with --cluster-id"
+            )
+        })
+    }
+}
+
+#[test]
+fn a_blank_node_joins_only_the_cluster_of_its_peers() {
+    use Listed::{Blank, Member, Silent, Untried};
+    let member = |node, disk| FoundingMember { node: NodeId(node), replica: crate::ids::ReplicaId(disk) };
+    let [ours, other] = [1, 2].map(|byte| ClusterId::from_bytes([byte; 16]));
+    for (founder, wanted, listed, joins) in [
+        (3, None, [Member(ours), Silent], true),
+        (1, None, [Blank, Member(ours)], true),
+        (3, None, [Blank, Blank], true),
+        (4, None, [Blank, Blank], false),
+        (3, None, [Blank, Silent], false),
+        (3, None, [Member(ours), Untried], false),
+        (3, None, [Member(other), Silent], false),
+        (3, None, [Member(ours), Member(other)], false),
+        (3, Some(ours), [Silent, Member(other)], true),
+        (3, Some(other), [Member(ours), Member(ours)], false),
+    ] {
+        let evidence = Evidence { me: member(3, 9), wanted, listed: (1..).map(NodeId).zip(listed).collect() };
+        let verdict = evidence.confirm(&FoundedCluster { cluster: ours, members: vec![member(founder, 1)] });
+        assert_eq!(verdict.is_ok(), joins, "{founder}, {wanted:?}, {listed:?}: {verdict:?}");
+    }
+}

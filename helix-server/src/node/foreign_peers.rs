@@ -1,0 +1,43 @@
+//! Notices that the nodes of `--peers` belong to another cluster, as after a first start without `--peers`.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use crate::controller::image::ClusterImage;
+use crate::ids::{ClusterId, NodeId};
+use crate::peers::PeerState;
+use crate::peers::hello::Refusal;
+
+pub(super) struct ForeignPeers {
+    /// A node that was meant to join stays unready while the others are down.
+    only_joins: bool,
+    clusters: Mutex<BTreeMap<NodeId, ClusterId>>,
+}
+
+impl ForeignPeers {
+    pub(super) fn new(only_joins: bool) -> Self {
+        Self { only_joins, clusters: Mutex::default() }
+    }
+
+    /// Takes the state of the connection to a node of `--peers`.
+    pub(super) fn note(&self, node: NodeId, state: &PeerState) {
+        if let PeerState::Rejected(Refusal::WrongCluster { theirs, .. }) = state {
+            self.clusters.lock().insert(node, *theirs);
+        } else if matches!(state, PeerState::Connected(_)) || !self.only_joins {
+            self.clusters.lock().remove(&node);
+        }
+    }
+
+    /// Why the node is not ready. It can't know which of the two clusters is the mistake.
+    pub(super) fn reason(&self, image: &ClusterImage) -> Option<String> {
+        let (&node, &cluster) =
+            self.clusters.lock().first_key_value().filter(|_| image.brokers().count() == 1)?;
+        Some(format!(
+            "this node is alone in a cluster of its own with {} topic(s), and node {node} of --peers belongs to \
+             cluster {cluster}. To join that one, move this node's data directory away and start it again. If this \
+             node has the data that you need, do that with node {node} instead, or correct --peers",
+            image.topics().count()
+        ))
+    }
+}

@@ -1,0 +1,120 @@
+//! Exports all records that a replica has stored, whether or not it knows that they are committed.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use helix_wal::{GroupId, LogIndex, ReadError, ReadLimit, Wal};
+
+use super::records::has_records;
+use crate::entry::ToWal;
+use crate::partition::batch::export::Exported;
+use crate::partition::batch::stored::StoredRecords;
+use crate::partition::batch::{Allowance, BatchHeader, Effort, Marker};
+use crate::partition::head::{Head, PieceId};
+use crate::partition::slices;
+
+const READ_LIMIT: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
+
+/// A replica that nothing writes to.
+pub(crate) struct Salvage {
+    pub(crate) wal: Wal,
+    pub(crate) group: helix_raft::GroupId,
+    pub(crate) head: Head,
+    pub(crate) log_start: i64,
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+}
+
+impl Salvage {
+    /// Writes the lines of `consume --json`, without aborted records. Returns the number of unreadable places.
+    pub(crate) fn export(&self, out: &mut impl Write) -> io::Result<usize> {
+        let (aborted, mut unreadable) = (self.aborted()?, 0);
+        let damaged = self.for_each_batch(|header, batch| {
+            let place = (header.producer_id, header.base_offset);
+            let last = aborted.range((header.producer_id, 0)..=place).next_back();
+            if !header.is_control() && last.is_none_or(|(_, end)| *end < header.base_offset) {
+                unreadable += usize::from(!self.export_batch(batch, out)?);
+            }
+            Ok(())
+        })?;
+        Ok(damaged + unreadable)
+    }
+
+    /// Returns whether all records were readable.
+    fn export_batch(&self, batch: &[u8], out: &mut impl Write) -> io::Result<bool> {
+        let allowance = Allowance::new(Effort::Full);
+        let Ok(mut records) = StoredRecords::open(batch, &allowance) else { return Ok(false) };
+        loop {
+            let record = match records.next() {
+                Ok(Some(record)) if record.offset < self.log_start => continue,
+                Ok(Some(record)) => record,
+                end => return Ok(end.is_ok()),
+            };
+            let line = Exported {
+                topic: &self.topic,
+                partition: self.partition,
+                offset: record.offset,
+                timestamp_ms: record.timestamp_ms,
+                key: record.key,
+                value: record.value,
+                headers: record.headers(),
+            };
+            serde_json::to_writer(&mut *out, &line)?;
+            out.write_all(b"\n")?;
+        }
+    }
+
+    /// The ends of the aborted transactions, by producer and first offset.
+    fn aborted(&self) -> io::Result<BTreeMap<(i64, i64), i64>> {
+        let (mut open, mut aborted) = (BTreeMap::new(), BTreeMap::new());
+        self.for_each_batch(|header, batch| {
+            let BatchHeader { producer_id, base_offset, .. } = *header;
+            if let Some(marker) = Marker::decode(batch) {
+                let first = open.remove(&producer_id).filter(|_| !marker.is_commit);
+                aborted.extend(first.map(|first| ((producer_id, first), base_offset)));
+            } else if header.needs_marker() && base_offset >= self.head.end {
+                // A head has no aborted records.
+                open.entry(producer_id).or_insert(base_offset);
+            }
+            Ok(())
+        })?;
+        Ok(aborted)
+    }
+
+    /// Returns the number of damaged entries, which it skips.
+    fn for_each_batch(
+        &self,
+        mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
+    ) -> io::Result<usize> {
+        let pieces = self.head.pieces.iter().map(|piece| piece.id.group());
+        pieces.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
+    }
+
+    fn scan(
+        &self,
+        group: GroupId,
+        visit: &mut impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
+    ) -> io::Result<usize> {
+        let Some(bounds) = self.wal.bounds(group) else { return Ok(1) };
+        let (mut next, mut damaged, mut limit) = (bounds.start_index.0 + 1, 0, READ_LIMIT);
+        while next <= bounds.last_index.0 {
+            let entries = match self.wal.scan(group, LogIndex(next), limit) {
+                Err(ReadError::Damaged { index, .. }) if index.0 > next && limit.max_records > 1 => {
+                    limit.max_records = 1;
+                    continue;
+                }
+                Err(ReadError::Damaged { .. }) => Vec::new(),
+                entries => entries.map_err(io::Error::other)?,
+            };
+            damaged += usize::from(entries.is_empty());
+            (next, limit) = (next + entries.len().max(1) as u64, READ_LIMIT);
+            let with_records =
+                entries.iter().filter(|it| PieceId::of(group).is_some() || has_records(&it.record));
+            for batch in with_records.flat_map(|entry| slices::batches(&entry.record.payload)) {
+                visit(&BatchHeader::parse(&batch).map_err(io::Error::other)?, &batch)?;
+            }
+        }
+        Ok(damaged)
+    }
+}

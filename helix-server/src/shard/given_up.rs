@@ -1,0 +1,98 @@
+//! Keeps the records of a replica that comes back after a forced takeover. Until they are in a file, it hears
+//! nothing from the new leader and is not released.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_raft::{GroupId, TAKEOVER_TERMS, Term, is_takeover_between, planted};
+
+use super::core::Shard;
+use super::given_up_file::GivenUpFile;
+use super::mailbox::{MoveMessage, ShardMessage};
+use crate::entry::ToWal;
+use crate::ids::METADATA_GROUP;
+use crate::partition::head::{Head, PieceId};
+use crate::partition::reader::salvage::Salvage;
+
+/// The pause after a file could not be written.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+
+impl Shard {
+    /// Whether a leader of this term may change the replica's log. If not, begins to keep its records.
+    pub(super) fn may_overwrite(&mut self, group: GroupId, term: Term) -> bool {
+        let is_news = is_takeover_between(Term::ZERO, term)
+            && group != METADATA_GROUP
+            && self.replicas.get(group).is_some_and(|replica| is_takeover_between(replica.kept_for, term));
+        if !is_news || planted("given-up-is-deleted") {
+            return true;
+        }
+        if !self.may_be_given_up(group, term) {
+            self.replicas.get_mut(group).into_iter().for_each(|replica| replica.kept_for = term);
+            return true;
+        }
+        if self.has_current_metadata() && self.keeping.insert(group) {
+            self.keep(group, term);
+        }
+        false
+    }
+
+    /// A takeover that was not forced has every committed entry. The metadata knows only the last one.
+    fn may_be_given_up(&self, group: GroupId, term: Term) -> bool {
+        let Some(status) = self.raft.status(group) else { return false };
+        let last = self.raft.term_at(group, status.last_index).unwrap_or_default();
+        let is_only_one = !is_takeover_between(Term(last.0 + TAKEOVER_TERMS), term);
+        let takeover = self.context.image.load().takeovers().of(group).filter(|it| it.term > last);
+        let is_harmless =
+            takeover.is_some_and(|it| it.replica == self.context.me || (!it.forced && is_only_one));
+        is_takeover_between(last, term) && status.membership.is_voter(self.context.me) && !is_harmless
+    }
+
+    fn keep(&self, group: GroupId, term: Term) {
+        let (file, turn) = (self.given_up_file(group), Arc::clone(&self.keeping_turn));
+        let (env, shards) = (self.context.env.clone(), self.context.shards.clone());
+        self.context.env.spawn(async move {
+            let turn = turn.lock().await;
+            let is_kept = env.spawn_blocking(move || file.write()).await.unwrap_or(false);
+            drop(turn);
+            if !is_kept {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            shards.send(group, ShardMessage::Move(MoveMessage::Kept(group, is_kept.then_some(term))));
+        });
+    }
+
+    pub(super) fn on_kept(&mut self, group: GroupId, term: Option<Term>) {
+        self.keeping.remove(&group);
+        if let Some((replica, term)) = self.replicas.get_mut(group).zip(term) {
+            replica.kept_for = term;
+        }
+    }
+
+    /// For a node that was removed while it was down, and gets no metadata any more: the replicas that no other
+    /// node has had, and those of topics that it does not know.
+    pub(super) fn sole_replicas(&self) -> Vec<GivenUpFile> {
+        let me = [self.context.me];
+        let is_sole = |group: &GroupId| self.raft.status(*group).is_some_and(|it| it.membership.voters == me);
+        let unknown = self.recovered.keys().copied().filter(|group| PieceId::of(group.to_wal()).is_none());
+        let mut groups: Vec<GroupId> =
+            self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
+        groups.sort_unstable();
+        groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.given_up_file(it)).collect()
+    }
+
+    fn given_up_file(&self, group: GroupId) -> GivenUpFile {
+        let (image, config) = (self.context.image.load(), self.context.config.get());
+        let named = image.topics().find_map(|topic| {
+            Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
+        });
+        let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
+        let view = self.context.partitions.get(group);
+        let (head, log_start) =
+            view.map(|view| (Head::clone(&view.head()), view.log_start())).unwrap_or_default();
+        GivenUpFile {
+            replica: Salvage { wal: self.context.wal.clone(), group, head, log_start, topic, partition },
+            directory: Arc::clone(&self.context.directory),
+            free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes,
+        }
+    }
+}

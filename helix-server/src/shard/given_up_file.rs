@@ -1,0 +1,97 @@
+//! Writes the records of a replica that was given up by force to a file in the data directory. Blocks on the disk.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use helix_wal::disk::{Disk, DiskFile};
+use tracing::{error, warn};
+
+use crate::entry::ToWal;
+use crate::partition::reader::salvage::Salvage;
+
+const BUFFER_BYTES: usize = 1 << 20;
+
+pub(crate) struct GivenUpFile {
+    pub(super) replica: Salvage,
+    pub(super) directory: Arc<dyn Disk>,
+    /// What must stay free, so that the node keeps taking records.
+    pub(super) free_bytes: u64,
+}
+
+impl std::fmt::Debug for GivenUpFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("GivenUpFile").field(&self.replica.group).finish()
+    }
+}
+
+impl GivenUpFile {
+    /// Returns whether the file exists now, or the replica has no records.
+    pub(crate) fn write(&self) -> bool {
+        let Salvage { wal, group, topic, partition, log_start, .. } = &self.replica;
+        let Some(log) = wal.bounds(group.to_wal()).filter(|log| log.next_offset.0 as i64 > *log_start) else {
+            return true;
+        };
+        // A sole voter begins a term with each start, but only another takeover means other records.
+        let takeovers = log.last_term.0 / helix_raft::TAKEOVER_TERMS;
+        let file =
+            format!("given-up-{topic:.160}-{partition}.{}.{takeovers}.{}.jsonl", group.0, log.next_offset.0);
+        if self.directory.list().is_ok_and(|names| names.contains(&file)) {
+            return true;
+        }
+        let unfinished = format!("{file}.part");
+        let written = self.write_as(&unfinished, &file, log.bytes);
+        match &written {
+            Ok(unreadable) => warn!(
+                file,
+                unreadable,
+                "this replica was given up by force. Its records are kept in this file of the data directory, \
+                 which `helix-server produce --json` reads"
+            ),
+            Err(error) => {
+                let _may_not_exist = self.directory.remove(&unfinished);
+                error!(
+                    file,
+                    %error,
+                    "a replica that was given up by force stays as it is, because its records can't be kept: free \
+                     some space, or create this file in the data directory to do without them"
+                );
+            }
+        }
+        written.is_ok()
+    }
+
+    fn write_as(&self, unfinished: &str, name: &str, least_bytes: u64) -> io::Result<usize> {
+        let _may_not_exist = self.directory.remove(unfinished);
+        self.check_space(least_bytes)?;
+        let file = self.directory.create(unfinished, 0)?;
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Appender { of: self, file: &*file, bytes: 0 });
+        let unreadable = self.replica.export(&mut out)?;
+        out.flush()?;
+        self.directory.rename(unfinished, name)?;
+        self.directory.sync_dir().map(|()| unreadable)
+    }
+
+    fn check_space(&self, bytes: u64) -> io::Result<()> {
+        let has_room = self.directory.free_bytes()? >= self.free_bytes + bytes;
+        if has_room { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    }
+}
+
+struct Appender<'a> {
+    of: &'a GivenUpFile,
+    file: &'a dyn DiskFile,
+    bytes: u64,
+}
+
+impl Write for Appender<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.of.check_space(bytes.len() as u64)?;
+        self.file.write_at(bytes, self.bytes)?;
+        self.bytes += bytes.len() as u64;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+}
