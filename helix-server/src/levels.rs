@@ -35,8 +35,10 @@ impl Level {
     pub const CONSUMER_PROTOCOL: Self = Self(8);
     /// Adds nodes that join and leave, and partitions that move.
     pub const MOVES: Self = Self(9);
+    /// Adds settings that nodes share, healing, and partitions that stay where an operator has placed them.
+    pub const HEALING: Self = Self(10);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::MOVES;
+    pub const NEWEST: Self = Self::HEALING;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -1,4 +1,5 @@
-//! AlterPartitionReassignments (key 45, KIP-455): moves partitions, or cancels their moves.
+//! AlterPartitionReassignments (key 45, KIP-455): moves partitions, or cancels their moves. Helix's commands also
+//! rebalance the cluster with it.
 
 use std::time::Duration;
 
@@ -13,20 +14,57 @@ use tokio::time::Instant;
 use super::context::Context;
 use super::errors::ApiError;
 use super::submit_valid::submit_valid;
+use crate::broker::Broker;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::ids::NodeId;
+use crate::levels::Level;
+use crate::ops::move_report::{MOVES_TAG, MoveAction};
 
 /// Kafka's controller waits for its log however short the timeout is.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Later errors of a request have no message, so that the response stays as small as the request.
 const MAX_MESSAGES: usize = 1000;
+/// A list of names takes many times its JSON.
+const MAX_ACTION_BYTES: usize = 64 << 10;
 
 pub(super) async fn handle(
     context: &mut Context,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let (broker, may_resize) = (context.broker(), request.allow_replication_factor_change);
+    let broker = context.broker();
+    let plan = match action(&request) {
+        // Below that level, cancelling a drain would cancel such a move.
+        Ok(Some(MoveAction::Resize)) if broker.image().levels().helix() >= Level::HEALING => {
+            return reassign(broker, &request, Reason::Nodes).await;
+        }
+        Ok(None | Some(MoveAction::Resize)) => return reassign(broker, &request, Reason::Operator).await,
+        Ok(Some(MoveAction::Rebalance(wanted))) => broker.rebalance(&wanted).await,
+        Err(_) => Err(
+            "the action is too long, or this node does not know it: name fewer topics, or upgrade the node"
+                .to_owned(),
+        ),
+    };
+    let response = AlterPartitionReassignmentsResponse::default().with_error_message(None);
+    match plan.and_then(|plan| serde_json::to_vec(&plan).map_err(|error| error.to_string())) {
+        Ok(json) => response.with_unknown_tagged_field(MOVES_TAG, json.into()),
+        Err(reason) => response
+            .with_error_code(ResponseError::InvalidRequest.code())
+            .with_error_message(Some(reason.into())),
+    }
+}
+
+pub(super) fn action(request: &AlterPartitionReassignmentsRequest) -> serde_json::Result<Option<MoveAction>> {
+    let json = request.unknown_tagged_fields.get(&MOVES_TAG);
+    json.map(|json| serde_json::from_slice(&json[..json.len().min(MAX_ACTION_BYTES)])).transpose()
+}
+
+async fn reassign(
+    broker: &Broker,
+    request: &AlterPartitionReassignmentsRequest,
+    reason: Reason,
+) -> AlterPartitionReassignmentsResponse {
+    let may_resize = request.allow_replication_factor_change;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).max(LEAST_TIMEOUT);
     let (image, mut messages) = (broker.image(), 0);
     let mut limited = |error: ApiError| {
@@ -38,7 +76,7 @@ pub(super) async fn handle(
         let parts = topic.partitions.iter().map(|one| reassignment(&image, &topic.name, one, may_resize));
         wanted.extend(parts.map(|part| part.map_err(&mut limited)));
     }
-    let submit = |valid| broker.reassign(Reason::Operator, valid, Instant::now() + timeout);
+    let submit = |valid| broker.reassign(reason, valid, Instant::now() + timeout);
     let mut outcomes = submit_valid(wanted, submit).await.into_iter();
     let mut answered = 0;
     let mut result = |partition: &ReassignablePartition| {

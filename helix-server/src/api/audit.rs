@@ -21,7 +21,7 @@ use super::context::{Context, Services, Session};
 use crate::controller::image::ClusterImage;
 use crate::ids::NodeId;
 use crate::ops::journal::Happening;
-use crate::ops::move_report::DrainAction;
+use crate::ops::move_report::{DrainAction, MoveAction};
 use crate::secrets::is_secret;
 use crate::security::acl::ResourceKind;
 
@@ -251,6 +251,12 @@ impl Administrative for AlterPartitionReassignmentsRequest {
     type Response = AlterPartitionReassignmentsResponse;
 
     fn log_changes(&self, response: &Self::Response, client: &Client<'_>, _: &ClusterImage) {
+        if let (0, Ok(Some(MoveAction::Rebalance(wanted)))) =
+            (response.error_code, super::alter_partition_reassignments::action(self))
+            && !wanted.dry_run
+        {
+            log!(client, "rebalance begun", released = format!("[{}]", listed(wanted.release.iter())));
+        }
         for (topic, done) in self.topics.iter().zip(&response.responses) {
             let changed =
                 topic.partitions.iter().zip(&done.partitions).filter(|(_, done)| done.error_code == 0);

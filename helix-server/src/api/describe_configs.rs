@@ -15,7 +15,8 @@ use super::errors::ApiError;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
 use super::{configs, group_configs, logger_configs};
 use crate::broker::Broker;
-use crate::config::describe::ConfigEntry;
+use crate::config::describe::{ConfigEntry, ConfigSource};
+use crate::ops::move_report::ORIGIN_TAG;
 
 /// What the response contains besides the values.
 #[derive(Debug, Clone, Copy)]
@@ -89,6 +90,14 @@ fn requested(
     if let Some(keys) = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty()) {
         let keys: HashSet<&str> = keys.iter().map(StrBytes::as_str).collect();
         configs.retain(|config| keys.contains(config.name.as_str()));
+    }
+    if resource.resource_type == configs::BROKER && resource.unknown_tagged_fields.contains_key(&ORIGIN_TAG) {
+        let inherited = broker.live_config().inherited();
+        for config in configs.iter_mut().filter(|it| it.config_source == ConfigSource::StaticBroker as i8) {
+            let origin =
+                inherited.get(config.name.as_str()).map(|(_, node)| (ORIGIN_TAG, node.to_string().into()));
+            config.unknown_tagged_fields.extend(origin);
+        }
     }
     Ok(configs)
 }

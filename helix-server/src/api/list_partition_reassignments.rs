@@ -1,6 +1,7 @@
 //! ListPartitionReassignments (key 46, KIP-455): the partitions that are moving.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kafka_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
@@ -11,9 +12,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
+use super::rights::Rights;
 use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
 use crate::controller::moves::Move;
-use crate::ops::move_report::MOVES_TAG;
+use crate::ops::move_report::{MOVES_TAG, WARNINGS_TAG};
+use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -23,6 +26,11 @@ pub(super) async fn handle(
     if request.unknown_tagged_fields.contains_key(&MOVES_TAG) {
         let report = serde_json::to_vec(&context.broker().move_report().await);
         response.unknown_tagged_fields.extend(report.ok().map(|json| (MOVES_TAG, json.into())));
+    }
+    if request.unknown_tagged_fields.contains_key(&WARNINGS_TAG) {
+        response
+            .unknown_tagged_fields
+            .extend(warnings(context).await.map(|json| (WARNINGS_TAG, json.into())));
     }
     let image = context.broker().image();
     let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -43,6 +51,15 @@ pub(super) async fn handle(
         OngoingTopicReassignment::default().with_name(name).with_partitions(partitions)
     };
     response.with_topics(topics.into_iter().map(topic).collect())
+}
+
+async fn warnings(context: &mut Context) -> Option<Vec<u8>> {
+    let broker = Arc::clone(&context.services.broker);
+    let rights = Rights::of(&broker, &context.session);
+    let sees_configs =
+        rights.is_none_or(|it| it.sees(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER));
+    let warnings = context.broker().env().spawn_blocking(move || broker.warnings(sees_configs));
+    serde_json::to_vec(&warnings.await.ok()?).ok()
 }
 
 fn ongoing(image: &ClusterImage, one: &Move, partition: &PartitionImage) -> OngoingPartitionReassignment {

@@ -16,6 +16,7 @@ use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::{
     CommandError, CommandOutcome, CommandResult, METADATA_GROUP, MetadataCommand,
 };
+use crate::controller::later_commands::Command;
 use crate::controller::proposed::Proposed;
 use crate::env::Env;
 use crate::ids::NodeId;
@@ -96,10 +97,17 @@ impl Controller {
         commands: impl IntoIterator<Item = MetadataCommand>,
         deadline: Instant,
     ) -> Vec<Result<CommandOutcome, SubmitError>> {
-        // Collected first, because the caller's closures in the stream would have to work for every lifetime.
-        let commands = Vec::from_iter(commands);
+        self.submit_each(commands.into_iter().map(Command::Earlier).collect(), deadline).await
+    }
+
+    /// Like [`Self::submit_all`], for the commands of all levels.
+    pub(crate) async fn submit_each(
+        &self,
+        commands: Vec<Command>,
+        deadline: Instant,
+    ) -> Vec<Result<CommandOutcome, SubmitError>> {
         stream::iter(commands)
-            .map(|command| self.submit_until(command, deadline))
+            .map(|command| self.submit_any(command, deadline))
             .buffered(MAX_SUBMITTED)
             .collect()
             .await
@@ -114,6 +122,15 @@ impl Controller {
         command: MetadataCommand,
         deadline: Instant,
     ) -> Result<CommandOutcome, SubmitError> {
+        self.submit_any(Command::Earlier(command), deadline).await
+    }
+
+    /// Like [`Self::submit_until`], for the commands of all levels.
+    pub(crate) async fn submit_any(
+        &self,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<CommandOutcome, SubmitError> {
         let payload = Bytes::from(command.encode());
         let mut uncertain = false;
         loop {
@@ -125,7 +142,10 @@ impl Controller {
                     if tokio::time::timeout_at(deadline, seen).await.is_err() {
                         tracing::debug!(%index, "the image lags behind a command that this node submitted");
                     }
-                    return forgive_repetition(&command, result, uncertain).map_err(SubmitError::from);
+                    let (Command::Earlier(command) | Command::ByHand(command)) = &command else {
+                        return Ok(result?);
+                    };
+                    return forgive_repetition(command, result, uncertain).map_err(SubmitError::from);
                 }
                 Some(Proposed::NotLeader) | None => uncertain = true,
             }

@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use helix_raft::{GroupId, ReplicaId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::broker::load::{Detail, LoadGauge, NodeLoad};
+use crate::broker::load::{Detail, DiskLoad, LoadGauge, NodeLoad};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
+use crate::controller::room::Room;
 use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
 use crate::ids::NodeId;
@@ -25,6 +27,7 @@ use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
 use crate::shard::Shards;
 use crate::shard::mailbox::QuorumStatus;
+use crate::versioned::{self, VersionedError};
 
 /// The number of election timeouts after which a leadership transfer has failed. The leader gives up after
 /// one, and an election that the other replica started at the last moment takes at most two.
@@ -69,6 +72,16 @@ impl LeaderRequest {
         }
     }
 }
+
+/// The requests from [`Protocol::HEALING`] on. Programs match all variants of [`LeaderRequest`].
+#[derive(Serialize, Deserialize)]
+enum LaterRequest {
+    /// For a [`DiskLoad`].
+    Load(Detail),
+}
+
+/// Their version byte.
+const LATER: u8 = 2;
 
 /// The number of partitions that a response names.
 const NAMED_PARTITIONS: usize = 5;
@@ -125,7 +138,7 @@ struct RequestContext {
     partitions: Arc<PartitionTable>,
     ready: Arc<ReadyClock>,
     gauge: LoadGauge,
-    calls: Calls<LeaderResponse>,
+    calls: Calls<Vec<u8>>,
 }
 
 impl LeaderRequests {
@@ -152,12 +165,27 @@ impl LeaderRequests {
         if request.since() > self.shared.cluster.protocol_with(node) {
             return None;
         }
-        let request = crate::versioned::encode(&request);
+        self.exchange(node, versioned::encode(&request), until).await
+    }
+
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        request: Vec<u8>,
+        until: Instant,
+    ) -> Option<T> {
         let send = |id| {
             self.shared.cluster.send_control(node, &ControlMessage::LeaderRequest { id, question: request });
             true
         };
-        self.shared.calls.call(node, until, send).await
+        let response = versioned::decode(&self.shared.calls.call(node, until, send).await?);
+        response
+            .inspect_err(|damage| tracing::warn!(%node, %damage, "cannot decode the response of a node"))
+            .ok()
+    }
+
+    async fn measure(&self, detail: Detail) -> DiskLoad {
+        self.shared.gauge.measure(&self.shared.shards, &self.shared.image.load_full(), detail).await
     }
 
     /// A replica that fills its head may be in sync, but it needs the others. They must not stop meanwhile.
@@ -200,9 +228,7 @@ impl LeaderRequests {
                 };
                 LeaderResponse::HighWatermarks(groups.into_iter().filter_map(high_watermark).collect())
             }
-            LeaderRequest::Load(detail) => {
-                LeaderResponse::Load(self.shared.gauge.measure(&self.shared.shards, detail).await)
-            }
+            LeaderRequest::Load(detail) => LeaderResponse::Load(self.measure(detail).await.load),
             LeaderRequest::Standings(groups) => {
                 let statuses = self.shared.shards.standings(Some(&groups.into_iter().collect()), false).await;
                 let standings =
@@ -213,9 +239,20 @@ impl LeaderRequests {
     }
 
     /// What a node holds and moves; `None` if it does not respond.
-    pub(crate) async fn load(&self, node: NodeId, detail: Detail, until: Instant) -> Option<NodeLoad> {
+    pub(crate) async fn load(&self, node: NodeId, detail: Detail, until: Instant) -> Option<DiskLoad> {
+        if node == self.shared.node {
+            return tokio::time::timeout_at(until, self.measure(detail)).await.ok();
+        }
+        if self.shared.cluster.protocol_with(node) >= Protocol::HEALING {
+            return self
+                .exchange(node, versioned::encode_as(LATER, &LaterRequest::Load(detail)), until)
+                .await;
+        }
+        let detail = if detail == Detail::Sums { Detail::Sizes } else { detail };
         match self.call(node, LeaderRequest::Load(detail), until).await? {
-            LeaderResponse::Load(load) => Some(load),
+            LeaderResponse::Load(load) => {
+                Some(DiskLoad { room: Room::flat(load.room_bytes), load, damaged: [].into() })
+            }
             _ => None,
         }
     }
@@ -277,23 +314,31 @@ impl LeaderRequests {
 
     /// Handles a request of another node and sends the response.
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
-        let request = match crate::versioned::decode::<LeaderRequest>(request) {
-            Ok(request) => request,
-            Err(damage) => return tracing::warn!(%from, %damage, "cannot decode a request of another node"),
-        };
-        let requests = self.clone();
+        let (requests, request) = (self.clone(), request.to_vec());
         self.shared.env.spawn(async move {
-            let answer = crate::versioned::encode(&requests.handle(request).await);
-            requests.shared.cluster.send_control(from, &ControlMessage::LeaderResponse { id, answer });
+            match requests.answer(&request).await {
+                Ok(answer) => {
+                    requests
+                        .shared
+                        .cluster
+                        .send_control(from, &ControlMessage::LeaderResponse { id, answer });
+                }
+                Err(damage) => tracing::warn!(%from, %damage, "cannot decode a request of another node"),
+            }
         });
+    }
+
+    async fn answer(&self, request: &[u8]) -> Result<Vec<u8>, VersionedError> {
+        if let (LATER, rest) = versioned::split(request)? {
+            let LaterRequest::Load(detail) = versioned::decode_rest(rest)?;
+            return Ok(versioned::encode(&self.measure(detail).await));
+        }
+        Ok(versioned::encode(&self.handle(versioned::decode(request)?).await))
     }
 
     /// Handles the response of another node.
     pub(crate) fn handle_response(&self, from: NodeId, id: u64, response: &[u8]) {
-        match crate::versioned::decode(response) {
-            Ok(response) => self.shared.calls.respond(from, id, response),
-            Err(damage) => tracing::warn!(%from, %damage, "cannot decode the response of a leader"),
-        }
+        self.shared.calls.respond(from, id, response.to_vec());
     }
 }
 

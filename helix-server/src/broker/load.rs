@@ -1,19 +1,23 @@
 //! What a node holds, how much more its disk takes, and how far its moves are.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_raft::GroupId;
 use helix_wal::Wal;
 use serde::{Deserialize, Serialize};
 
+use crate::config::live::LiveConfig;
+use crate::controller::image::ClusterImage;
+use crate::controller::room::{Allotment, Room};
+use crate::ids::NodeId;
 use crate::partition::reader::stored_bytes;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
+use crate::shard::repair::Repairs;
 use crate::shard::stage::{Changing, Stage};
 use crate::shard::throttle::Throttle;
 
-/// Moves leave this share of a disk free. Other programs' files don't count as part of the disk.
-const FREE_SHARE: f64 = 0.15;
 /// The most partitions in a list, which has to fit into a control message.
 const MAX_SIZES: usize = 80_000;
 const MAX_CHANGING: usize = 10_000;
@@ -46,11 +50,29 @@ pub struct NodeLoad {
     pub bytes_per_s: u64,
 }
 
+/// The load, and what releases from level 10 on add to it. Its sizes include all moving partitions.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DiskLoad {
+    pub(crate) load: NodeLoad,
+    pub(crate) room: Room,
+    /// Moving partitions with records that it can't read or repair, and the offset after those if it is known.
+    pub(crate) damaged: BTreeMap<GroupId, Option<i64>>,
+}
+
+/// The reports of the nodes that respond.
+pub(crate) type Loads = BTreeMap<NodeId, DiskLoad>;
+
+pub(crate) fn allot(image: &ClusterImage, loads: &Loads) -> Allotment {
+    Allotment::of(image, loads.iter().map(|(node, it)| (*node, it.room, &it.load.sizes[..])))
+}
+
 /// Measures the load of this node.
 pub(crate) struct LoadGauge {
     pub(crate) wal: Wal,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) throttle: Arc<Throttle>,
+    pub(crate) repairs: Repairs,
+    pub(crate) config: Arc<LiveConfig>,
 }
 
 impl std::fmt::Debug for LoadGauge {
@@ -60,46 +82,37 @@ impl std::fmt::Debug for LoadGauge {
 }
 
 impl LoadGauge {
-    pub(super) async fn measure(&self, shards: &Shards, detail: Detail) -> NodeLoad {
-        let views = self.partitions.all();
+    pub(super) async fn measure(&self, shards: &Shards, image: &ClusterImage, detail: Detail) -> DiskLoad {
+        let (views, config) = (self.partitions.all(), self.config.get());
         let mut sizes: Vec<(GroupId, u64)> =
             views.iter().map(|view| (view.group, stored_bytes(&self.wal, view).unwrap_or(0))).collect();
         let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
         let free_bytes = self.wal.disk_space().map_or(0, |space| space.free_bytes);
-        let bytes_per_s = self.throttle.bytes_per_s();
-        let room_bytes = room_bytes(bytes, free_bytes);
-        let sums = NodeLoad { bytes, room_bytes, bytes_per_s, ..NodeLoad::default() };
-        match detail {
-            Detail::Sums => sums,
-            Detail::Sizes => {
-                sizes.sort_unstable_by_key(|(group, bytes)| (u64::MAX - bytes, *group));
-                sizes.truncate(MAX_SIZES);
-                NodeLoad { sizes, ..sums }
-            }
-            Detail::Moves => {
-                let mut changing = shards.changing().await;
-                let bytes_left = changing.iter().map(|one| one.bytes_left).sum();
-                changing.sort_by_key(|one| one.stage == Stage::Queued);
-                changing.truncate(MAX_CHANGING);
-                NodeLoad { changing, bytes_left, ..sums }
-            }
-        }
-    }
-}
-
-fn room_bytes(stored_bytes: u64, free_bytes: u64) -> u64 {
-    free_bytes.saturating_sub(((stored_bytes as f64 + free_bytes as f64) * FREE_SHARE) as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn moves_fill_a_disk_up_to_85_percent() {
-        assert_eq!(
-            [(0, 1000), (800, 200), (900, 100)].map(|(stored, free)| room_bytes(stored, free)),
-            [850, 50, 0]
+        let room = Room::of(
+            self.wal.stats().disk_bytes,
+            free_bytes,
+            config.disk_reserve_bytes,
+            config.wal_segment_bytes,
         );
+        let is_moving = |group: &GroupId| image.moves().of(*group).is_some();
+        sizes.retain(|(group, _)| detail == Detail::Sizes || is_moving(group));
+        sizes.sort_unstable_by_key(|(group, bytes)| (u64::MAX - bytes, *group));
+        sizes.truncate(if detail == Detail::Moves { MAX_SIZES / 2 } else { MAX_SIZES });
+        let mut changing = if detail == Detail::Moves { shards.changing().await } else { Vec::new() };
+        let bytes_left = changing.iter().map(|one| one.bytes_left).sum();
+        changing.sort_by_key(|one| one.stage == Stage::Queued);
+        changing.truncate(MAX_CHANGING);
+        // A leader fills its head only if that is damaged.
+        let heads =
+            views.iter().filter(|view| view.leadership().serving && view.compaction_status().is_filling);
+        let damaged =
+            heads.map(|view| (view.group, Some(view.head().end))).chain(self.repairs.beyond_repair());
+        let damaged = damaged.filter(|(group, _)| is_moving(group)).take(MAX_CHANGING).collect();
+        let (room_bytes, bytes_per_s) = (room.for_moves, self.throttle.bytes_per_s());
+        DiskLoad {
+            load: NodeLoad { bytes, room_bytes, sizes, changing, bytes_left, bytes_per_s },
+            room,
+            damaged,
+        }
     }
 }

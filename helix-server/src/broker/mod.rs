@@ -10,14 +10,18 @@ pub mod leader_request;
 mod levels;
 pub mod load;
 pub mod lookup;
+mod move_report;
 pub(crate) mod moves;
 mod node_calls;
 pub(crate) mod placing;
+pub(crate) mod planning;
 pub mod producer_ids;
 mod quotas;
+mod rebalance;
 pub(crate) mod replica_selector;
 pub mod topics;
 pub(crate) mod user_calls;
+mod warnings;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -130,6 +134,8 @@ pub(crate) struct BrokerParts {
     pub(crate) leader_requests: LeaderRequests,
     pub(crate) user_calls: UserCalls,
     pub(crate) chosen: ChosenReplicas,
+    /// The partitions of this node's plans. Their preferred leaders need not wait as those of restarted nodes do.
+    pub(crate) planned: parking_lot::Mutex<std::collections::BTreeSet<(uuid::Uuid, u32)>>,
     pub(crate) budgets: Budgets,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) metrics: Arc<Metrics>,

@@ -1,14 +1,23 @@
-//! Chooses the replicas of new partitions by racks, liveness and load of the nodes.
+//! Chooses the replicas of new partitions by racks, liveness, free space and load of the nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::Broker;
-use crate::controller::commands::BrokerRegistration;
+use super::load::Detail;
+use crate::controller::commands::{BrokerRegistration, MetadataCommand};
+use crate::controller::later_commands::Command;
 use crate::controller::placement::{self, Candidate, Placer};
 use crate::controller::topics::BrokerLoad;
 use crate::ids::NodeId;
+use crate::levels::Level;
+
+/// Creations within this time share one question about the disks, and wait for it only briefly.
+const DISKS_INTERVAL: Duration = Duration::from_secs(2);
+const DISKS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The load of each broker.
 type Loads = BTreeMap<NodeId, BrokerLoad>;
@@ -18,6 +27,8 @@ type Loads = BTreeMap<NodeId, BrokerLoad>;
 #[derive(Debug, Default)]
 pub(crate) struct ChosenReplicas {
     by_number: Mutex<BTreeMap<u64, Loads>>,
+    /// When the nodes were last asked, and whether the disk of each was full.
+    full: tokio::sync::Mutex<(Option<Instant>, BTreeMap<NodeId, bool>)>,
 }
 
 /// Counts chosen replicas until dropped.
@@ -70,8 +81,8 @@ pub(super) fn in_parts<T>(items: Vec<T>, partitions: impl Fn(&T) -> i32) -> Vec<
 
 impl Broker {
     /// Creates the placer for one request.
-    pub(super) fn placer(&self) -> Placer {
-        let image = self.image();
+    pub(super) async fn placer(&self) -> Placer {
+        let (full, image) = (self.full_nodes().await, self.image());
         let candidate = |broker: &BrokerRegistration| Candidate {
             node: broker.node,
             rack: broker.rack.clone(),
@@ -79,7 +90,26 @@ impl Broker {
             load: [image.load_of(broker.node), self.parts.chosen.load_of(broker.node)].into_iter().sum(),
         };
         let staying = image.brokers().filter(|broker| !image.is_draining(broker.node));
-        Placer::new(staying.map(candidate).collect(), self.env().random_u64())
+        let mut placer = Placer::new(staying.map(candidate).collect(), self.env().random_u64());
+        placer.avoided = full.into_iter().chain(image.intents().dead.iter().copied()).collect();
+        placer
+    }
+
+    /// The nodes whose disks take no more moves.
+    async fn full_nodes(&self) -> Vec<NodeId> {
+        let (asked, full) = &mut *self.parts.chosen.full.lock().await;
+        if asked.is_none_or(|at| at.elapsed() >= DISKS_INTERVAL) {
+            let loads = self.loads_within(&self.image(), Detail::Sums, DISKS_TIMEOUT).await;
+            full.extend(loads.iter().map(|(node, it)| (*node, it.room.for_moves == 0)));
+            *asked = Some(Instant::now());
+        }
+        full.iter().filter(|(_, is_full)| **is_full).map(|(node, _)| *node).collect()
+    }
+
+    /// A command that creates partitions. Those that a client has placed stay where they are.
+    pub(super) fn creating(&self, command: MetadataCommand, is_by_hand: bool) -> Command {
+        let is_kept = is_by_hand && self.image().levels().helix() >= Level::HEALING;
+        if is_kept { Command::ByHand(command) } else { Command::Earlier(command) }
     }
 
     /// Counts the replicas of these partitions until the command that names them is applied.

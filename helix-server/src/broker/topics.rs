@@ -76,7 +76,7 @@ impl Broker {
             |topic: &NewTopic| topic.assignments.as_ref().map_or(topic.partitions, |all| all.len() as i32);
         let replicas = topics.iter().map(|topic| topic.replication_factor).max().unwrap_or(0);
         self.wait_for_founders(usize::try_from(replicas).unwrap_or(0), deadline).await;
-        let mut placer = self.placer();
+        let mut placer = self.placer().await;
         let mut outcomes = Vec::with_capacity(topics.len());
         for mut part in in_parts(topics, partitions) {
             if is_too_late(&outcomes, deadline) {
@@ -90,8 +90,10 @@ impl Broker {
             }
             let choice =
                 self.count_chosen(part.iter().filter_map(|topic| topic.assignments.as_ref()).flatten());
-            let commands = part.into_iter().map(MetadataCommand::CreateTopic);
-            let submitted = self.controller().submit_all(commands, deadline).await;
+            let commands = part.into_iter().map(MetadataCommand::CreateTopic).zip(&unplaced);
+            let commands =
+                commands.map(|(command, unplaced)| self.creating(command, unplaced.is_none())).collect();
+            let submitted = self.controller().submit_each(commands, deadline).await;
             drop(choice);
             for (unplaced, outcome) in unplaced.into_iter().zip(submitted) {
                 outcomes.push(match (unplaced, outcome) {
@@ -153,7 +155,7 @@ impl Broker {
         timeout: Duration,
     ) -> Vec<Result<CommandOutcome, SubmitError>> {
         let deadline = Instant::now() + timeout;
-        let mut placer = self.placer();
+        let mut placer = self.placer().await;
         let mut outcomes = Vec::with_capacity(wanted.len());
         for part in in_parts(wanted, NewPartitions::added) {
             if is_too_late(&outcomes, deadline) {
@@ -167,9 +169,14 @@ impl Broker {
             };
             let placed: Vec<_> = part.iter().map(place).collect();
             let choice = self.count_chosen(placed.iter().flatten().flatten());
-            let commands: Vec<_> =
-                part.iter().zip(placed).map(|(wanted, assignments)| wanted.command(assignments)).collect();
-            let submitted = self.controller().submit_all(commands, deadline).await;
+            let commands: Vec<_> = part
+                .iter()
+                .zip(placed)
+                .map(|(wanted, assignments)| {
+                    self.creating(wanted.command(assignments), wanted.assignments.is_some())
+                })
+                .collect();
+            let submitted = self.controller().submit_each(commands, deadline).await;
             drop(choice);
             for (wanted, mut outcome) in part.iter().zip(submitted) {
                 // Another request has added partitions in the meantime, so the chosen replicas are for a

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 
 use super::cluster::{Cluster, text};
 use super::error::{ClientError, check};
+use crate::ops::move_report::ORIGIN_TAG;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -67,7 +68,7 @@ pub(crate) struct Config {
     /// The value; `None` if there is none, or if it is secret.
     pub(crate) value: Option<String>,
     /// Where the value comes from.
-    pub(crate) source: &'static str,
+    pub(crate) source: String,
     /// Whether somebody has set it for this very topic or broker while the cluster ran. Loggers don't tell.
     pub(crate) is_own: bool,
     pub(crate) is_read_only: bool,
@@ -85,11 +86,14 @@ impl Config {
             8 => "group",
             _ => "unknown",
         };
+        let origin = result.unknown_tagged_fields.get(&ORIGIN_TAG).map(|node| String::from_utf8_lossy(node));
         Self {
             name: result.name.as_str().to_owned(),
             value: result.value.as_ref().map(|value| value.as_str().to_owned()),
-            source,
-            is_own: matches!(result.config_source, 1..=3 | 6 | 8),
+            source: origin
+                .as_ref()
+                .map_or_else(|| source.to_owned(), |node| format!("inherited from node {node}")),
+            is_own: origin.is_some() || matches!(result.config_source, 1..=3 | 6 | 8),
             is_read_only: result.read_only,
         }
     }
@@ -101,7 +105,8 @@ impl Cluster {
         let wanted = DescribeConfigsResource::default()
             .with_resource_type(resource.kind())
             .with_resource_name(text(&resource.name()))
-            .with_configuration_keys(None);
+            .with_configuration_keys(None)
+            .with_unknown_tagged_field(ORIGIN_TAG, Default::default());
         let request = DescribeConfigsRequest::default().with_resources(vec![wanted]);
         let response = match resource {
             Resource::Broker(id) | Resource::Loggers(id) => {

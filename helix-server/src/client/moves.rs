@@ -8,11 +8,15 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, BrokerId,
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, UnregisterBrokerRequest,
 };
+use kafka_protocol::protocol::StrBytes;
+use serde::de::DeserializeOwned;
 
 use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
 use super::topics::{Partition, Topic};
-use crate::ops::move_report::{DrainAction, MOVES_TAG, MoveReport};
+use crate::ops::move_report::{
+    DrainAction, MOVES_TAG, MoveAction, MoveReport, Rebalance, RebalancePlan, WARNINGS_TAG, Warning,
+};
 
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -28,11 +32,20 @@ impl Cluster {
 
     /// The nodes and moves; `None` if the cluster is not Helix, or an earlier release.
     pub(crate) async fn move_report(&mut self) -> Result<Option<MoveReport>, ClientError> {
+        self.report(MOVES_TAG).await
+    }
+
+    /// Likewise.
+    pub(crate) async fn warnings(&mut self) -> Result<Option<Vec<Warning>>, ClientError> {
+        self.report(WARNINGS_TAG).await
+    }
+
+    async fn report<T: DeserializeOwned>(&mut self, tag: i32) -> Result<Option<T>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
-            .with_unknown_tagged_field(MOVES_TAG, Default::default());
+            .with_unknown_tagged_field(tag, Default::default());
         let response = self.reassignments(request).await?;
-        Ok(response.unknown_tagged_fields.get(&MOVES_TAG).and_then(|json| serde_json::from_slice(json).ok()))
+        Ok(response.unknown_tagged_fields.get(&tag).and_then(|json| serde_json::from_slice(json).ok()))
     }
 
     /// How many partitions of a topic are moving.
@@ -68,8 +81,32 @@ impl Cluster {
         }
     }
 
-    /// Gives partitions of a topic new replicas.
-    pub(crate) async fn reassign(
+    async fn alter_reassignments(
+        &mut self,
+        topics: Vec<ReassignableTopic>,
+        action: &MoveAction,
+    ) -> Result<AlterPartitionReassignmentsResponse, ClientError> {
+        let action = serde_json::to_vec(action).map_err(|error| ClientError::Usage(error.to_string()))?;
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_topics(topics)
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_unknown_tagged_field(MOVES_TAG, action.into());
+        self.controller(&request, 0..=0, |response: &AlterPartitionReassignmentsResponse| response.error_code)
+            .await
+    }
+
+    /// `None` if the cluster is not Helix, or an earlier release.
+    pub(crate) async fn rebalance(
+        &mut self,
+        wanted: Rebalance,
+    ) -> Result<Option<RebalancePlan>, ClientError> {
+        let response = self.alter_reassignments(Vec::new(), &MoveAction::Rebalance(wanted)).await?;
+        check_altered(response.error_code, response.error_message)?;
+        Ok(response.unknown_tagged_fields.get(&MOVES_TAG).and_then(|json| serde_json::from_slice(json).ok()))
+    }
+
+    /// Gives partitions of a topic another number of replicas. Helix may choose other nodes.
+    pub(crate) async fn resize(
         &mut self,
         topic: &str,
         targets: &[(i32, Vec<i32>)],
@@ -81,11 +118,7 @@ impl Cluster {
         let wanted = ReassignableTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(targets.iter().map(partition).collect());
-        let request = AlterPartitionReassignmentsRequest::default()
-            .with_topics(vec![wanted])
-            .with_timeout_ms(TIMEOUT_MS);
-        let code = |response: &AlterPartitionReassignmentsResponse| response.error_code;
-        let response = self.controller(&request, 0..=0, code).await?;
+        let response = self.alter_reassignments(vec![wanted], &MoveAction::Resize).await?;
         check(&format!("topic {topic}"), response.error_code, response.error_message.as_ref())?;
         response.responses.iter().flat_map(|it| &it.partitions).try_for_each(|it| {
             check(&format!("{topic}-{}", it.partition_index), it.error_code, it.error_message.as_ref())
@@ -99,12 +132,12 @@ impl Cluster {
             .with_broker_id(BrokerId(node))
             .with_unknown_tagged_field(MOVES_TAG, action.into());
         let response = self.any(&request, 0..=0).await?;
-        let is_denied = response.error_code == ResponseError::ClusterAuthorizationFailed.code();
-        let reason = if is_denied {
-            Some("you lack the right Alter on the cluster".into())
-        } else {
-            response.error_message
-        };
-        check("the cluster refuses", response.error_code, reason.as_ref())
+        check_altered(response.error_code, response.error_message)
     }
+}
+
+fn check_altered(code: i16, message: Option<StrBytes>) -> Result<(), ClientError> {
+    let is_denied = code == ResponseError::ClusterAuthorizationFailed.code();
+    let reason = if is_denied { Some("you lack the right Alter on the cluster".into()) } else { message };
+    check("the cluster refuses", code, reason.as_ref())
 }

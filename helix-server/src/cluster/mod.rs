@@ -64,6 +64,11 @@ impl ClusterLink {
         self.peers.as_ref()?.replica_on(node)
     }
 
+    /// The disk and the incarnation of another node, while it is connected.
+    pub(crate) fn process_on(&self, node: NodeId) -> Option<(ReplicaId, Incarnation)> {
+        self.peers.as_ref()?.identity_of(node).map(|it| (it.replica, it.incarnation))
+    }
+
     /// Rejects connections from older processes of this disk from now on.
     pub(crate) fn note_incarnation(&self, replica: ReplicaId, incarnation: Incarnation) {
         if let Some(peers) = &self.peers {

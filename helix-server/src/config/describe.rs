@@ -57,12 +57,26 @@ pub struct ConfigSynonym {
 
 /// The configuration of a topic with these overrides, on a broker with these alterations.
 pub fn topic(live: &LiveConfig, own: &Overrides, altered: Altered<'_>) -> Vec<ConfigEntry> {
-    let config = live.under(altered);
+    let of_node = live.under(altered);
+    let config = live.agreed(of_node.clone(), altered);
     let is_shown = |property: &&TopicProperty| {
         property.default != DefaultValue::Retired || own.contains_key(property.name)
     };
     let shown = TOPIC_PROPERTIES.iter().filter(is_shown);
-    shown.map(|property| topic_entry(live, &config, property, own, altered)).collect()
+    let (is_overruled, source) = (config != of_node, ConfigSource::StaticBroker);
+    let entry = |property: &TopicProperty| {
+        let mut entry = topic_entry(live, &config, property, own, altered);
+        if is_overruled && entry.value != topic_entry(live, &of_node, property, own, altered).value {
+            // It comes from another node.
+            let name = entry.synonyms.first().map_or(entry.name, |first| first.name);
+            entry
+                .synonyms
+                .insert(0, ConfigSynonym { name, value: entry.value.clone().unwrap_or_default(), source });
+            entry.source = source;
+        }
+        entry
+    };
+    shown.map(entry).collect()
 }
 
 fn topic_entry(

@@ -1,6 +1,7 @@
 //! Generates docs/configuration.md from the tables, and tests that it is up to date.
 
 use super::inert::INERT;
+use super::shared::{Rule, SHARED};
 use super::topic::{DefaultValue, Effect, TOPIC_PROPERTIES, TopicProperty};
 use super::translate::TRANSLATED;
 use super::{BrokerConfig, PROPERTIES, Property, SETTINGS};
@@ -17,6 +18,14 @@ can have units: `7d`, `30s`, `1GiB`. TOML names may have dots: `num.partitions =
 `--entity-default`). The cluster keeps such a change, and it wins over what a node was started with.
 
 <!-- This page is generated: HELIX_REWRITE=1 cargo test -p helix-server --lib up_to_date -->
+";
+
+const SHARED_HEAD: &str = "
+## When nodes differ
+
+A new node [inherits](scaling.md#settings-of-a-new-node) these properties, and `cluster health` warns if nodes differ in them. All others
+concern only their own node. A coordinator keeps the expiry times with which it was elected.
+
 ";
 
 const TOPICS_HEAD: &str = "
@@ -104,6 +113,19 @@ fn topic_row(property: &TopicProperty) -> Vec<String> {
     vec![format!("`{}`", property.name), default, valid, property.doc.to_owned()]
 }
 
+fn shared_row((rule, names): &(Rule, &[&str])) -> Vec<String> {
+    let in_force = match rule {
+        Rule::Highest => "the highest, or -1",
+        Rule::Lowest => "the lowest",
+        Rule::Word(word) => &format!("`{word}`, if any node has it"),
+        Rule::Common => "the policies that all nodes have",
+        Rule::Usual => "that of most nodes",
+        Rule::Own => "each node's own",
+        Rule::Compared => "each node's own; not inherited",
+    };
+    vec![in_force.to_owned(), format!("`{}`", names.join("`, `"))]
+}
+
 fn page() -> String {
     let mut out = HEAD.to_owned();
     out.push_str("\n## Settings\n\n");
@@ -122,6 +144,8 @@ fn page() -> String {
     table(&mut out, &columns, kafka.into_iter().map(property_row));
     out.push_str("\n## Helix's own properties\n\n");
     table(&mut out, &columns, own.into_iter().map(property_row));
+    out.push_str(SHARED_HEAD);
+    table(&mut out, &["in force", "properties"], SHARED.iter().map(shared_row));
     out.push_str(TOPICS_HEAD);
     let why = |property: &TopicProperty| match property.effect {
         Effect::NoneNeeded(why) | Effect::NoEffect(why) => Some(why),

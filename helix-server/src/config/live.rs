@@ -1,5 +1,5 @@
 //! The broker's configuration in force (KIP-226): the values with which the node was started, overridden by
-//! those altered since for all brokers, and by those for this one.
+//! those altered since for all brokers, and by those for this one. Where nodes disagree, [`super::shared`] decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 
 use super::address::HostPort;
+use super::agreement::{self, AllSettings, Comparison, Declared, Difference, Inherited};
 use super::inert::{self, Inert};
 use super::kind::{ConfigKind, Valid, parse};
 use super::listeners::ListenerConfig;
@@ -41,6 +42,8 @@ pub struct LiveConfig {
     in_force: ArcSwap<BrokerConfig>,
     /// The default of `default.replication.factor`, which depends on the cluster.
     default_replicas: AtomicI16,
+    declared: Declared,
+    nodes: ArcSwap<AllSettings>,
 }
 
 /// Why a change of a broker's configuration is refused.
@@ -241,7 +244,13 @@ impl LiveConfig {
     pub fn new(started: Arc<ServerConfig>) -> Self {
         let in_force = ArcSwap::from_pointee(started.broker.clone());
         let default_replicas = AtomicI16::new(BrokerConfig::default().default_replication_factor);
-        Self { started, in_force, default_replicas }
+        Self {
+            declared: Declared::of(&started),
+            started,
+            in_force,
+            default_replicas,
+            nodes: ArcSwap::default(),
+        }
     }
 
     /// Sets the defaults that depend on the size of the cluster.
@@ -270,6 +279,50 @@ impl LiveConfig {
             let of_cluster = self.default_replicas.load(Ordering::Relaxed);
             config.default_replication_factor = config.default_replication_factor.max(of_cluster);
         }
+        self.inherited().iter().for_each(|(name, (value, _))| agreement::put(&mut config, name, value));
+        config
+    }
+
+    /// The metadata has these settings now. The next [`Self::alter`] applies that.
+    pub(crate) fn follow(&self, mut nodes: AllSettings) {
+        // They may be those of an earlier process.
+        if let Some((own, _)) = nodes.get_mut(&self.started.node_id) {
+            own.declare(self.declared.clone());
+        }
+        self.nodes.store(Arc::new(nodes));
+    }
+
+    pub(crate) fn inherited(&self) -> Inherited {
+        self.nodes
+            .load()
+            .get(&self.started.node_id)
+            .and_then(|(own, _)| own.inherited.clone())
+            .unwrap_or_default()
+    }
+
+    fn compare<'a>(&self, nodes: &'a AllSettings, everywhere: &'a Overrides) -> Comparison<'a> {
+        let default_replication_factor = self.default_replicas.load(Ordering::Relaxed);
+        Comparison {
+            nodes,
+            everywhere,
+            defaults: BrokerConfig { default_replication_factor, ..BrokerConfig::default() },
+        }
+    }
+
+    /// What this node inherits from these. What is altered for all may be unset again, so it doesn't count.
+    pub(crate) fn inheritance(&self, nodes: &AllSettings) -> Inherited {
+        self.compare(nodes, &Overrides::new()).inheritance(&self.declared)
+    }
+
+    pub(crate) fn differences(&self, nodes: &AllSettings, everywhere: &Overrides) -> Vec<Difference> {
+        self.compare(nodes, everywhere).differences()
+    }
+
+    /// This node's configuration with the values that bind all nodes.
+    pub(super) fn agreed(&self, mut config: BrokerConfig, altered: Altered<'_>) -> BrokerConfig {
+        let mut nodes = AllSettings::clone(&self.nodes.load());
+        nodes.entry(self.started.node_id).and_modify(|(_, here)| here.clone_from(altered.here));
+        self.compare(&nodes, altered.everywhere).impose(&mut config);
         config
     }
 
@@ -285,7 +338,8 @@ impl LiveConfig {
 
     /// Applies the altered values. Returns whether the configuration changes.
     pub fn alter(&self, altered: Altered<'_>) -> bool {
-        let (next, refused) = self.with(altered);
+        let (own, refused) = self.with(altered);
+        let next = self.agreed(own, altered);
         for (_, error) in refused {
             tracing::warn!(%error, "ignoring an invalid stored broker configuration");
         }
@@ -318,7 +372,7 @@ impl LiveConfig {
         (config, refused)
     }
 
-    /// The configuration in force once these values are altered.
+    /// This node's own configuration once these values are altered.
     pub(super) fn under(&self, altered: Altered<'_>) -> BrokerConfig {
         self.with(altered).0
     }
@@ -327,7 +381,7 @@ impl LiveConfig {
     pub(super) fn value(&self, config: &BrokerConfig, shown: Shown) -> Option<String> {
         match shown {
             Shown::Property(property) => property.value(config),
-            Shown::Setting(setting) => (setting.value)(&self.started),
+            Shown::Setting(setting) => self.given_value(shown).or_else(|| (setting.value)(&self.started)),
             Shown::TopicDefault { value, topic, .. } => {
                 config.topic_defaults.get(topic).or(value).map(str::to_owned)
             }
@@ -335,7 +389,7 @@ impl LiveConfig {
         }
     }
 
-    /// The value with which the node was started, if it was set.
+    /// The value with which the node was started, if it was set or inherited.
     pub(super) fn given_value(&self, shown: Shown) -> Option<String> {
         let provenance = &self.started.provenance;
         let given = |name| provenance.places.contains_key(name);
@@ -346,7 +400,7 @@ impl LiveConfig {
                 self.started.broker.topic_defaults.get(topic).map(str::to_owned)
             }
             Shown::Inert(inert, _) => provenance.inert.get(inert.name).cloned(),
-            _ => None,
+            _ => self.inherited().remove(shown.name()).map(|(value, _)| value),
         }
     }
 
@@ -421,7 +475,8 @@ fn set(config: &mut BrokerConfig, name: &str, value: &str) -> Result<(), BrokerC
 mod tests {
     use super::*;
     use crate::config::topic::TopicConfig;
-    use crate::config::{Given, resolve};
+    use crate::config::{Given, WriteDurability, resolve};
+    use crate::ids::NodeId;
 
     fn started(values: &[(&str, &str)]) -> LiveConfig {
         let given = |(name, value): &(&str, &str)| Given::by_set(name, value);
@@ -514,6 +569,52 @@ mod tests {
         let none = Overrides::new();
         assert!(live.alter(Altered { everywhere: &none, here: &none }));
         assert_eq!(resolved(), (true, 3_000_000));
+    }
+
+    fn member(values: &[(&str, &str)]) -> (agreement::NodeSettings, Overrides) {
+        (
+            agreement::NodeSettings { declared: started(values).declared, inherited: Some([].into()) },
+            [].into(),
+        )
+    }
+
+    #[test]
+    fn a_topic_is_the_same_on_nodes_that_disagree() {
+        let keeping = [
+            ("log.retention.hours", "-1"),
+            ("write-durability", "fsync"),
+            ("log.cleanup.policy", "compact,delete"),
+        ];
+        let deleting = [("node-id", "2"), ("log.retention.bytes", "5"), ("min.insync.replicas", "2")];
+        let (none, nodes) =
+            (Overrides::new(), [(NodeId(1), member(&keeping)), (NodeId(2), member(&deleting))]);
+        let topic = |values, everywhere| {
+            let live = started(values);
+            live.follow(nodes.clone().into());
+            live.alter(Altered { everywhere, here: &none });
+            TopicConfig::resolve(&none, &live.get())
+        };
+        let agreed = topic(&deleting, &none);
+        assert_eq!(agreed, topic(&keeping, &none));
+        assert_eq!((agreed.retention_ms, agreed.retention_bytes, agreed.compacts), (-1, -1, false));
+        assert_eq!((agreed.min_insync_replicas, agreed.write_durability), (2, Some(WriteDurability::Fsync)));
+        assert_eq!(topic(&deleting, &overrides(&[("log.retention.ms", "7")])).retention_ms, 7);
+    }
+
+    #[test]
+    fn a_new_node_inherits_what_it_does_not_set() {
+        let old = [
+            ("log.retention.minutes", "1"),
+            ("num.partitions", "6"),
+            ("helix.shards", "3"),
+            ("helix.election.timeout.ms", "900"),
+        ];
+        let new = started(&[("node-id", "2"), ("num.partitions", "1")]);
+        let nodes = [(NodeId(1), member(&old)), (NodeId(2), Default::default())].into();
+        assert_eq!(
+            new.inheritance(&nodes),
+            [("log.retention.ms".to_owned(), ("60000".to_owned(), NodeId(1)))].into()
+        );
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod access;
 mod address;
+pub(crate) mod agreement;
 pub mod assignment;
 pub mod authorizer;
 pub mod compaction;
@@ -35,6 +36,7 @@ mod registry_url;
 mod resolve;
 mod security;
 mod settings;
+pub(crate) mod shared;
 pub(crate) mod state_limits;
 mod suggest;
 pub mod topic;

@@ -147,9 +147,25 @@ macro_rules! properties {
                 },
                 show: |config| config.topic_defaults.limits.get($limit).copied().show(),
             },)+
+            HEAL_AFTER,
         ];
     };
 }
+
+const HEAL_AFTER: Property = Property {
+    name: "helix.heal.after.ms",
+    doc: "After a node has been down for this long, its replicas and its vote [move to other nodes](scaling.md#healing); \
+          -1 means never.",
+    type_name: <i64 as Value>::TYPE,
+    unit: "ms",
+    range: Some(-1..=MAX_MS),
+    narrow_kind: <i64 as Value>::KIND,
+    dynamic: true,
+    set: |config, text, range| {
+        i64::read(text, range).map(|ms| config.topic_defaults.heal_after_ms = Some(ms))
+    },
+    show: |config| config.heal_after_ms().show(),
+};
 
 const KIB: i64 = 1024;
 const MIB: i64 = 1024 * KIB;
@@ -219,7 +235,7 @@ properties! {
     "log.retention.bytes" => log_retention_bytes: i64 = -1, "bytes", Some(-1..=i64::MAX), dynamic;
     /// How often the leader of a partition checks for records to delete.
     "log.retention.check.interval.ms" => log_retention_check_interval_ms: u64 = 300_000, "ms", Some(100..=86_400_000);
-    /// Whether this node [compacts](compaction.md) topics. Internal topics are always compacted.
+    /// Whether topics are [compacted](compaction.md). Internal topics are always compacted.
     "log.cleaner.enable" => cleaner_enable: bool = true, "", None;
     /// How often a node looks for partitions to compact. It uses at least 100 ms and at most five minutes.
     "log.cleaner.backoff.ms" => cleaner_backoff_ms: i64 = 15_000, "ms", Some(-1..=i64::MAX), dynamic;
@@ -501,6 +517,16 @@ impl BrokerConfig {
     /// `helix.election.timeout.ms`.
     pub fn election_timeout(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms)
+    }
+
+    fn heal_after_ms(&self) -> i64 {
+        self.topic_defaults.heal_after_ms.unwrap_or(900_000)
+    }
+
+    /// `None` if healing is off.
+    pub(crate) fn heal_after(&self) -> Option<Duration> {
+        let after_ms = u64::try_from(self.heal_after_ms()).ok().filter(|_| self.balance != Balance::Off);
+        after_ms.map(Duration::from_millis)
     }
 
     /// The most bytes per second that this node sends for moves; `None` for no limit.

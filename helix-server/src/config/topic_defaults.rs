@@ -32,6 +32,8 @@ pub struct TopicDefaults {
     /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new
     /// fields, and this is its only opaque one.
     pub(super) limits: BTreeMap<&'static str, usize>,
+    /// `helix.heal.after.ms`, for the same reason.
+    pub(super) heal_after_ms: Option<i64>,
     /// `--cluster-id`, for the same reason.
     pub(super) cluster_id: Option<ClusterId>,
 }

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::words::{plural, sentence_case};
 use crate::ids::NodeId;
 use crate::monitor::Affected;
+use crate::ops::move_report::Warning;
 use crate::security::listener::CertificateInUse;
 
 /// A disk with less free space than this part of it is nearly full.
@@ -73,6 +74,7 @@ pub(super) struct Findings {
     pub(super) own: Vec<String>,
     /// Groups that are stuck, and transactions that hold them up.
     pub(super) consumers: Vec<Alarm>,
+    pub(super) warnings: Vec<Warning>,
 }
 
 impl Findings {
@@ -106,6 +108,9 @@ impl Findings {
                 ),
             };
             add(Level::Warning, title_of(&self.lacking_replicas, ["is", "are"], "under-replicated"), advice);
+        }
+        for warning in &self.warnings {
+            add(Level::Warning, warning.title.clone(), warning.advice.clone());
         }
         for text in &self.own {
             add(Level::Error, "This node needs attention".to_owned(), sentence_case(text) + ".");

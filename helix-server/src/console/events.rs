@@ -57,6 +57,11 @@ pub(super) fn rows(events: Vec<Event>, with_changes: bool, sees_topic: impl Fn(&
                 let verb = if has_joined { "joined" } else { "left" };
                 (Kind::Node, format!("Node {other} {verb} the cluster"), String::new())
             }
+            Happening::Healing(other) => (
+                Kind::Node,
+                format!("Healing began for node {other}"),
+                "Other nodes take its replicas.".to_owned(),
+            ),
             Happening::LeadsMetadata => {
                 (Kind::Election, format!("Node {node} became the metadata leader"), String::new())
             }

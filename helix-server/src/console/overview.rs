@@ -18,6 +18,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::ops::move_report::MoveReport;
+use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 const LOG_DIRS_VERSION: i16 = 4;
 const MAX_MOVES: usize = 20;
@@ -137,6 +138,10 @@ fn survey(viewer: &Viewer) -> Survey {
     let nodes = Nodes::of(viewer);
     let mut survey =
         Survey { findings: Findings::default(), topics: 0, partitions: 0, places: BTreeMap::new() };
+    if viewer.sees_cluster() {
+        survey.findings.warnings =
+            viewer.broker().warnings(viewer.sees(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER));
+    }
     for topic in viewer.topics() {
         survey.topics += 1;
         survey.partitions += topic.partitions.len();

@@ -5,6 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use super::room::Room;
 use crate::ids::NodeId;
 
 /// Nodes are even while none is further from the mean than this share.
@@ -22,8 +23,8 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) rack: Option<String>,
     pub(crate) is_draining: bool,
-    /// How many more bytes it takes; `None` if it does not respond.
-    pub(crate) room_bytes: Option<u64>,
+    /// `None` if it does not respond.
+    pub(crate) room: Option<Room>,
 }
 
 /// A partition with its target.
@@ -36,7 +37,16 @@ pub(crate) struct Partition {
     pub(crate) wanted: usize,
     pub(crate) bytes: u64,
     /// The balancer leaves it alone.
-    pub(crate) is_moving: bool,
+    pub(crate) is_fixed: bool,
+    pub(crate) is_healing: bool,
+}
+
+/// Which nodes may take the place of a replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Wish {
+    AnyNode,
+    /// One in a better rack, or one of these if it is emptier.
+    Better(Vec<NodeId>),
 }
 
 /// What a node holds, of all topics or of one.
@@ -104,11 +114,32 @@ impl<'a> Balancer<'a> {
         self.plan()
     }
 
+    /// Replaces these replicas, each known by its partition and node, where another node has room.
+    pub(crate) fn replace(mut self, wishes: &[(usize, NodeId, Wish)]) -> Vec<(usize, Vec<NodeId>)> {
+        for &(partition, node, ref wish) in wishes {
+            let is_wished = |&step: &(usize, usize)| match (wish, self.rack_gain(partition, step)) {
+                (Wish::AnyNode, _) | (_, 1..) => true,
+                (Wish::Better(new), 0) => {
+                    new.contains(&self.nodes[step.1].id) && self.gain(partition, step) > 1e-12
+                }
+                _ => false,
+            };
+            let steps =
+                self.steps(partition).filter(|(from, _)| self.nodes[*from].id == node).filter(is_wished);
+            let best = steps
+                .min_by_key(|step| (-self.rack_gain(partition, *step), self.fullness(partition, step.1)));
+            if let Some(replicas) = self.best(partition, best.into_iter()) {
+                self.set(partition, replicas);
+            }
+        }
+        self.plan()
+    }
+
     /// Evens out the nodes that respond.
     pub(crate) fn spread(mut self) -> Vec<(usize, Vec<NodeId>)> {
         let mut movable = self.largest_first();
         movable.retain(|&partition| {
-            !self.partitions[partition].is_moving && self.replicas[partition].iter().all(|n| self.takes(*n))
+            !self.partitions[partition].is_fixed && self.replicas[partition].iter().all(|n| self.takes(*n))
         });
         self.improve(&movable, Self::in_better_racks);
         if self.is_uneven(|load| load.bytes, TOLERANCE * LEAST_MEAN_BYTES)
@@ -141,7 +172,7 @@ impl<'a> Balancer<'a> {
     }
 
     fn takes(&self, node: usize) -> bool {
-        self.nodes[node].room_bytes.is_some() && !self.nodes[node].is_draining
+        self.nodes[node].room.is_some() && !self.nodes[node].is_draining
     }
 
     fn takers(&self) -> impl Iterator<Item = usize> {
@@ -150,7 +181,7 @@ impl<'a> Balancer<'a> {
 
     fn has_room(&self, node: usize, partition: usize) -> bool {
         let needed = self.partitions[partition].bytes.saturating_add_signed(self.added_bytes[node].max(0));
-        self.nodes[node].room_bytes.is_some_and(|room| room > needed)
+        self.nodes[node].room.is_some_and(|room| room.takes(needed, self.partitions[partition].is_healing))
     }
 
     fn of_topic(&self, partition: usize, node: usize) -> Load {

@@ -26,8 +26,8 @@ use crate::versioned::{self, VersionedError};
 /// A change of the cluster's metadata, replicated through group 0.
 ///
 /// Stored logs hold these commands, and nodes of other releases read them. So a variant and its fields never
-/// change, and new ones are appended, each with its level in [`MetadataCommand::level`]. What a command does
-/// to an image may only change with a level too.
+/// change, and new commands go to `later_commands.rs`. What a command does to an image may only change with a
+/// level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MetadataCommand {
     /// Register a node that has started: its identity, incarnation and addresses. If it has a new disk, that
@@ -91,7 +91,7 @@ pub enum MetadataCommand {
 }
 
 /// The version byte of commands that name their level.
-const WITH_LEVEL: u8 = 2;
+pub(super) const WITH_LEVEL: u8 = 2;
 
 impl MetadataCommand {
     /// The level of `helix.version` from which on nodes know this command.

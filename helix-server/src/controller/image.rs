@@ -16,6 +16,7 @@ use super::commands::{
     MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
 };
 use super::group_configs::GroupConfigs;
+use super::intents::Intents;
 pub use super::moves::ReplicaAssignment;
 use super::moves::{Move, Moves};
 use super::node_states::{NodeState, NodeStates};
@@ -23,6 +24,7 @@ use super::placement;
 use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
+use crate::config::agreement::NodeSettings;
 use crate::ids::NodeId;
 use crate::levels::Levels;
 use crate::partition::epochs::EpochNumbering;
@@ -105,6 +107,9 @@ pub struct ClusterImage {
     /// None below level 9.
     pub(super) moves: Moves,
     pub(super) nodes: NodeStates,
+    /// None below level 10.
+    pub(super) settings: Arc<BTreeMap<NodeId, NodeSettings>>,
+    pub(super) intents: Intents,
 }
 
 impl ClusterImage {
@@ -245,6 +250,21 @@ impl ClusterImage {
     /// Whether a node's replicas are to move away.
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.node_state(node) == NodeState::Draining
+    }
+
+    pub(crate) const fn intents(&self) -> &Intents {
+        &self.intents
+    }
+
+    /// Whether a node has been down for so long that others take its replicas.
+    pub fn is_dead(&self, node: NodeId) -> bool {
+        self.intents.dead.contains(&node)
+    }
+
+    /// The dead nodes whose replicas of a partition are being replaced.
+    pub(crate) fn healed_of<'a>(&'a self, partition: &'a PartitionImage) -> impl Iterator<Item = NodeId> {
+        let avoided = self.intents.detours.get(&partition.group).into_iter().flat_map(|detour| &detour.nodes);
+        avoided.copied().filter(|node| self.is_dead(*node) && !partition.target_nodes().contains(node))
     }
 
     /// The registered nodes that are not draining.
@@ -403,6 +423,7 @@ impl ClusterImage {
         for partition in &topic.partitions {
             self.takeovers.forget(partition.group);
             self.moves.forget(partition.group);
+            self.intents.forget(partition.group);
         }
         Ok(CommandOutcome::Done)
     }
@@ -425,6 +446,7 @@ impl ClusterImage {
                 }
             }
             subject @ (ConfigSubject::Broker(_) | ConfigSubject::Brokers) => {
+                self.disinherit(change);
                 let after = change.apply_to(self.broker_configs.get(&subject).unwrap_or(&BTreeMap::new()));
                 if after.is_empty() {
                     self.broker_configs.remove(&subject);

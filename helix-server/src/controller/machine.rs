@@ -9,7 +9,8 @@ use tracing::warn;
 
 use super::commands::{CommandError, CommandResult, MetadataCommand};
 use super::image::ClusterImage;
-use crate::levels::SupportedLevels;
+use super::later_commands::Command;
+use crate::levels::{Level, SupportedLevels};
 use crate::versioned::VersionedError;
 use crate::watch;
 
@@ -71,9 +72,17 @@ impl MetadataMachine {
     /// # Errors
     /// If the command needs a level that is not in force. Only the command that raises levels may do that.
     pub fn admit(&self, command: &[u8]) -> Result<MetadataCommand, CommandError> {
+        match self.admit_any(command)? {
+            Command::Earlier(command) => Ok(command),
+            later => Err(CommandError::AboveLevel { needed: later.level(), in_force: Level::MOVES }),
+        }
+    }
+
+    /// The same for the commands of all levels.
+    pub(crate) fn admit_any(&self, command: &[u8]) -> Result<Command, CommandError> {
         let in_force = self.image.levels().helix();
         let above = |needed| CommandError::AboveLevel { needed, in_force };
-        let command = match MetadataCommand::decode(command, self.supported.newest()) {
+        let command = match Command::decode(command, self.supported.newest()) {
             Ok(command) => command,
             Err(VersionedError::Level(needed)) => return Err(above(needed)),
             // No release encodes such a command.
@@ -82,7 +91,7 @@ impl MetadataMachine {
                 return Err(CommandError::OfLaterRelease { code, text: damage.to_string() });
             }
         };
-        let raises = matches!(command, MetadataCommand::SetLevels(_));
+        let raises = matches!(command, Command::Earlier(MetadataCommand::SetLevels(_)));
         if command.level() > in_force && !raises { Err(above(command.level())) } else { Ok(command) }
     }
 
@@ -92,19 +101,19 @@ impl MetadataMachine {
     /// If this release does not know the command, or not its outcome. Skipping it would make this node's image
     /// differ from those of other nodes for good.
     pub fn apply(&mut self, index: Index, command: &[u8]) -> Result<CommandResult, VersionedError> {
-        let command = match MetadataCommand::decode(command, self.supported.newest()) {
+        let command = match Command::decode(command, self.supported.newest()) {
             Err(VersionedError::Level(_)) if planted("unknown-command-skipped") => {
                 return Ok(Err(CommandError::UnknownTopic));
             }
             decoded => decoded?,
         };
-        let result = if matches!(command, MetadataCommand::SetLevels(_)) {
+        let result = if matches!(command, Command::Earlier(MetadataCommand::SetLevels(_))) {
             let mut raised = self.image.clone();
-            let result = raised.apply(command);
+            let result = command.apply_to(&mut raised);
             self.replace(raised)?;
             result
         } else {
-            self.image.apply(command)
+            command.apply_to(&mut self.image)
         };
         if let Err(refused) = &result {
             warn!(%index, %refused, "refused a metadata command");
@@ -130,7 +139,7 @@ impl MetadataMachine {
 mod tests {
     use super::*;
     use crate::controller::commands::LevelChange;
-    use crate::levels::{HELIX_VERSION, Level, Levels};
+    use crate::levels::{HELIX_VERSION, Levels};
 
     fn machine(newest: Level) -> MetadataMachine {
         MetadataMachine::new(Arc::default(), watch::Sender::new(Index::ZERO), SupportedLevels::up_to(newest))

@@ -5,17 +5,26 @@
 pub mod access;
 pub(crate) mod balance;
 pub mod commands;
+mod detours;
 pub mod group_configs;
+pub(crate) mod healing;
 pub mod image;
+pub(crate) mod intents;
 pub(crate) mod internal_topics;
+pub(crate) mod later_commands;
 pub(crate) mod levels;
 pub mod machine;
 pub mod moves;
+mod node_settings;
 pub mod node_states;
 pub mod placement;
 pub mod proposed;
+mod racks;
 mod reassign;
 pub mod registration;
+pub(crate) mod room;
+#[cfg(test)]
+mod scaling_tests;
 mod stored_image;
 pub(crate) mod takeover_rules;
 pub mod takeovers;

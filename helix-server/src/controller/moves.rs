@@ -105,6 +105,11 @@ impl Moves {
         self.under_way.iter().map(|(group, one)| (*group, one))
     }
 
+    /// Changes whenever a move gets a target.
+    pub(crate) const fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
     /// Whether none is under way.
     pub fn is_empty(&self) -> bool {
         self.under_way.is_empty()

@@ -34,6 +34,8 @@ pub struct Candidate {
 #[derive(Debug)]
 pub struct Placer {
     candidates: Vec<Candidate>,
+    /// Brokers that get replicas only if the others are too few.
+    pub(crate) avoided: Vec<NodeId>,
     /// Breaks ties.
     random: SmallRng,
 }
@@ -41,7 +43,7 @@ pub struct Placer {
 impl Placer {
     /// Creates a placer for these brokers.
     pub fn new(candidates: Vec<Candidate>, seed: u64) -> Self {
-        Self { candidates, random: SmallRng::seed_from_u64(seed) }
+        Self { candidates, avoided: Vec::new(), random: SmallRng::seed_from_u64(seed) }
     }
 
     /// Chooses the replicas of new partitions for a topic with the partitions `existing`. The preferred
@@ -74,10 +76,12 @@ impl Placer {
         let mut may_be_down = (replicas - 1) / 2;
         while chosen.len() < replicas {
             let suitability = |one: &Candidate| {
-                let (topic, all) = (topic_load_on(one), one.load);
+                let (topic, all, is_avoided) =
+                    (topic_load_on(one), one.load, self.avoided.contains(&one.node));
                 if chosen.is_empty() {
                     return (
                         !one.is_alive,
+                        is_avoided,
                         0,
                         false,
                         [topic.leaders, all.leaders, topic.replicas, all.replicas],
@@ -85,7 +89,7 @@ impl Placer {
                 }
                 let in_rack = chosen.iter().filter(|other| other.rack == one.rack).count();
                 let balance = [topic.replicas, all.replicas, topic.leaders, all.leaders];
-                (!one.is_alive && may_be_down == 0, in_rack, !one.is_alive, balance)
+                (!one.is_alive && may_be_down == 0, is_avoided, in_rack, !one.is_alive, balance)
             };
             let best = (0..left.len()).min_by_key(|at| suitability(left[*at]));
             let Some(best) = best.map(|at| left.swap_remove(at)) else { break };

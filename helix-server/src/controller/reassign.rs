@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use helix_raft::ReplicaId;
+use helix_raft::{ReplicaId, planted};
 use uuid::Uuid;
 
 use super::commands::{CommandError, CommandOutcome, CommandResult, ConfigSubject};
@@ -45,6 +45,9 @@ impl ClusterImage {
             Some(nodes) => self.target_on(nodes, partition)?,
             None => under_way.ok_or(CommandError::NotMoving)?.before.clone(),
         };
+        if self.has_intents() {
+            self.note_target(partition, wanted.replicas.as_deref(), reason);
+        }
         let has_same_disks = target.len() == partition.replicas.len()
             && target.iter().all(|place| partition.replicas.contains(place));
         if !has_same_disks {
@@ -91,7 +94,9 @@ impl ClusterImage {
     /// A leader from before a takeover reports members that the group has given up.
     pub(super) fn arrive(&mut self, arrival: Arrival) {
         let is_current = self.takeovers.of(arrival.group).is_none_or(|last| last.term <= arrival.floor.term);
+        let ended = self.moves.of(arrival.group).filter(|_| self.has_intents()).cloned();
         if is_current && self.moves.end(arrival) {
+            ended.inspect(|one| self.note_arrival(arrival.group, one));
             self.takeovers.complete(arrival.group);
         }
     }
@@ -103,11 +108,16 @@ impl ClusterImage {
             (NodeState::Joining | NodeState::Active, NodeState::Draining) => {
                 self.check_drain(node).map_err(|reason| CommandError::NodeNeeded { node, reason })?;
                 self.nodes.changing.insert(node, state);
+                self.intents.dead.remove(&node);
                 self.cancel_moves(|before, target| !is_on(before, node) && is_on(target, node));
             }
             (NodeState::Draining, NodeState::Joining) => {
                 self.nodes.changing.insert(node, state);
-                self.cancel_moves(|before, target| is_on(before, node) && !is_on(target, node));
+                if self.has_intents() && !planted("cancel-goes-back") {
+                    self.undo_detours(node);
+                } else {
+                    self.cancel_moves(|before, target| is_on(before, node) && !is_on(target, node));
+                }
             }
             (NodeState::Joining, NodeState::Active) => _ = self.nodes.changing.remove(&node),
             (NodeState::Draining, NodeState::Gone) if self.held_by(node) == 0 && !self.is_voter(node) => {
@@ -118,9 +128,13 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
-    /// Cancels those of the cluster's own moves that have become needless.
+    /// Cancels those of the cluster's own moves that have become needless. From level 10 on, those that may add
+    /// replicas get a detour instead.
     fn cancel_moves(&mut self, is_needless: impl Fn(&[ReplicaAssignment], &[ReplicaAssignment]) -> bool) {
         let own = self.moves.iter().map(|(_, one)| one).filter(|one| one.reason != Reason::Operator);
+        let own = own.filter(|one| {
+            one.reason == Reason::Balance || !self.has_intents() || planted("cancel-goes-back")
+        });
         let needless = own
             .filter(|one| self.moving(one).is_some_and(|(_, now)| is_needless(&one.before, &now.replicas)));
         let cancel = |one: &Move| Reassignment {
@@ -165,6 +179,7 @@ impl ClusterImage {
         self.nodes.changing.remove(&node);
         self.brokers.remove(&node);
         self.details.remove(&node);
+        Arc::make_mut(&mut self.settings).remove(&node);
         self.broker_configs.remove(&ConfigSubject::Broker(node));
     }
 

@@ -185,7 +185,7 @@ impl ClusterImage {
 }
 
 /// The error for a node that does not support a level.
-pub(super) fn not_supported(feature: &str, level: Level, node: NodeId) -> CommandError {
+pub(crate) fn not_supported(feature: &str, level: Level, node: NodeId) -> CommandError {
     let reason = "does not support it: upgrade this node".to_owned();
     CommandError::LevelNotSupported { feature: feature.to_owned(), level, node, reason }
 }

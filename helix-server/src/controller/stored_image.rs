@@ -52,10 +52,12 @@ enum Part {
     GroupConfigs = 11,
     /// Moves and the states of nodes, from level 9 on.
     Moves = 12,
+    /// The settings of nodes, and why partitions are where they are, from level 10 on.
+    Intents = 13,
 }
 
 impl Part {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -68,6 +70,7 @@ impl Part {
         Self::Takeovers,
         Self::GroupConfigs,
         Self::Moves,
+        Self::Intents,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -80,6 +83,7 @@ impl Part {
             Level::FOURTH => &Self::ALL[..9],
             Level::TAKEOVERS | Level::COMPACTION | Level::TRANSACTIONS => &Self::ALL[..10],
             Level::CONSUMER_PROTOCOL => &Self::ALL[..11],
+            Level::MOVES => &Self::ALL[..12],
             _ => &Self::ALL,
         }
     }
@@ -205,6 +209,7 @@ impl ClusterImage {
             Part::Takeovers => bytes(&self.takeovers),
             Part::GroupConfigs => bytes(&self.group_configs),
             Part::Moves => bytes(&(&self.moves, &self.nodes)),
+            Part::Intents => bytes(&(&self.settings, &self.intents)),
         }
     }
 
@@ -257,6 +262,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let takeovers: Takeovers = decode_later(parts, Part::Takeovers)?;
     let group_configs = decode_later(parts, Part::GroupConfigs)?;
     let (moves, nodes): (Moves, NodeStates) = decode_later(parts, Part::Moves)?;
+    let (settings, intents) = decode_later(parts, Part::Intents)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -282,6 +288,8 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         group_configs,
         moves,
         nodes,
+        settings,
+        intents,
         ..image
     }))
 }

@@ -5,8 +5,8 @@ use crate::ids::NodeId;
 
 /// The voters that the group should have instead of its current ones; `None` if they should stay.
 ///
-/// A cluster gets three voters from three nodes on, and five from five on. A voter stays one until its node
-/// is drained.
+/// A cluster gets three voters from three nodes on, and five from five on.  A voter stays one until its node
+/// is drained, or another node can take its place because it is dead or its rack has too many.
 pub(crate) fn next(image: &ClusterImage, is_alive: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
     let current = image.voters().iter().filter_map(|disk| image.broker_of_replica(*disk));
     let current: Vec<NodeId> = current.map(|broker| broker.node).collect();
@@ -17,14 +17,30 @@ pub(crate) fn next(image: &ClusterImage, is_alive: impl Fn(NodeId) -> bool) -> O
         3 | 4 => 3,
         _ => 5,
     };
-    let rack = |node: &NodeId| image.broker(*node).and_then(|broker| broker.rack.as_ref());
-    while voters.len() < wanted {
+    let best = |voters: &[NodeId]| {
         let candidates = image.staying_nodes().filter(|node| is_alive(*node) && !voters.contains(node));
-        let in_rack = |node: &NodeId| voters.iter().filter(|voter| rack(voter) == rack(node)).count();
-        let Some(best) = candidates.min_by_key(in_rack) else { break };
+        candidates.filter(|node| !image.is_dead(*node)).min_by_key(|node| image.in_rack_of(*node, voters))
+    };
+    while voters.len() < wanted
+        && let Some(best) = best(&voters)
+    {
         voters.push(best);
     }
-    // An even number survives no more than the odd one below it, so the group grows by two at once.
-    let is_enough = voters.len() >= wanted || (loses_one && voters.len() >= 3);
-    (is_enough && voters != current).then_some(voters)
+    let is_complete = voters.len() >= wanted;
+    if !is_complete && !loses_one {
+        // An even number survives no more than the odd one below it, so the group grows by two at once.
+        voters.clone_from(&current);
+    }
+    while let Some(new) = best(&voters) {
+        let unfitness =
+            |node: NodeId| (image.is_dead(node), image.in_rack_of(node, &voters), !is_alive(node));
+        let worst = (0..voters.len()).max_by_key(|place| unfitness(voters[*place]))?;
+        if unfitness(voters[worst]) <= (false, image.in_rack_of(new, &voters) + 1, true) {
+            break;
+        }
+        voters[worst] = new;
+    }
+    let is_enough = is_complete || !loses_one || voters.len() >= 3;
+    let has_majority = 2 * voters.iter().filter(|node| is_alive(**node)).count() > voters.len();
+    (is_enough && has_majority && voters != current).then_some(voters)
 }

@@ -105,6 +105,7 @@ pub(super) fn gather(
         repairs: engine.repairs.clone(),
         leader_requests: engine.leader_requests.clone(),
         user_calls: UserCalls::new(engine.cluster.clone(), &parts.env),
+        planned: Default::default(),
         chosen: ChosenReplicas::default(),
         budgets: Budgets {
             produce_arrivals: Arrivals::new(memory.produce_bytes / ARRIVALS_SHARE),

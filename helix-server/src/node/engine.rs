@@ -170,7 +170,7 @@ pub(super) fn start(
         parts.env.spawn(suspect_log_keeper::run(disk.state, received_updates, marker, env, fatal));
     Ok(Engine {
         me,
-        leader_requests: leader_requests(parts, &cluster, wal, &throttle),
+        leader_requests: leader_requests(parts, &cluster, wal, &throttle, &repairs),
         cluster,
         controller,
         shards,
@@ -215,10 +215,17 @@ fn leader_requests(
     cluster: &ClusterLink,
     wal: &helix_wal::Wal,
     throttle: &Arc<Throttle>,
+    repairs: &Repairs,
 ) -> LeaderRequests {
     let (env, node, shards) = (parts.env.clone(), parts.config.node_id, parts.shards.clone());
     let (image, partitions) = (Arc::clone(&parts.image), Arc::clone(&parts.partitions));
-    let gauge = LoadGauge { wal: wal.clone(), partitions, throttle: Arc::clone(throttle) };
+    let gauge = LoadGauge {
+        wal: wal.clone(),
+        partitions,
+        throttle: Arc::clone(throttle),
+        repairs: repairs.clone(),
+        config: Arc::clone(&parts.live),
+    };
     LeaderRequests::new(env, node, shards, cluster.clone(), image, gauge, Arc::clone(&parts.ready))
 }
 

@@ -21,6 +21,7 @@ mod reclaim;
 pub mod reconcile;
 mod registration;
 mod replacing_disk;
+mod replanning;
 mod steward;
 mod storage;
 mod suspect_log_keeper;

@@ -1,5 +1,5 @@
 //! Does for the moves that this node leads what its shards can't: confirms that their image is current, tells
-//! them how much the other disks take, and reports to the metadata group the moves that have ended.
+//! them which copies fit on the other disks, and reports to the metadata group the moves that have ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::engine::Engine;
 use crate::broker::Broker;
-use crate::broker::load::Detail;
+use crate::broker::load::{Detail, allot};
 use crate::broker::moves::PARTITIONS_PER_COMMAND;
 use crate::config::moves::limit;
 use crate::controller::commands::MetadataCommand;
@@ -26,7 +26,7 @@ use crate::shard::throttle::Throttle;
 use crate::watch;
 
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time between two questions about the other disks.
+/// Time between two questions about the other disks, unless further moves begin.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 const RECEIVER_RATE: &str = "follower.replication.throttled.rate";
 
@@ -85,17 +85,20 @@ impl Mover {
         loop {
             if followed.get().1.moves().is_empty() {
                 self.throttle.show(0, 0);
+                self.broker.parts.shards.tell_all(|| MoveMessage::Room(Arc::default()));
             }
             let Ok((_, image)) = followed.wait_for(|(_, image)| !image.moves().is_empty()).await else {
                 return;
             };
             self.throttle.set_receivers_rate(self.receivers_rate(&image));
-            let loads = self.broker.loads(&image, Detail::Sums).await;
-            let room =
-                loads.iter().filter_map(|(node, load)| Some((image.broker(*node)?.replica, load.room_bytes)));
-            let room: BTreeMap<_, _> = room.collect();
-            self.broker.parts.shards.tell_all(|| MoveMessage::Room(room.clone()));
-            tokio::time::sleep(ROOM_INTERVAL).await;
+            let copies = allot(&image, &self.broker.loads(&image, Detail::Sums).await).copies;
+            let fits = copies.iter().filter_map(|copy| Some(((copy.group, copy.place.replica), copy.fits?)));
+            let fits = Arc::new(fits.collect());
+            self.broker.parts.shards.tell_all(|| MoveMessage::Room(Arc::clone(&fits)));
+            tokio::time::sleep(ROOM_INTERVAL / 5).await;
+            let further =
+                followed.wait_for(|(_, now)| now.moves().last_number() != image.moves().last_number());
+            let _due_anyway = tokio::time::timeout(ROOM_INTERVAL * 4 / 5, further).await;
             self.show_progress().await;
         }
     }

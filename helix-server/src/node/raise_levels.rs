@@ -113,7 +113,7 @@ impl LevelRaiser {
 
     fn is_due(&self, image: &ClusterImage, since: Instant) -> bool {
         // A negative value means never.
-        let after = u64::try_from(self.config.broker.levels_raise_after_ms).ok().map(Duration::from_millis);
+        let after = u64::try_from(self.live.get().levels_raise_after_ms).ok().map(Duration::from_millis);
         levels::is_new_cluster(image, &self.founded) || after.is_some_and(|after| since.elapsed() >= after)
     }
 

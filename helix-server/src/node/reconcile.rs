@@ -29,7 +29,7 @@ use crate::durable::suspect::SuspectLogUpdate;
 use crate::ids::NodeId;
 use crate::peers::RegisteredNode;
 use crate::shard::Shards;
-use crate::shard::mailbox::WantedPartition;
+use crate::shard::mailbox::{MoveMessage, WantedPartition};
 use crate::watch;
 
 /// Pause between two rounds of deletions and releases. Each round writes a checkpoint of all metadata, so
@@ -179,7 +179,10 @@ pub(crate) async fn run(
         reconciler.apply_broker_configs(&image);
         let difference = reconciler.compare(&image, &mut present);
         reconciler.apply(difference, &mut present);
-        reconciler.is_current.send_replace(present.at_registration.is_some());
+        if present.at_registration.is_some() && !reconciler.is_current.get() {
+            reconciler.shards.tell_all(|| MoveMessage::Current);
+            reconciler.is_current.send_replace(true);
+        }
         reconciler.followed.send_replace((index, image));
         if present.has_data_to_drop() && Instant::now() >= next_deletion {
             reconciler.delete(&mut present).await;
@@ -265,6 +268,7 @@ impl Reconciler {
     /// Applies changes of this broker's configuration.
     fn apply_broker_configs(&self, image: &ClusterImage) {
         let (everywhere, here) = (image.broker_configs(None), image.broker_configs(Some(self.node)));
+        self.config.follow(image.all_settings());
         if self.config.alter(Altered { everywhere, here }) {
             info!(?everywhere, ?here, "the configuration of this broker has changed");
         }

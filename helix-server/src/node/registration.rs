@@ -1,7 +1,9 @@
 //! Registers the node with its cluster, and again when the cluster can store more about it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::NodeError;
@@ -9,12 +11,15 @@ use super::engine::Engine;
 use super::parts::Parts;
 use crate::broker::controller::{Controller, SubmitError};
 use crate::config::ServerConfig;
+use crate::config::agreement::Declared;
+use crate::config::live::LiveConfig;
 use crate::controller::commands::{
-    BrokerRegistration, ClientListener, CommandOutcome, MetadataCommand, NodeRegistration,
+    BrokerRegistration, ClientListener, CommandError, CommandOutcome, MetadataCommand, NodeRegistration,
 };
 use crate::controller::image::ClusterImage;
+use crate::controller::later_commands::Command;
 use crate::durable::founded::FoundedCluster;
-use crate::ids::{Index, NodeId};
+use crate::ids::Index;
 use crate::levels::Level;
 use crate::peers::hello::Identity;
 use crate::watch;
@@ -27,6 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// What the node says of itself.
 pub(super) struct Registration {
     known: NodeRegistration,
+    config: Arc<LiveConfig>,
     controller: Controller,
     /// What the cluster certainly has, even before this node has metadata.
     least_level: Level,
@@ -41,6 +47,7 @@ impl Registration {
                 Level::MOVES
             },
             known: describe(&parts.config, &engine.me, parts.process),
+            config: Arc::clone(&parts.live),
             controller: engine.controller.clone(),
         }
     }
@@ -51,51 +58,84 @@ impl Registration {
     /// # Errors
     /// If the cluster refuses the node.
     pub(super) async fn register(&self, parts: &Parts, engine: &Engine) -> Result<(), NodeError> {
+        let mut least_level = self.least_level;
         loop {
-            match self.submit(parts.image.load().levels().helix().max(self.least_level)).await {
+            match self.submit(parts.image.load().levels().helix().max(least_level)).await {
                 Ok(_) => break,
+                Err(SubmitError::Refused(CommandError::LevelNotSupported { level, .. }))
+                    if level > least_level && level <= self.known.can.newest() =>
+                {
+                    least_level = level;
+                }
                 Err(SubmitError::Refused(refused)) => return Err(NodeError::Refused(refused)),
                 Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
             }
         }
         let current = engine.is_current.clone().wait_for(|is_current| *is_current).await;
-        current.map(drop).map_err(|_| NodeError::Fatal("the metadata is no longer followed".to_owned()))
+        let ended = |_| NodeError::Fatal("the metadata is no longer followed".to_owned());
+        current.map_err(ended)?;
+        while let Some(command) = self.missing(&parts.image.load_full()) {
+            self.add(command).await;
+        }
+        let index = engine.metadata_applied.get();
+        engine.followed.clone().wait_for(|(followed, _)| *followed >= index).await.map(drop).map_err(ended)
     }
 
     async fn submit(&self, level: Level) -> Result<CommandOutcome, SubmitError> {
-        let command = if level < Level::SECOND {
-            MetadataCommand::RegisterBroker(first(&self.known))
-        } else {
-            MetadataCommand::RegisterNode(self.known.clone())
-        };
-        self.controller.submit(command, REGISTER_TIMEOUT).await
+        self.controller.submit_any(self.command(level), Instant::now() + REGISTER_TIMEOUT).await
+    }
+
+    fn command(&self, level: Level) -> Command {
+        match level {
+            Level::FIRST => Command::Earlier(MetadataCommand::RegisterBroker(first(&self.known))),
+            _ if level < Level::HEALING => {
+                Command::Earlier(MetadataCommand::RegisterNode(self.known.clone()))
+            }
+            _ => Command::Register(self.known.clone(), Declared::of(self.config.started())),
+        }
+    }
+
+    /// What the cluster could store about this node, and lacks.
+    fn missing(&self, image: &ClusterImage) -> Option<Command> {
+        let (node, level) = (image.broker_of_replica(self.known.disk)?.node, image.levels().helix());
+        let settings = image.settings_of(node);
+        if (level >= Level::SECOND && image.details(node).is_none())
+            || (level >= Level::HEALING && settings.is_none())
+        {
+            return Some(self.command(level));
+        }
+        let all = settings?.inherited.is_none().then(|| image.all_settings())?;
+        // The others may be about to register their settings.
+        let is_known =
+            all.len() == image.brokers().count() || all.values().any(|(it, _)| it.inherited.is_some());
+        let inherited = is_known.then(|| self.config.inheritance(&all))?;
+        for (name, (value, origin)) in &inherited {
+            info!("this node inherits {name}={value} from node {origin}");
+        }
+        Some(Command::Inherit(node, inherited))
+    }
+
+    async fn add(&self, command: Command) {
+        if let Err(error) = self.controller.submit_any(command, Instant::now() + REGISTER_TIMEOUT).await {
+            warn!(%error, "the cluster does not know the abilities and settings of this node yet; trying again");
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
 
     /// Registers again once the cluster has been raised to a level at which it stores more about its nodes.
     pub(super) async fn complete(
         self,
-        image: std::sync::Arc<arc_swap::ArcSwap<ClusterImage>>,
+        image: Arc<arc_swap::ArcSwap<ClusterImage>>,
         mut applied: watch::Receiver<Index>,
     ) {
         loop {
             applied.mark_unchanged();
-            let now = image.load_full();
-            let level = now.levels().helix();
-            if level >= Level::SECOND && now.details(self.node()).is_none() {
-                if let Err(error) = self.submit(level).await {
-                    warn!(%error, "the cluster does not know the abilities of this node yet; trying again");
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                continue;
-            }
-            if applied.changed().await.is_err() {
+            if let Some(command) = self.missing(&image.load_full()) {
+                self.add(command).await;
+            } else if applied.changed().await.is_err() {
                 return;
             }
         }
-    }
-
-    fn node(&self) -> NodeId {
-        self.known.node
     }
 }
 

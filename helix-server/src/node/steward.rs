@@ -2,27 +2,24 @@
 //! grows internal topics, and gives new nodes their share. Only the leader of the metadata does that, and keeps
 //! nothing that its successor would need.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use helix_raft::GroupId;
 use tokio::time::Instant;
 use tracing::{debug, info};
-use uuid::Uuid;
 
+use super::replanning;
 use crate::broker::Broker;
-use crate::broker::load::{Detail, NodeLoad};
+use crate::broker::planning::SUBMIT_TIMEOUT;
 use crate::config::moves::Balance;
-use crate::controller::balance::{self, Balancer};
 use crate::controller::commands::{METADATA_GROUP, MetadataCommand};
-use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC_ID};
-use crate::controller::moves::{Reason, Reassignment};
+use crate::controller::moves::Reason;
 use crate::controller::node_states::NodeState;
 use crate::controller::voters;
-use crate::ids::NodeId;
 use crate::levels::Level;
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -30,7 +27,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Time between two plans with `helix.balance=always`.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(60);
-const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Reviews of a large cluster take at most one part in so many of the time.
+const REVIEW_SHARE: u32 = 10;
 /// Leaderships that are handed over at the same time.
 const MAX_TRANSFERS: usize = 64;
 
@@ -38,21 +36,13 @@ pub(super) struct Steward {
     broker: Arc<Broker>,
     next_plan: Instant,
     next_balance: Instant,
-    /// Partitions that it has moved. Their preferred leaders need not wait as those of restarted nodes do.
-    moved: BTreeSet<(Uuid, u32)>,
-}
-
-/// The input of a plan, and the partition that each place in it stands for.
-struct Survey {
-    nodes: Vec<balance::Node>,
-    partitions: Vec<balance::Partition>,
-    names: Vec<(Uuid, u32)>,
+    next_review: Instant,
 }
 
 impl Steward {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let now = Instant::now();
-        Self { broker, next_plan: now, next_balance: now + BALANCE_INTERVAL, moved: BTreeSet::new() }
+        Self { broker, next_plan: now, next_balance: now + BALANCE_INTERVAL, next_review: now }
     }
 
     /// Runs until it is dropped.
@@ -60,7 +50,8 @@ impl Steward {
         loop {
             tokio::time::sleep(INTERVAL).await;
             let image = self.broker.image();
-            self.hand_over(&image).await;
+            self.hand_over().await;
+            self.broker.metrics().healing(image.intents().dead.len());
             if image.levels().helix() < Level::MOVES
                 || self.broker.leader_node(METADATA_GROUP) != Some(self.broker.node())
             {
@@ -74,7 +65,18 @@ impl Steward {
             if Instant::now() >= self.next_plan {
                 self.plan(&image).await;
             }
+            if Instant::now() >= self.next_review {
+                self.review().await;
+            }
         }
+    }
+
+    async fn review(&mut self) {
+        let begun = Instant::now();
+        if let Err(error) = replanning::review(&self.broker, &self.broker.image()).await {
+            debug!(%error, "cannot change the plans now");
+        }
+        self.next_review = begun + (REVIEW_SHARE * begun.elapsed()).clamp(RETRY_PAUSE, SUBMIT_TIMEOUT);
     }
 
     async fn submit(&self, command: MetadataCommand) {
@@ -116,33 +118,30 @@ impl Steward {
         if !needs_nodes && (is_busy || !is_due) {
             return;
         }
-        let loads = self.broker.loads(image, Detail::Sizes).await;
-        let reason = if needs_nodes { Reason::Nodes } else { Reason::Balance };
-        if (needs_nodes || balance != Balance::Off) && self.carry_out(image, &loads, reason).await {
+        let facts = Arc::new(self.broker.facts(image).await);
+        let (plan, reason) = match balance {
+            _ if needs_nodes => (self.broker.plan(&facts, |it| it.resize()).await, Reason::Nodes),
+            Balance::Off => (Vec::new(), Reason::Balance),
+            _ => (self.broker.plan(&facts, |it| it.spread()).await, Reason::Balance),
+        };
+        if self.broker.carry_out(plan, reason).await != Ok(false) {
             return;
         }
         (self.next_plan, self.next_balance) =
             (Instant::now() + RETRY_PAUSE, Instant::now() + BALANCE_INTERVAL);
         // Partitions with a replica on a silent node have stayed where they are.
-        let is_complete =
-            balance == Balance::Off || image.staying_nodes().all(|node| loads.contains_key(&node));
-        for node in joining.into_iter().filter(|node| !needs_nodes && is_complete && loads.contains_key(node))
-        {
+        let is_complete = balance == Balance::Off
+            || image.staying_nodes().all(|node| facts.responds(node) || image.is_dead(node));
+        for node in joining.into_iter().filter(|node| !needs_nodes && is_complete && facts.responds(*node)) {
             info!(%node, "a new node has its share of the replicas");
             self.submit(MetadataCommand::SetNode { node, state: NodeState::Active }).await;
         }
     }
 
-    /// The number of replicas that a partition with this many should have.
-    fn wanted_replicas(&self, topic: &TopicImage, staying: usize) -> impl Fn(usize) -> usize + use<> {
-        let least = self.broker.internal_replicas(topic);
-        move |replicas| least.map_or(replicas, |least| replicas.max(least).min(staying))
-    }
-
     fn has_small_internal_topic(&self, image: &ClusterImage) -> bool {
         let topics = [image.topic_named(GROUPS_TOPIC), image.topic(TRANSACTIONS_TOPIC_ID)];
         topics.into_iter().flatten().any(|topic| {
-            let wanted = self.wanted_replicas(topic, image.staying_nodes().count());
+            let wanted = self.broker.wanted_replicas(topic, image.staying_nodes().count());
             topic
                 .partitions
                 .iter()
@@ -150,66 +149,12 @@ impl Steward {
         })
     }
 
-    /// Makes a plan and submits it. Returns whether it has any move.
-    async fn carry_out(
-        &mut self,
-        image: &ClusterImage,
-        loads: &BTreeMap<NodeId, NodeLoad>,
-        reason: Reason,
-    ) -> bool {
-        let Survey { nodes, partitions, names } = self.survey(image, loads);
-        let planned = self.broker.env().spawn_blocking(move || {
-            let balancer = Balancer::new(&nodes, &partitions);
-            let plan = if reason == Reason::Nodes { balancer.resize() } else { balancer.spread() };
-            let reassignment = |(place, replicas): (usize, Vec<NodeId>)| {
-                let ((topic_id, partition), expected) = (names[place], partitions[place].replicas.clone());
-                Reassignment { topic_id, partition, replicas: Some(replicas), expected: Some(expected) }
-            };
-            plan.into_iter().map(reassignment).collect::<Vec<_>>()
-        });
-        let plan = planned.await.unwrap_or_default();
-        if plan.is_empty() {
-            return false;
-        }
-        info!(partitions = plan.len(), ?reason, "moving partitions");
-        self.moved.extend(plan.iter().map(|one| (one.topic_id, one.partition)));
-        self.broker.reassign(reason, plan, Instant::now() + SUBMIT_TIMEOUT).await;
-        true
-    }
-
-    fn survey(&self, image: &ClusterImage, loads: &BTreeMap<NodeId, NodeLoad>) -> Survey {
-        let nodes = image.brokers().map(|broker| balance::Node {
-            id: broker.node,
-            rack: broker.rack.clone(),
-            is_draining: image.is_draining(broker.node),
-            room_bytes: loads.get(&broker.node).map(|load| load.room_bytes),
-        });
-        let mut sizes: HashMap<GroupId, u64> = HashMap::new();
-        for &(group, bytes) in loads.values().flat_map(|load| &load.sizes) {
-            sizes.entry(group).and_modify(|known| *known = bytes.max(*known)).or_insert(bytes);
-        }
-        let mut survey = Survey { nodes: nodes.collect(), partitions: Vec::new(), names: Vec::new() };
-        for (number, topic) in image.topics().enumerate() {
-            let wanted = self.wanted_replicas(topic, image.staying_nodes().count());
-            survey
-                .names
-                .extend((0..topic.partitions.len() as u32).map(|partition| (topic.topic_id, partition)));
-            survey.partitions.extend(topic.partitions.iter().map(|partition| balance::Partition {
-                topic: number,
-                replicas: partition.target_nodes(),
-                wanted: wanted(partition.replicas.len()),
-                bytes: sizes.get(&partition.group).copied().unwrap_or(0),
-                is_moving: image.moves().of(partition.group).is_some(),
-            }));
-        }
-        survey
-    }
-
     /// Tries once for each partition that has arrived. Where that fails, leaderships return as after a restart.
-    async fn hand_over(&mut self, image: &ClusterImage) {
+    async fn hand_over(&self) {
         let (broker, mut transfers) = (&*self.broker, Vec::new());
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
-        self.moved.retain(|&(topic_id, number)| {
+        broker.parts.planned.lock().retain(|&(topic_id, number)| {
+            let image = broker.image();
             let partition = image.topic(topic_id).and_then(|topic| topic.partitions.get(number as usize));
             let Some(partition) = partition.filter(|_| broker.config().auto_leader_rebalance_enable) else {
                 return false;

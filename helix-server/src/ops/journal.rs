@@ -77,6 +77,8 @@ pub(crate) enum Happening {
         user: String,
         host: String,
     },
+    /// Others take the replicas of this node. Only from level 10 on.
+    Healing(NodeId),
 }
 
 /// A partition in which a group has unread messages, and its members don't get further.

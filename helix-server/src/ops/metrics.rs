@@ -115,6 +115,7 @@ struct NodeMetrics {
     leaderships_won: Counter,
     groups_changing: Gauge,
     partitions_moving: Gauge,
+    healing_nodes: Gauge,
     move_bytes_left: Gauge,
     move_seconds_left: Gauge<f64, std::sync::atomic::AtomicU64>,
     move_sent_bytes: Counter,
@@ -385,6 +386,10 @@ impl Metrics {
         self.node.groups_changing.inc_by(now as i64 - before as i64);
     }
 
+    pub(crate) fn healing(&self, dead_nodes: usize) {
+        self.node.healing_nodes.set(dead_nodes as i64);
+    }
+
     /// The moves that this node leads: their number, what it has yet to send, and its recent speed.
     pub fn moves(&self, partitions: usize, bytes_left: u64, bytes_per_s: u64) {
         self.node.partitions_moving.set(partitions as i64);
@@ -487,6 +492,8 @@ impl NodeMetrics {
     }
 
     fn register_moves(&self, registry: &mut Registry) {
+        let help = "Nodes that are down, and whose replicas healing moves or has moved";
+        registry.register("healing_nodes", help, self.healing_nodes.clone());
         let help = "Moving partitions that this node leads";
         registry.register("partitions_moving", help, self.partitions_moving.clone());
         let help = "Bytes that this node has yet to send for moves";

@@ -6,6 +6,46 @@ use serde::{Deserialize, Serialize};
 /// of UnregisterBroker in which they send a [`DrainAction`]. Kafka ignores it, and would unregister the broker.
 pub(crate) const MOVES_TAG: i32 = 0x4858;
 
+/// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Warning`]s.
+pub(crate) const WARNINGS_TAG: i32 = 0x4859;
+/// That of DescribeConfigs in which they ask from which node a value is inherited.
+pub(crate) const ORIGIN_TAG: i32 = 0x485A;
+
+/// What an AlterPartitionReassignments request of Helix's commands is for, in the field [`MOVES_TAG`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum MoveAction {
+    /// The operator has chosen the number of replicas, and not their nodes.
+    Resize,
+    /// The response has a [`RebalancePlan`].
+    Rebalance(Rebalance),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Rebalance {
+    pub(crate) dry_run: bool,
+    /// Topics that no longer count as placed by hand.
+    pub(crate) release: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RebalancePlan {
+    /// The number of partitions that get other replicas or another preferred leader.
+    pub(crate) partitions: usize,
+    /// What is copied for that.
+    pub(crate) bytes: u64,
+    /// Some of them.
+    pub(crate) moves: Vec<MoveLine>,
+    pub(crate) placed_by_hand: usize,
+}
+
+/// A risk that stops nothing now.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    pub(crate) title: String,
+    pub(crate) advice: String,
+}
+
 /// What to do instead of removing an empty node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -34,7 +74,7 @@ pub struct MoveReport {
 pub struct NodeReport {
     /// Its id.
     pub node: i32,
-    /// `joining`, `active` or `draining`.
+    /// `joining`, `active`, `healing` or `draining`.
     pub state: String,
     /// Its rack.
     pub rack: Option<String>,
@@ -46,7 +86,7 @@ pub struct NodeReport {
     pub leaders: usize,
     /// The size of its replicas; unknown if it does not respond.
     pub bytes: Option<u64>,
-    /// What its join or drain waits for, besides moves.
+    /// What its join, drain or healing waits for, besides moves.
     pub waits_for: Option<String>,
 }
 

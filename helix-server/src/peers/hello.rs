@@ -30,8 +30,10 @@ impl Protocol {
     pub const TAKEOVERS: Self = Self(7);
     /// Adds invitations, the addresses of nodes, and the question about a node's load.
     pub const MOVES: Self = Self(8);
+    /// Adds the question about a node's disk.
+    pub const HEALING: Self = Self(9);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::MOVES;
+    pub const NEWEST: Self = Self::HEALING;
 }
 
 /// The format of a hello and of its response.

@@ -22,26 +22,20 @@ use tracing::error;
 use crate::cluster::ClusterLink;
 use crate::cluster::leaders::{LeaderInfo, LeaderTable};
 use crate::config::live::LiveConfig;
-use crate::controller::commands::{BrokerRegistration, NodeRegistration};
-use crate::controller::commands::{CommandError, MetadataCommand};
 use crate::controller::image::ClusterImage;
-use crate::controller::levels;
-use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
-use crate::entry::{Command, EntryTag};
+use crate::entry::Command;
 use crate::env::{Env, Event};
-use crate::levels::Level;
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
 use crate::partition::append_request::{AppendError, AppendRequest};
 use crate::partition::batcher::Gather;
 use crate::partition::table::PartitionTable;
 use crate::peers::board::ShardDigests;
-use crate::peers::hello::Refusal;
 use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
 use crate::shard::compaction::fill::Fills;
@@ -100,29 +94,6 @@ pub(crate) struct ShardContext {
     pub(crate) fatal: Fatal,
 }
 
-impl ShardContext {
-    /// Checks a metadata command before it is appended: nodes must know it, and support the levels that it
-    /// raises. A new node must have proved who it is.
-    fn admit(&self, metadata: &MetadataMachine, command: &[u8]) -> Result<EntryTag, CommandError> {
-        let (command, image) = (metadata.admit(command)?, metadata.image());
-        if let MetadataCommand::SetLevels(change) = &command {
-            let supported_by = |node| self.cluster.supported_by(node);
-            levels::check(image, &levels::nodes(&self.founded, image), &change.levels, supported_by)?;
-        }
-        if let MetadataCommand::RegisterBroker(BrokerRegistration { node, .. })
-        | MetadataCommand::RegisterNode(NodeRegistration { node, .. }) = command
-            && self.config.started().refuses_new_nodes()
-            && !levels::nodes(&self.founded, image).contains(&node)
-        {
-            return Err(CommandError::JoinRefused { node, reason: Refusal::NeedsTls.to_string() });
-        }
-        Ok(match command.level() {
-            Level::FIRST => EntryTag::Metadata,
-            _ => EntryTag::LaterMetadata,
-        })
-    }
-}
-
 /// The owner of a shard's groups.
 pub(crate) struct Shard {
     pub(super) context: ShardContext,
@@ -154,8 +125,10 @@ pub(crate) struct Shard {
     pub(super) leader_updates: Vec<(GroupId, LeaderInfo)>,
     /// Groups whose members may differ from those that the metadata assigns.
     pub(super) reconfiguring: BTreeSet<GroupId>,
-    /// How many more bytes the disks of the other nodes take.
-    pub(super) room_bytes: BTreeMap<ReplicaId, u64>,
+    /// Whether the replicas that moves add fit on their disks, as far as that is known.
+    pub(super) fits: Arc<BTreeMap<(GroupId, ReplicaId), bool>>,
+    /// Whether its replicas follow metadata that is newer than this process.
+    pub(super) is_current: bool,
     /// The learners of moves for which entries are being read, or wait for the throttle.
     pub(super) throttled: BTreeSet<(GroupId, ReplicaId)>,
     /// Given-up replicas whose records are being written to files, which they do in turn.
@@ -198,7 +171,8 @@ impl Shard {
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
             reconfiguring: BTreeSet::new(),
-            room_bytes: BTreeMap::new(),
+            fits: Arc::default(),
+            is_current: false,
             throttled: BTreeSet::new(),
             keeping: BTreeSet::new(),
             keeping_turn: Arc::default(),
@@ -349,7 +323,8 @@ impl Shard {
             MoveMessage::ImageConfirmed(groups) => self.on_image_confirmed(&groups),
             MoveMessage::Kept(group, term) => self.on_kept(group, term),
             MoveMessage::ListSole(reply) => drop(reply.send(self.sole_replicas())),
-            MoveMessage::Room(room_bytes) => self.room_bytes = room_bytes,
+            MoveMessage::Room(fits) => self.fits = fits,
+            MoveMessage::Current => self.is_current = true,
         }
     }
 

@@ -152,8 +152,10 @@ pub(crate) enum MoveMessage {
     ListChanging(oneshot::Sender<Vec<Changing>>),
     /// The node's image has been current at some moment of these terms.
     ImageConfirmed(Arc<[(GroupId, Term)]>),
-    /// How many more bytes the disks of the other nodes take.
-    Room(BTreeMap<ReplicaId, u64>),
+    /// Whether the replicas that moves add fit on their disks.
+    Room(Arc<BTreeMap<(GroupId, ReplicaId), bool>>),
+    /// It has been sent the configurations and targets of metadata that is newer than this process.
+    Current,
     /// The records of a given-up replica are safe from leaders up to this term; `None` after a failure.
     Kept(GroupId, Option<Term>),
     /// List the replicas that no other node has had.

@@ -131,7 +131,7 @@ impl Shard {
     pub(super) fn has_current_metadata(&self) -> bool {
         let image = self.context.image.load();
         let known = image.broker_of_replica(self.context.me).map(|broker| broker.incarnation);
-        known == Some(self.context.incarnation)
+        self.is_current && known == Some(self.context.incarnation)
     }
 
     /// As leader, moves log starts according to retention and expires idle producers. With outdated metadata,

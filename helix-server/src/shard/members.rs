@@ -1,13 +1,12 @@
 //! Changes the members of groups to those that the metadata assigns. Each group's leader derives the next step
 //! from the configuration in force, so a new leader continues where the last one has stopped.
 
-use std::collections::BTreeMap;
-
 use helix_raft::{ChangeError, GroupId, Membership, Position, ReplicaId, Status, Term, planted};
 use helix_wal::SpaceClass;
 use tracing::{debug, warn};
 
 use crate::controller::image::ClusterImage;
+use crate::controller::moves::Move;
 use crate::ids::METADATA_GROUP;
 use crate::levels::Level;
 use crate::partition::reader::stored_bytes;
@@ -24,22 +23,6 @@ const COPYING_BYTES: u64 = 32 << 20;
 const COUNTED_BYTES: (u64, u64) = (32 << 10, 4 << 20);
 /// An upper bound for the size of a membership entry.
 pub(super) const ENTRY_BYTES: u64 = 4096;
-
-/// What the groups that are copying have taken.
-struct Capacity {
-    copying_bytes: u64,
-    /// What the other disks take besides.
-    room_bytes: BTreeMap<ReplicaId, u64>,
-}
-
-impl Capacity {
-    fn take(&mut self, bytes: u64, learners: &[ReplicaId]) {
-        self.copying_bytes += bytes.clamp(COUNTED_BYTES.0, COUNTED_BYTES.1);
-        for learner in learners {
-            self.room_bytes.entry(*learner).and_modify(|room| *room = room.saturating_sub(bytes));
-        }
-    }
-}
 
 impl Shard {
     /// The metadata assigns these replicas to a group, or has news of its move or takeover.
@@ -113,15 +96,13 @@ impl Shard {
 
     /// Takes the next step in every group that this node leads and whose members differ from those assigned.
     pub(super) fn reconcile_members(&mut self) {
-        let mut capacity = Capacity { copying_bytes: 0, room_bytes: self.room_bytes.clone() };
-        for &group in &self.reconfiguring {
-            if let Some(Stage::Copying(learners)) = self.replicas.get(group).map(|replica| &replica.stage) {
-                capacity.take(self.bytes_of(group), learners);
-            }
-        }
+        let is_copying =
+            |it: &&GroupId| self.replicas.get(**it).is_some_and(|it| matches!(it.stage, Stage::Copying(_)));
+        let mut copying_bytes =
+            self.reconfiguring.iter().filter(is_copying).map(|it| self.counted_bytes(*it)).sum();
         for group in self.reconfiguring.clone() {
             self.guarded(group, |shard| {
-                if !shard.reconcile_group(group, &mut capacity) {
+                if !shard.reconcile_group(group, &mut copying_bytes) {
                     shard.reconfiguring.remove(&group);
                 }
             });
@@ -131,7 +112,7 @@ impl Shard {
     }
 
     /// Returns whether the group needs another step.
-    fn reconcile_group(&mut self, group: GroupId, capacity: &mut Capacity) -> bool {
+    fn reconcile_group(&mut self, group: GroupId, copying_bytes: &mut u64) -> bool {
         if self.follow_takeover(group) {
             return true;
         }
@@ -153,7 +134,7 @@ impl Shard {
             return false;
         }
         let stage = if self.knows_enough(group, status.term, &image) {
-            self.take_step(group, step, &status, is_moving, capacity)
+            self.take_step(group, step, &status, image.moves().of(group), copying_bytes)
         } else {
             Stage::Unconfirmed
         };
@@ -181,8 +162,8 @@ impl Shard {
         group: GroupId,
         step: Step,
         status: &Status,
-        is_moving: bool,
-        capacity: &mut Capacity,
+        moving: Option<&Move>,
+        copying_bytes: &mut u64,
     ) -> Stage {
         match step {
             Step::Done => self.arrive(group, status),
@@ -191,15 +172,13 @@ impl Shard {
                 let mut new = next.learners.clone();
                 new.retain(|learner| !status.membership.contains(*learner));
                 if !new.is_empty() && group != METADATA_GROUP {
-                    let bytes = self.bytes_of(group);
-                    let lacks_room =
-                        |disk: &&ReplicaId| capacity.room_bytes.get(disk).is_none_or(|room| *room <= bytes);
-                    if let Some(full) = new.iter().find(lacks_room).filter(|_| is_moving) {
+                    let mut added = new.iter().filter(|disk| moving.is_some_and(|one| one.adds(**disk)));
+                    if let Some(full) = added.find(|disk| self.fits.get(&(group, **disk)) != Some(&true)) {
                         return Stage::NoRoom(*full);
-                    } else if capacity.copying_bytes >= COPYING_BYTES {
+                    } else if *copying_bytes >= COPYING_BYTES {
                         return Stage::Queued;
                     }
-                    capacity.take(bytes, &new);
+                    *copying_bytes += self.counted_bytes(group);
                 }
                 self.change_members(group, &next);
                 Stage::Copying(new)
@@ -222,6 +201,10 @@ impl Shard {
                 };
                 if learners.iter().all(has_caught_up) && !silent.is_empty() {
                     Stage::Silent(silent)
+                } else if let Some(full) =
+                    learners.iter().find(|it| self.fits.get(&(group, **it)) == Some(&false))
+                {
+                    Stage::NoRoom(*full)
                 } else {
                     Stage::Copying(learners)
                 }
@@ -246,6 +229,12 @@ impl Shard {
 
     fn has_space(&self) -> bool {
         self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
+    }
+
+    /// Copies that wait at damage must not take the turns of all others.
+    fn counted_bytes(&self, group: GroupId) -> u64 {
+        let is_stuck = self.context.repairs.is_beyond_repair(group);
+        if is_stuck { 0 } else { self.bytes_of(group).clamp(COUNTED_BYTES.0, COUNTED_BYTES.1) }
     }
 
     fn bytes_of(&self, group: GroupId) -> u64 {

@@ -3,6 +3,7 @@
 //! A shard is one task with a mailbox. Everything that concerns a group is a message to its shard. Only the
 //! shard touches the group, so no locks are needed.
 
+mod admission;
 mod checkpoint;
 pub(crate) mod compaction;
 mod configure;

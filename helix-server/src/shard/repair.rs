@@ -65,6 +65,8 @@ struct Inner {
     parts: RepairParts,
     /// Entries known to be damaged.
     known: Mutex<BTreeSet<(GroupId, Index)>>,
+    /// The groups with entries that no reachable node has, and the offset after those if it is known.
+    beyond_repair: Mutex<BTreeMap<GroupId, Option<i64>>>,
     reported: Notify,
     calls: Calls<Response>,
 }
@@ -84,7 +86,13 @@ impl std::fmt::Debug for Repairs {
 impl Repairs {
     pub(crate) fn new(parts: RepairParts) -> Self {
         let calls = Calls::new(&parts.env);
-        let inner = Inner { parts, known: Mutex::default(), reported: Notify::new(), calls };
+        let inner = Inner {
+            parts,
+            known: Mutex::default(),
+            beyond_repair: Mutex::default(),
+            reported: Notify::new(),
+            calls,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -109,6 +117,14 @@ impl Repairs {
         if let ReadError::Damaged { group, index } = error {
             self.report(GroupId(group.0), Index(index.0));
         }
+    }
+
+    pub(crate) fn beyond_repair(&self) -> BTreeMap<GroupId, Option<i64>> {
+        self.inner.beyond_repair.lock().clone()
+    }
+
+    pub(crate) fn is_beyond_repair(&self, group: GroupId) -> bool {
+        self.inner.beyond_repair.lock().contains_key(&group)
     }
 
     /// Handles a message of another node.
@@ -192,6 +208,7 @@ impl Repairs {
             known.len()
         };
         self.inner.parts.metrics.damaged_places(known);
+        self.inner.beyond_repair.lock().remove(&place.0);
         self.inner.parts.shards.repaired(place.0);
     }
 
@@ -209,6 +226,12 @@ impl Repairs {
         };
         for range in damaged {
             if !self.repair_range(group, range).await {
+                let (wal, next) = (self.inner.parts.wal.clone(), range.last.to_raft().next().to_wal());
+                let end = self
+                    .blocking(move || wal.base_offset_at(range.group, next).ok().flatten())
+                    .await
+                    .flatten();
+                self.inner.beyond_repair.lock().insert(group, end.map(|offset| offset.0 as i64));
                 return false;
             }
         }

@@ -4,6 +4,7 @@ mod clients;
 mod crowd;
 mod explore;
 mod faults;
+mod fleet;
 mod machine;
 mod network;
 mod plan;

@@ -67,6 +67,8 @@ pub(crate) enum Fault {
     Join,
     /// The operator drains a node, which may be dead, and may think better of it.
     Drain,
+    /// A node stays down for long enough to be healed.
+    Death,
 }
 
 /// All faults with their weights.
@@ -98,6 +100,7 @@ pub(crate) const FAULTS: &[(Fault, u32)] = &[
     (Fault::Operator, 15),
     (Fault::Join, 8),
     (Fault::Drain, 8),
+    (Fault::Death, 3),
 ];
 
 impl Fault {
@@ -165,6 +168,7 @@ impl Faults {
             // Look for processes that have ended by themselves in between.
             tokio::time::sleep_until(due.min(Instant::now() + Duration::from_millis(50))).await;
             self.end_due_faults(world);
+            world.note_healing();
             if Instant::now() >= fault_due {
                 break;
             }
@@ -182,6 +186,7 @@ impl Faults {
             let machine = &mut world.machines[place];
             machine.resume();
             machine.set_slow_disk(0);
+            machine.set_disk_bytes(u64::MAX);
             machine.repair_disks();
             if machine.is_stuck() || world.witness.has_failed(place) {
                 machine.kill_process();
@@ -328,6 +333,7 @@ impl Faults {
             Fault::Clock => world.machines[place].turn_clock(self.random.random_range(-600_000..600_000)),
             Fault::Release if self.mixes_releases => self.change_release(world, place),
             Fault::Join => world.join(),
+            Fault::Death => self.let_die(world, place),
             Fault::Drain => self.drain(world, place),
             // Not possible at the moment.
             Fault::Power
@@ -359,6 +365,13 @@ impl Faults {
         }
         if self.random.random_bool(0.2) {
             self.in_ms(2000, Later::CancelDrain(place));
+        }
+    }
+
+    fn let_die(&mut self, world: &mut World, place: Place) {
+        if world.members().all(|place| world.machines[place].runs()) {
+            world.machines[place].kill_process();
+            self.in_ms(12_000, Later::Start(place));
         }
     }
 

@@ -209,6 +209,7 @@ pub(crate) struct Machine {
     starts: u64,
     seed: u64,
     bad_disk: bool,
+    disk_bytes: u64,
     syncs_failed: bool,
     /// The last process was of an earlier release, whatever has been installed since.
     pub(crate) started_old_release: bool,
@@ -254,6 +255,7 @@ impl Machine {
             starts: 0,
             seed,
             bad_disk: false,
+            disk_bytes: u64::MAX,
             syncs_failed: false,
             started_old_release: false,
             is_spare: false,
@@ -303,6 +305,24 @@ impl Machine {
     fn note_bad_disk(&mut self) {
         self.bad_disk = true;
         self.witness.let_fail(self.place());
+    }
+
+    pub(crate) fn set_disk_bytes(&mut self, bytes: u64) {
+        if bytes < u64::MAX {
+            self.note_bad_disk();
+        }
+        self.disk_bytes = bytes;
+        self.hardware.wal().set_capacity_bytes(bytes);
+    }
+
+    /// The text of each file with the records of a given-up replica.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn given_up_files(&self) -> Vec<String> {
+        let root = self.hardware.root();
+        let names = root.list().expect("readable").into_iter().filter(|name| name.starts_with("given-up-"));
+        names
+            .map(|name| String::from_utf8(root.contents(&name).expect("readable")).expect("readable"))
+            .collect()
     }
 
     /// Leaves only this many bytes for the log.
@@ -386,10 +406,10 @@ impl Machine {
         self.witness.disk_damaged(self.place());
     }
 
-    /// From its next start on, the node compacts nothing.
+    /// From its next start on, the node looks only every five minutes for something to compact.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
-    pub(crate) const fn disable_cleaner(&mut self) {
-        self.config.broker.cleaner_enable = false;
+    pub(crate) const fn delay_cleaner(&mut self) {
+        self.config.broker.cleaner_backoff_ms = 300_000;
     }
 
     /// Sets `--replace-disk` from its next start on.
@@ -402,7 +422,7 @@ impl Machine {
     pub(crate) fn repair_disks(&self) {
         for disk in self.disks() {
             disk.fail_syncs(false);
-            disk.set_capacity_bytes(u64::MAX);
+            disk.set_capacity_bytes(self.disk_bytes);
             disk.run_on();
         }
     }

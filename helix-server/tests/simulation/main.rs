@@ -9,6 +9,7 @@ mod creation;
 mod crowd;
 mod explore;
 mod faults;
+mod fleet;
 mod machine;
 mod network;
 mod plan;
@@ -22,7 +23,7 @@ mod world;
 use std::ops::Range;
 
 /// The seeds of every test run. Each kind of fault is the focus of several.
-const SEEDS: Range<u64> = 0..81;
+const SEEDS: Range<u64> = 0..84;
 /// Number of new seeds in each test run.
 const NEW_SEEDS: u64 = 5;
 

@@ -8,6 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::clients::producer::Habits;
 use crate::faults::{self, FAULTS, Fault};
+use crate::fleet::Fleet;
 use crate::network::LinkConditions;
 use crate::sizes::Sizes;
 use crate::witness::Promises;
@@ -112,6 +113,7 @@ pub(crate) struct Plan {
     /// The `retention.bytes` of the topics.
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) sizes: Sizes,
+    pub(crate) fleet: Fleet,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
     /// Every second group, from this one on, has members of both protocols.
@@ -146,7 +148,7 @@ impl Plan {
         let nodes = if random.random_bool(0.25) { 5 } else { 3 };
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
-        let changes_nodes = matches!(focus, Fault::Join | Fault::Drain);
+        let changes_nodes = matches!(focus, Fault::Join | Fault::Drain | Fault::Death);
         // The first level stores none, and nobody may join without TLS between the nodes.
         let acls = releases.is_none() && !changes_nodes && random.random_bool(0.25);
         let has_spares = nodes == 3 && !acls && (changes_nodes || random.random_bool(0.8));
@@ -172,6 +174,7 @@ impl Plan {
             topics_come_and_go: random.random_bool(0.4),
             retention_bytes: random.random_bool(0.4).then(|| random.random_range(50_000..800_000)),
             sizes: Sizes::new(random),
+            fleet: Fleet::new(seed, focus == Fault::Death, releases.is_some()),
             extras: Extras {
                 streams: random.random_bool(0.5),
                 fetch_sessions: random.random_bool(0.5),
@@ -209,7 +212,8 @@ fn transactors(seed: u64) -> Vec<bool> {
 
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let raise_after_ms = random.random_range(0..10_000);
-    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { Level::FIRST } else { Level::NEWEST });
+    let earlier = if raise_after_ms % 3 == 0 { Level::MOVES } else { Level::FIRST };
+    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::NEWEST });
     (raise_after_ms, newest.collect())
 }
 

@@ -3,6 +3,7 @@
 mod compaction;
 mod disks;
 mod moves;
+mod scaling;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, ElectLeadersResponse
 use crate::clients::call::Connection;
 use crate::clients::ledger::{Ledger, Partition};
 use crate::clients::{admin, producer, reader};
+use crate::fleet::Fleet;
 use crate::network::{LinkConditions, Place};
 use crate::plan::{Extras, Plan, TOPIC};
 use crate::world::World;
@@ -35,8 +37,13 @@ pub(crate) async fn calm_cluster(seed: u64) -> World {
 }
 
 async fn calm_cluster_of(nodes: usize, seed: u64) -> World {
+    start(calm_plan(nodes, seed)).await
+}
+
+fn calm_plan(nodes: usize, seed: u64) -> Plan {
     let random = Plan::new(seed, 0);
-    let mut plan = Plan {
+    Plan {
+        fleet: Fleet::default(),
         nodes,
         spares: 0,
         conditions: LinkConditions { delay_ms: 1, ..LinkConditions::default() },
@@ -49,7 +56,10 @@ async fn calm_cluster_of(nodes: usize, seed: u64) -> World {
         extras: Extras::default(),
         compaction: random.compaction.at_once(),
         ..random
-    };
+    }
+}
+
+async fn start(mut plan: Plan) -> World {
     let mut world = World::new(&mut plan);
     world.machines.iter_mut().for_each(|machine| machine.start());
     admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), TOPIC, 1, 3).await;

@@ -20,7 +20,7 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::network::{Network, Place};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
-use crate::witness::{Seen, Witness};
+use crate::witness::{Promises, Seen, Witness};
 
 /// The cluster must recover within this time after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,6 +37,7 @@ pub(crate) struct World {
     peers: Vec<Peer>,
     /// New nodes would need TLS.
     is_closed: bool,
+    stranger: Option<Machine>,
 }
 
 /// The result of a schedule.
@@ -54,7 +55,7 @@ pub(crate) struct Outcome {
 impl World {
     pub(crate) fn new(plan: &mut Plan) -> Self {
         let mut seed = || plan.random.next_u64();
-        let network = Network::new(seed(), plan.machines());
+        let network = Network::new(seed(), plan.machines() + 1);
         network.set_conditions(plan.conditions);
         let witness = Witness::new(Plan::promises(plan));
         let configs: Vec<ServerConfig> = (0..plan.machines()).map(|place| config(place, plan)).collect();
@@ -75,7 +76,25 @@ impl World {
             has_streams,
             Arc::clone(&witness),
         );
-        Self { machines, network, witness, nodes, peers, is_closed: plan.extras.acls }
+        Self { machines, network, witness, nodes, peers, is_closed: plan.extras.acls, stranger: None }
+    }
+
+    /// A further node founds a cluster by mistake, and then gets the addresses of this one.
+    pub(crate) async fn start_stranger(&mut self, plan: &Plan) {
+        let witness = Witness::new(Promises { founders: 1, ..plan.promises() });
+        let alone =
+            ServerConfig { peers: Vec::new(), only_joins: false, ..config(self.machines.len(), plan) };
+        let mut machine = Machine::new(0, self.network.clone(), alone, plan.sizes, witness);
+        machine.start();
+        let level =
+            |machine: &Machine| Some(machine.endpoint().get()?.services.broker.image().levels().helix());
+        while level(&machine) != Some(Level::NEWEST) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        machine.kill_process();
+        machine.only_join(&self.peers);
+        machine.start();
+        self.stranger = Some(machine);
     }
 
     pub(crate) fn steps(&self) -> u64 {
@@ -207,6 +226,8 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     words.extend(["--set", &raise_after]);
     let tombstones = format!("log.cleaner.delete.retention.ms={}", plan.compaction.delete_retention_ms);
     words.extend(["--set", &tombstones]);
+    let own = plan.fleet.settings(place, place >= plan.nodes);
+    words.extend(own.iter().flat_map(|setting| ["--set", setting]));
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
             config.levels = newest.get(place).copied().map_or_else(Default::default, SupportedLevels::up_to);
@@ -248,6 +269,12 @@ async fn run_phases(
     ledger: &Arc<Ledger>,
 ) -> Result<(), String> {
     found(world, plan, ledger).await?;
+    if plan.fleet.has_stranger {
+        world.start_stranger(plan).await;
+    }
+    if let Some(bytes) = plan.fleet.small_disk_bytes {
+        world.machines[plan.machines() - 1].set_disk_bytes(bytes);
+    }
     // Moves need a node more than there are replicas.
     world.join();
     let mut clients = Clients::start(&world.nodes, plan, ledger);
@@ -258,7 +285,7 @@ async fn run_phases(
     clients.finish(&world.nodes, ledger);
     settle(world, faults, ledger, &mut clients).await?;
     ledger.judge();
-    Ok(())
+    world.has_asked_replicas()
 }
 
 /// Waits until the cluster is founded and has its topic. Until then, the quality of the links is the only

@@ -28,10 +28,15 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     let word = format!("{verdict:?}").to_lowercase();
     let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
+    // They don't change the verdict: scripts wait for it during a rolling change.
+    let warnings = cluster.warnings().await.ok().flatten();
+    let warnings =
+        warnings.map(|all| Vec::from_iter(all.iter().map(|it| format!("{}. {}", it.title, it.advice))));
     if output.is_json() {
         output.json(&json!({
             "verdict": word,
             "problems": problems,
+            "warnings": warnings,
             "controller": state.controller,
             "nodes": state.node_table().to_json(),
             "under_replicated": state.under_replicated().to_json(),
@@ -39,7 +44,8 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     } else {
         let (nodes, partitions) =
             (counted(state.nodes.len(), "node"), counted(state.partitions().count(), "partition"));
-        let lines: String = problems.iter().map(|problem| format!("* {problem}\n")).collect();
+        let warnings = warnings.iter().flatten().map(|warning| format!("warning: {warning}\n"));
+        let lines: String = problems.iter().map(|problem| format!("* {problem}\n")).chain(warnings).collect();
         output.text(&format!("{word}: {up} of {nodes} up, {partitions}\n{lines}"))?;
     }
     match verdict {

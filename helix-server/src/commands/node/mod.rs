@@ -1,6 +1,7 @@
 //! `helix-server node`.
 
 mod drain;
+mod rebalance;
 mod status;
 
 use clap::{Args, Subcommand};
@@ -24,6 +25,8 @@ enum Action {
     Status(status::StatusArgs),
     /// Move all replicas off a node, also a dead one, and remove it from the cluster
     Drain(drain::DrainArgs),
+    /// Even out the replicas and leaders of the nodes once, and spread them over the racks
+    Rebalance(rebalance::RebalanceArgs),
 }
 
 impl NodeArgs {
@@ -32,6 +35,7 @@ impl NodeArgs {
         let mut output = Output::new(self.connection.json);
         match &self.action {
             Action::Status(args) => args.run(&mut cluster, &mut output).await,
+            Action::Rebalance(args) => args.run(&mut cluster, &mut output).await,
             Action::Drain(args) => args.run(&mut cluster, &mut output).await,
         }
     }

@@ -11,7 +11,7 @@ use crate::commands::table::Table;
 use crate::ops::move_report::MoveReport;
 
 /// More moves than this are only in the JSON.
-const MAX_ROWS: usize = 50;
+pub(super) const MAX_ROWS: usize = 50;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct StatusArgs {

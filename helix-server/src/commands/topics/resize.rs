@@ -5,6 +5,7 @@ use crate::client::nodes::NodeState;
 use crate::client::topics::Topic;
 use crate::commands::failure::Failure;
 use crate::controller::balance::{self, Balancer};
+use crate::controller::room::Room;
 use crate::ids::NodeId;
 
 /// Begins the moves that give each partition `wanted` replicas.
@@ -17,7 +18,7 @@ pub(super) async fn begin(cluster: &mut Cluster, name: &str, wanted: usize) -> R
     let (topics, nodes) = (cluster.topics(&[name.to_owned()]).await?, nodes(cluster).await?);
     let targets = topics.iter().map(|topic| plan(topic, &nodes, wanted)).next().unwrap_or(Ok(Vec::new()))?;
     if !targets.is_empty() {
-        cluster.reassign(name, &targets).await?;
+        cluster.resize(name, &targets).await?;
     }
     Ok(())
 }
@@ -28,8 +29,8 @@ async fn nodes(cluster: &mut Cluster) -> Result<Vec<balance::Node>, Failure> {
         id: NodeId(node.id),
         rack: node.rack,
         is_draining: reported.iter().any(|it| it.node == node.id && it.state == "draining"),
-        // A move waits if its target turns out to be full.
-        room_bytes: matches!(node.state, NodeState::Up | NodeState::Unreachable).then_some(u64::MAX),
+        // The cluster chooses another one if a target turns out to be full.
+        room: matches!(node.state, NodeState::Up | NodeState::Unreachable).then_some(Room::flat(u64::MAX)),
     });
     Ok(nodes.collect())
 }
@@ -40,7 +41,8 @@ fn plan(topic: &Topic, nodes: &[balance::Node], wanted: usize) -> Result<Vec<(i3
         replicas: partition.replicas.iter().copied().map(NodeId).collect(),
         wanted,
         bytes: 0,
-        is_moving: false,
+        is_fixed: false,
+        is_healing: false,
     });
     let partitions: Vec<balance::Partition> = partitions.collect();
     let plan = Balancer::new(nodes, &partitions).resize();
@@ -50,7 +52,7 @@ fn plan(topic: &Topic, nodes: &[balance::Node], wanted: usize) -> Result<Vec<(i3
             .filter(|at| plan.binary_search_by_key(at, |(planned, _)| *planned).is_err())
             .count();
     if right < partitions.len() {
-        let usable = nodes.iter().filter(|node| node.room_bytes.is_some() && !node.is_draining).count();
+        let usable = nodes.iter().filter(|node| node.room.is_some() && !node.is_draining).count();
         return Err(Failure::new(format!(
             "{wanted} replicas need as many nodes, and only {usable} can take any: add or start nodes first"
         )));
@@ -70,7 +72,7 @@ mod tests {
             id: NodeId(id),
             rack: None,
             is_draining: false,
-            room_bytes: is_up.then_some(u64::MAX),
+            room: is_up.then_some(Room::flat(u64::MAX)),
         };
         let nodes = [node(1, true), node(2, false), node(3, true)];
         let partition = Partition { index: 0, leader: Some(1), replicas: vec![1], in_sync: vec![1] };

@@ -9,7 +9,7 @@ fn nodes(racks: &str) -> Vec<Node> {
         id: NodeId(id),
         rack: Some(rack.to_string()),
         is_draining: false,
-        room_bytes: Some(1 << 60),
+        room: Some(Room::flat(1 << 60)),
     };
     (1..).zip(racks.chars()).map(node).collect()
 }
@@ -22,7 +22,8 @@ fn partitions(topics: &[usize], replicas: usize, mut bytes: impl FnMut(usize) ->
         replicas: (0..replicas).map(|place| NodeId(1 + ((number + place) % 3) as i32)).collect(),
         wanted: replicas,
         bytes: bytes(topic),
-        is_moving: false,
+        is_fixed: false,
+        is_healing: false,
     };
     all.enumerate().map(partition).collect()
 }
@@ -97,7 +98,7 @@ fn racks_count_more_than_bytes() {
 #[test]
 fn nodes_that_are_full_or_silent_get_nothing() {
     let (mut nodes, mut all) = (nodes("aaaaa"), partitions(&[30], 3, |_| 100 << 20));
-    (nodes[3].room_bytes, nodes[4].room_bytes) = (Some(1050 << 20), None);
+    (nodes[3].room, nodes[4].room) = (Some(Room::flat(1050 << 20)), None);
     spread(&nodes, &mut all);
     assert_eq!([4, 5].map(|node| on(node, &all).count()), [10, 0]);
 }
@@ -113,7 +114,7 @@ fn a_drain_moves_only_the_replicas_of_its_node_and_keeps_the_racks() {
 #[test]
 fn a_drain_waits_while_too_few_nodes_respond() {
     let (mut nodes, all) = (nodes("aaaa"), partitions(&[3], 3, |_| 0));
-    (nodes[0].is_draining, nodes[3].room_bytes) = (true, None);
+    (nodes[0].is_draining, nodes[3].room) = (true, None);
     assert_eq!(Balancer::new(&nodes, &all).resize(), []);
 }
 
@@ -125,6 +126,31 @@ fn partitions_keep_their_leaders_when_they_grow_and_lose_silent_nodes_first_when
     all.iter_mut().for_each(|one| one.wanted = 3);
     assert_eq!((resize(&nodes, &mut all), leaders(&all)), (12, before));
     all.iter_mut().for_each(|one| one.wanted = 2);
-    nodes[1].room_bytes = None;
+    nodes[1].room = None;
     assert_eq!((resize(&nodes, &mut all), on(2, &all).count()), (0, 0));
+}
+
+#[test]
+fn healing_prefers_the_same_rack_and_keeps_to_its_own_limit() {
+    let (mut nodes, mut all) = (nodes("abcab"), partitions(&[9], 3, |_| 100));
+    nodes[0].room = None;
+    nodes[3].room = Some(Room { for_healing: 450, ..Room::flat(10_000) });
+    nodes[4].room = Some(Room::flat(250));
+    all.iter_mut().for_each(|one| one.is_healing = true);
+    for (count, held) in [(4, [5, 4, 0]), (9, [3, 4, 2])] {
+        let wishes = Vec::from_iter((0..count).map(|place| (place, NodeId(1), Wish::AnyNode)));
+        let mut healed = all.clone();
+        carry_out(&mut healed, Balancer::new(&nodes, &all).replace(&wishes));
+        assert_eq!([1, 4, 5].map(|node| on(node, &healed).count()), held);
+    }
+}
+
+#[test]
+fn a_new_node_takes_its_share_of_the_copies_that_wait() {
+    let (nodes, mut all) = (nodes("aaaaa"), partitions(&[12], 1, |_| 1 << 30));
+    let wishes =
+        all.iter().enumerate().map(|(place, one)| (place, one.replicas[0], Wish::Better(vec![NodeId(5)])));
+    let plan = Balancer::new(&nodes, &all).replace(&Vec::from_iter(wishes));
+    carry_out(&mut all, plan);
+    assert_eq!([1, 2, 3, 4, 5].map(|node| on(node, &all).count()), [3, 3, 3, 0, 3]);
 }

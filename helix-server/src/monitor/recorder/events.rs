@@ -22,11 +22,16 @@ pub(super) async fn record(services: &Services) {
     let broker = &services.broker;
     let (leaders, mut liveness) = (broker.leaders().watch(), broker.liveness().watch());
     let (mut before, mut terms, mut seen) = (nodes(broker), HashMap::new(), None);
+    let mut dead = broker.image().intents().dead.clone();
     services.note(Happening::Started);
     loop {
         let now = nodes(broker);
         changes(&before, &now).into_iter().for_each(|what| services.note(what));
         before = now;
+        let known = std::mem::replace(&mut dead, broker.image().intents().dead.clone());
+        if broker.leader_node(METADATA_GROUP) == Some(broker.node()) {
+            dead.difference(&known).for_each(|node| services.note(Happening::Healing(*node)));
+        }
         let version = Some(leaders.get());
         if std::mem::replace(&mut seen, version) != version {
             elections(broker, &mut terms).into_iter().for_each(|what| services.note(what));

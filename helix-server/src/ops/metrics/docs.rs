@@ -142,6 +142,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "helix_partitions_moving",
                 "If it doesn't fall, `helix-server node status` says what moves wait for.",
             ),
+            ("helix_healing_nodes", "Start or drain the node."),
             ("helix_move_bytes_left", "If it doesn't fall, run `helix-server node status`."),
             ("helix_move_seconds_left", "To finish sooner, raise `helix.move.bytes.per.second`."),
             ("helix_move_sent_bytes_total", "Compare its rate with `helix.move.bytes.per.second`."),

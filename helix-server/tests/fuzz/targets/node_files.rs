@@ -241,7 +241,46 @@ fn seeds() -> Vec<Vec<u8>> {
         input(EPOCHS, &encoded_epochs),
         input(COMMANDS, &commands),
         input(IMAGE, &[with_length(&machine.checkpoint()), commands.clone()].concat()),
+        input(
+            COMMANDS,
+            &later_commands().iter().flat_map(|command| with_length(command)).collect::<Vec<_>>(),
+        ),
     ]
+}
+
+/// A history with each command of level 10, whose type is private.
+fn later_commands() -> Vec<Vec<u8>> {
+    let [
+        ..,
+        create,
+        _,
+        _,
+        _,
+        _,
+        _,
+        _,
+        MetadataCommand::SetLevels(raise),
+        MetadataCommand::RegisterNode(node),
+        _,
+    ] = &example_commands()[..]
+    else {
+        unreachable!()
+    };
+    let (levels, voters) = ([(HELIX_VERSION, Level::HEALING)].into_iter().collect(), raise.voters.clone());
+    let mut earlier = example_commands()[..2].to_vec();
+    earlier.push(MetadataCommand::SetLevels(LevelChange { levels, voters }));
+    let later = [
+        versioned::encode(&(1_u8, node, vec![("log.retention.ms", "-1")], vec!["a login"])),
+        versioned::encode(&(2_u8, NodeId(2), vec![("num.partitions", "3", NodeId(1))])),
+        versioned::encode(&(3_u8, create)),
+        versioned::encode(&(4_u8, vec![Uuid::from_u128(5)])),
+        versioned::encode(&(5_u8, NodeId(1), true)),
+    ];
+    earlier
+        .iter()
+        .map(MetadataCommand::encode)
+        .chain(later.map(|it| [&[2, 10, 0], &it[1..]].concat()))
+        .collect()
 }
 
 fn example_state() -> NodeState {

@@ -8,6 +8,7 @@ mod local;
 mod nodes;
 mod outages;
 mod records;
+mod scaling;
 mod terminal;
 mod topics;
 mod transactions;

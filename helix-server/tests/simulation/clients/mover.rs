@@ -15,13 +15,18 @@ use kafka_protocol::messages::{
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IteratorRandom, SliceRandom};
+use tokio::time::Instant;
 
 use super::call::{Nodes, topic_name};
 use crate::network::Place;
 use crate::witness::Path;
+use crate::witness::asked::Request;
 
 /// The tagged field in which Helix's commands say what to do with a node.
 const DRAIN_TAG: i32 = 0x4858;
+
+/// After this time a node repeats a command, and its first attempt may still arrive.
+const FIRST_ATTEMPT: Duration = Duration::from_millis(1500);
 
 /// A topic and a partition.
 type Named = (String, usize);
@@ -47,9 +52,25 @@ pub(crate) async fn run(nodes: Nodes, pause_ms: u64, stop: watch::Receiver<bool>
     let mut last: Option<Named> = None;
     while !stop.get() {
         let image = nodes.services().first().map(|services| services.broker.image());
-        let chosen = image.and_then(|image| nodes.random(|random| choose(&image, last.take(), random)));
+        let chosen =
+            image.as_ref().and_then(|image| nodes.random(|random| choose(image, last.take(), random)));
         if let Some((partition, target)) = chosen {
-            if reassign(&nodes, &partition, target.as_deref()).await && target.is_none() {
+            let (asked, replicas) = (&nodes.witness().asked.0, target.as_ref().map(Vec::len));
+            asked.lock().entry(partition.clone()).or_default().push(Request { replicas, accepted_for: None });
+            let begun = Instant::now();
+            let is_accepted = reassign(&nodes, &partition, target.as_deref()).await;
+            if is_accepted && begun.elapsed() < FIRST_ATTEMPT {
+                let group =
+                    image.and_then(|it| Some(it.topic_named(&partition.0)?.partitions[partition.1].group));
+                asked
+                    .lock()
+                    .get_mut(&partition)
+                    .expect("just added")
+                    .last_mut()
+                    .expect("just added")
+                    .accepted_for = group;
+            }
+            if is_accepted && target.is_none() {
                 nodes.witness().reach(Path::MoveCancelled);
             }
             last = Some(partition);

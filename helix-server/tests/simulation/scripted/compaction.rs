@@ -64,7 +64,7 @@ fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
         let table = table(&world).await;
         put(&world, &[("deleted", Some("1")), ("a", Some("1"))]).await;
         world.machines[2].kill_process();
-        world.machines[2].disable_cleaner();
+        world.machines[2].delay_cleaner();
         tokio::time::sleep(3 * SETTLED).await;
         world.machines[2].start();
         tokio::time::sleep(5 * SETTLED).await;

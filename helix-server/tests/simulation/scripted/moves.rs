@@ -16,18 +16,18 @@ pub(super) async fn settle() {
 }
 
 /// A clean stop writes a checkpoint of the metadata.
-async fn stop(machine: &mut Machine) {
+pub(super) async fn stop(machine: &mut Machine) {
     machine.ask_to_stop();
     settle().await;
     machine.reap().await.expect("it has stopped");
 }
 
-pub(super) async fn move_to(world: &World, nodes: [i32; 3]) {
+pub(super) async fn move_to<const N: usize>(world: &World, nodes: [i32; N]) {
     while !mover::reassign(&world.nodes, &(TOPIC.to_owned(), 0), Some(&nodes)).await {}
     settle().await;
 }
 
-async fn throttle(world: &World, bytes_per_s: &'static str) {
+pub(super) async fn throttle(world: &World, bytes_per_s: &'static str) {
     const BROKER: i8 = 4;
     let name = "helix.move.bytes.per.second";
     let config = AlterableConfig::default().with_name(name.into()).with_value(Some(bytes_per_s.into()));

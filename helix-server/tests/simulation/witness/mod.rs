@@ -9,6 +9,7 @@
 //! * a replica that gives up its log while its group needs it, or keeps it after it has moved away;
 //! * records on a disk that has come back after its group went on without it.
 
+pub(crate) mod asked;
 mod brief;
 mod committed;
 mod holdings;
@@ -95,6 +96,7 @@ pub(crate) struct Promises {
 
 /// Observes all nodes of a simulation.
 pub(crate) struct Witness {
+    pub(crate) asked: asked::Asked,
     inner: Mutex<Inner>,
 }
 
@@ -186,7 +188,7 @@ impl Witness {
             failed: BTreeSet::new(),
             seen: Seen::default(),
         };
-        Arc::new(Self { inner: Mutex::new(inner) })
+        Arc::new(Self { asked: asked::Asked::default(), inner: Mutex::new(inner) })
     }
 
     /// Records a violation that was found elsewhere.

@@ -31,6 +31,7 @@ paths! {
     MoveCancelled,
     NodeAdded,
     NodeRemoved,
+    Healing,
     Damage,
     Sorted,
     LogStartMoved,

@@ -67,9 +67,29 @@ impl World {
     }
 
     /// The newest image of any node.
-    fn image(&self) -> Result<Arc<ClusterImage>, String> {
+    pub(crate) fn image(&self) -> Result<Arc<ClusterImage>, String> {
         let services = self.nodes.services().into_iter().max_by_key(|it| it.broker.metadata_applied().get());
         Ok(services.ok_or("no node serves clients")?.broker.image())
+    }
+
+    pub(crate) fn note_healing(&self) {
+        if self.image().is_ok_and(|image| image.brokers().any(|broker| image.is_dead(broker.node))) {
+            self.witness.reach(Path::Healing);
+        }
+    }
+
+    /// Checks that no partition has fewer replicas than were asked for.
+    pub(super) fn has_asked_replicas(&self) -> Result<(), String> {
+        let image = self.image()?;
+        for topic in image.topics().filter(|topic| !topic.name.starts_with("__")) {
+            for (number, partition) in topic.partitions.iter().enumerate() {
+                let least = self.witness.asked.least(&(topic.name.clone(), number), partition);
+                if partition.replicas.len() < least {
+                    return Err(format!("{}-{number} has fewer than {least} replicas", topic.name));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks that no partition moves, no node joins or leaves, and no node keeps what has moved away.

@@ -1,0 +1,102 @@
+//! What makes a cluster less safe than it looks: nodes that differ, and replicas that share a rack.
+
+use std::collections::BTreeSet;
+
+use super::Broker;
+use super::move_report::names;
+use crate::config::HostPort;
+use crate::config::agreement::{AllSettings, Difference};
+use crate::controller::image::ClusterImage;
+use crate::ids::NodeId;
+use crate::ops::move_report::Warning;
+
+impl Broker {
+    /// Looks at all partitions. Only a user who `sees_configs` gets values.
+    pub(crate) fn warnings(&self, sees_configs: bool) -> Vec<Warning> {
+        let image = self.image();
+        let settings = image.all_settings();
+        let differences = self.live_config().differences(&settings, image.broker_configs(None));
+        let mut all: Vec<Warning> =
+            differences.iter().map(|it| difference(it, &settings)).chain(guards(&settings)).collect();
+        if !sees_configs && !all.is_empty() {
+            let advice = "With the right DescribeConfigs on the cluster, you see which.".to_owned();
+            all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
+        }
+        all.extend(self.shared_address(&image));
+        if image.rack_count() > 1 {
+            all.extend(crowded_voters(&image).into_iter().chain(crowded_partitions(&image)));
+        }
+        all
+    }
+
+    fn shared_address(&self, image: &ClusterImage) -> Option<Warning> {
+        image.brokers().map(|broker| broker.node).filter(|node| self.is_running(*node)).find_map(|node| {
+            let (other, at) =
+                image.nodes_at(node, &image.details(node)?.listeners).find(|(it, _)| self.is_running(*it))?;
+            Some(Warning {
+                title: format!(
+                    "Nodes {node} and {other} both advertise {}",
+                    HostPort::new(&at.host, at.port)
+                ),
+                advice: "Clients reach only one of them. Restart the other with its own address.".to_owned(),
+            })
+        })
+    }
+}
+
+fn difference(Difference { name, nodes_by_value, in_force }: &Difference, settings: &AllSettings) -> Warning {
+    let shown = |value: &str| if value.is_empty() { "nothing".to_owned() } else { format!("{value:.200}") };
+    let values = nodes_by_value
+        .iter()
+        .map(|(value, nodes)| format!("{} on node {}", shown(value), names(nodes.clone())));
+    let effect =
+        in_force.as_ref().map_or("Each uses its own".to_owned(), |value| format!("All use {}", shown(value)));
+    let heirs = settings
+        .iter()
+        .filter(|(_, (it, _))| it.inherited.as_ref().is_some_and(|all| all.contains_key(*name)));
+    let mut advice =
+        format!("It is {}. {effect}. Give all nodes the same value.", Vec::from_iter(values).join("; "));
+    if let heirs @ [first, ..] = &Vec::from_iter(heirs.map(|(node, _)| *node))[..] {
+        let heirs = names(heirs.to_vec());
+        advice += &format!(
+            " It is inherited on node {heirs}: set it there, or run `helix-server configs unset --broker {first} {name}` for the default."
+        );
+    }
+    Warning { title: format!("Nodes differ in {name}"), advice }
+}
+
+fn guards(settings: &AllSettings) -> impl Iterator<Item = Warning> {
+    let all: BTreeSet<&String> = settings.values().flat_map(|(it, _)| &it.declared.guards).collect();
+    settings.iter().filter_map(move |(node, (own, _))| {
+        let missing =
+            Vec::from_iter(all.iter().filter(|it| !own.declared.guards.contains(**it)).map(|it| it.as_str()));
+        (!missing.is_empty()).then(|| Warning {
+            title: format!("Node {node} asks less of clients than others do"),
+            advice: format!("It lacks: {}. Give all nodes the same settings.", missing.join(", ")),
+        })
+    })
+}
+
+fn crowded_voters(image: &ClusterImage) -> Option<Warning> {
+    let voters: Vec<NodeId> =
+        image.brokers().map(|broker| broker.node).filter(|it| image.is_voter(*it)).collect();
+    let most = image.most_in_one_rack(&voters);
+    // No choice survives the loss of either of two racks.
+    (image.is_crowded(&voters) || (image.rack_count() > 2 && 2 * most >= voters.len())).then(|| Warning {
+        title: format!("One rack has {most} of the {} voters of the metadata", voters.len()),
+        advice: "Its loss may stop the cluster. Start or add nodes in other racks.".to_owned(),
+    })
+}
+
+fn crowded_partitions(image: &ClusterImage) -> Option<Warning> {
+    let partitions = image.topics().flat_map(|topic| &topic.partitions);
+    let crowded = Vec::from_iter(partitions.filter(|partition| image.is_crowded(&partition.target_nodes())));
+    let release = match crowded.iter().filter(|it| image.intents().by_hand.contains(&it.group)).count() {
+        0 => String::new(),
+        count => format!(" {count} of them were placed by hand, and need `--release TOPIC`."),
+    };
+    (!crowded.is_empty()).then(|| Warning {
+        title: format!("{} partition(s) are not spread over the racks", crowded.len()),
+        advice: format!("The loss of one rack may stop them. Once each rack has a running node with free space, run `helix-server node rebalance`.{release}"),
+    })
+}

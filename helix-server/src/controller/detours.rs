@@ -1,0 +1,120 @@
+//! Keeps the [`Intents`](super::intents::Intents) in step with moves, and undoes detours.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use helix_raft::GroupId;
+use uuid::Uuid;
+
+use super::commands::{CommandResult, MetadataCommand};
+use super::image::{ClusterImage, PartitionImage};
+use super::intents::Detour;
+use super::moves::{Move, Reason, Reassignment};
+use super::node_states::NodeState;
+use crate::ids::NodeId;
+use crate::levels::Level;
+
+impl ClusterImage {
+    pub(super) fn has_intents(&self) -> bool {
+        self.levels.helix() >= Level::HEALING
+    }
+
+    pub(super) fn apply_by_hand(&mut self, command: MetadataCommand) -> CommandResult {
+        let (first, outcome) = (self.next_group, self.apply(command));
+        (first..self.next_group).for_each(|group| self.intents.set_by_hand(GroupId(group), true));
+        outcome
+    }
+
+    pub(super) fn release(&mut self, topics: &[Uuid]) {
+        for partition in
+            topics.iter().filter_map(|id| self.topics.get(*id)).flat_map(|topic| &topic.partitions)
+        {
+            self.intents.set_by_hand(partition.group, false);
+        }
+    }
+
+    pub(super) fn set_dead(&mut self, node: NodeId, is_dead: bool) {
+        if is_dead && matches!(self.node_state(node), NodeState::Joining | NodeState::Active) {
+            self.intents.dead.insert(node);
+            self.nodes.changing.remove(&node);
+        } else if !is_dead && self.intents.dead.remove(&node) {
+            self.nodes.changing.insert(node, NodeState::Joining);
+            self.undo_detours(node);
+        }
+    }
+
+    /// A partition is about to get this target; `None` cancels its move.
+    pub(super) fn note_target(
+        &mut self,
+        partition: &PartitionImage,
+        target: Option<&[NodeId]>,
+        reason: Reason,
+    ) {
+        let (group, nodes) = (partition.group, partition.target_nodes());
+        let under_way = self.moves.of(group).map(|one| one.reason);
+        let Some(target) = target.filter(|_| reason != Reason::Operator) else {
+            self.intents.end_detour(group);
+            // No arrival follows another order of the same nodes.
+            if target.is_some_and(|target| are_same(target, &nodes)) && under_way != Some(Reason::Operator) {
+                self.intents.set_by_hand(group, true);
+            }
+            return;
+        };
+        if nodes.iter().any(|node| (self.is_draining(*node) || self.is_dead(*node)) && !target.contains(node))
+        {
+            Arc::make_mut(&mut self.intents.detours)
+                .entry(group)
+                .or_insert(Detour { nodes, reason: under_way });
+        }
+    }
+
+    /// A move has ended. One that was cancelled changes nothing.
+    pub(super) fn note_arrival(&mut self, group: GroupId, one: &Move) {
+        let Some(nodes) = self.moving(one).map(|(_, partition)| partition.target_nodes()) else { return };
+        let before: Vec<NodeId> = one.before.iter().map(|place| place.node).collect();
+        let pairs = |nodes: &[NodeId]| nodes.iter().map(|it| self.in_rack_of(*it, nodes) - 1).sum::<usize>();
+        let detour = self.intents.detours.get(&group).filter(|detour| !are_same(&detour.nodes, &nodes));
+        if let Some(detour) = detour {
+            if pairs(&nodes) > pairs(&detour.nodes) {
+                Arc::make_mut(&mut self.intents.crowded).insert(group, (one.topic_id, one.partition));
+            }
+            self.intents.set_by_hand(group, false);
+        } else if one.reason == Reason::Operator && !are_same(&before, &nodes) {
+            self.intents.set_by_hand(group, true);
+        } else if !self.is_crowded(&nodes) {
+            self.intents.uncrowd(group);
+        }
+        self.intents.end_detour(group);
+    }
+
+    /// Gives a node back the places that unfinished moves have given to others.
+    pub(super) fn undo_detours(&mut self, node: NodeId) {
+        let detours = Arc::clone(&self.intents.detours);
+        let undone: Vec<_> = detours.iter().filter_map(|(group, it)| self.undone(*group, it, node)).collect();
+        for reason in [Reason::Operator, Reason::Nodes, Reason::Balance] {
+            let wanted = undone.iter().filter(|(of, _)| *of == reason).map(|(_, one)| one.clone());
+            self.reassign(reason, &wanted.collect::<Vec<_>>());
+        }
+    }
+
+    fn undone(&self, group: GroupId, detour: &Detour, node: NodeId) -> Option<(Reason, Reassignment)> {
+        let one = self.moves.of(group).filter(|_| detour.nodes.contains(&node))?;
+        let mut nodes = Some(self.moving(one)?.1.target_nodes()).filter(|nodes| !nodes.contains(&node))?;
+        let substitutes = nodes.iter_mut().filter(|other| !detour.nodes.contains(other));
+        *substitutes.max_by_key(|other| self.rack_of(**other) == self.rack_of(node))? = node;
+        let (reason, nodes) = if are_same(&nodes, &detour.nodes) {
+            (detour.reason, detour.nodes.clone())
+        } else {
+            (None, nodes)
+        };
+        let (topic_id, partition) = (one.topic_id, one.partition);
+        Some((
+            reason.unwrap_or(Reason::Nodes),
+            Reassignment { topic_id, partition, replicas: Some(nodes), expected: None },
+        ))
+    }
+}
+
+fn are_same(one: &[NodeId], other: &[NodeId]) -> bool {
+    BTreeSet::from_iter(one) == BTreeSet::from_iter(other)
+}

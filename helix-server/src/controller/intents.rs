@@ -1,0 +1,59 @@
+//! Why partitions are where they are, from level 10 on. A *detour* is a target that avoids a draining or dead
+//! node. It is undone if that node stays after all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use helix_raft::GroupId;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::moves::Reason;
+use crate::ids::NodeId;
+
+/// What a moving partition was to have before the cluster changed that.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Detour {
+    pub(crate) nodes: Vec<NodeId>,
+    /// `None` if it was not moving.
+    pub(crate) reason: Option<Reason>,
+}
+
+/// Copies share each part until it changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Intents {
+    pub(crate) detours: Arc<BTreeMap<GroupId, Detour>>,
+    /// Partitions that the balancer leaves alone.
+    pub(crate) by_hand: Arc<BTreeSet<GroupId>>,
+    /// Partitions that a detour has cost a rack, with their topics and numbers.
+    pub(crate) crowded: Arc<BTreeMap<GroupId, (Uuid, u32)>>,
+    /// Nodes that have been down for so long that others take their replicas.
+    pub(crate) dead: BTreeSet<NodeId>,
+}
+
+impl Intents {
+    pub(super) fn set_by_hand(&mut self, group: GroupId, is_by_hand: bool) {
+        if is_by_hand {
+            Arc::make_mut(&mut self.by_hand).insert(group);
+            self.uncrowd(group);
+        } else if self.by_hand.contains(&group) {
+            Arc::make_mut(&mut self.by_hand).remove(&group);
+        }
+    }
+
+    pub(super) fn end_detour(&mut self, group: GroupId) -> Option<Detour> {
+        self.detours.contains_key(&group).then(|| Arc::make_mut(&mut self.detours).remove(&group))?
+    }
+
+    pub(super) fn uncrowd(&mut self, group: GroupId) {
+        if self.crowded.contains_key(&group) {
+            Arc::make_mut(&mut self.crowded).remove(&group);
+        }
+    }
+
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.set_by_hand(group, false);
+        self.end_detour(group);
+        self.uncrowd(group);
+    }
+}

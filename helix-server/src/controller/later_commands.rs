@@ -1,0 +1,69 @@
+//! The commands of the metadata group from level 10 on. Programs match all variants of [`MetadataCommand`], so
+//! that gets no new ones.
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::commands::{CommandOutcome, CommandResult, MetadataCommand, NodeRegistration, WITH_LEVEL};
+use super::image::ClusterImage;
+use crate::config::agreement::{Declared, Inherited};
+use crate::ids::NodeId;
+use crate::levels::Level;
+use crate::versioned::{self, VersionedError};
+
+/// Any command. A variant and its fields never change, and new ones are appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// It has its own encoding.
+    Earlier(MetadataCommand),
+    /// Register a node with its settings.
+    Register(NodeRegistration, Declared),
+    /// Store what a new node inherits.
+    Inherit(NodeId, Inherited),
+    /// Create partitions whose nodes an operator has chosen.
+    ByHand(MetadataCommand),
+    /// Let the balancer move the partitions of these topics again.
+    Release(Vec<Uuid>),
+    /// A node has been down for too long, or is back.
+    SetDead(NodeId, bool),
+}
+
+impl Command {
+    pub(crate) const fn level(&self) -> Level {
+        match self {
+            Self::Earlier(command) => command.level(),
+            _ => Level::HEALING,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::Earlier(command) => command.encode(),
+            _ => versioned::encode_as(WITH_LEVEL, &(self.level().0.to_le_bytes(), self)),
+        }
+    }
+
+    /// See [`MetadataCommand::decode`].
+    pub(crate) fn decode(bytes: &[u8], newest: Level) -> Result<Self, VersionedError> {
+        match MetadataCommand::decode(bytes, newest.min(Level::MOVES)) {
+            Err(VersionedError::Level(level)) if level <= newest => {
+                let (_, command): ([u8; 2], Self) = versioned::decode_rest(versioned::split(bytes)?.1)?;
+                if command.level() == level { Ok(command) } else { Err(VersionedError::Contradiction) }
+            }
+            decoded => decoded.map(Self::Earlier),
+        }
+    }
+
+    /// See [`ClusterImage::apply`].
+    pub(crate) fn apply_to(self, image: &mut ClusterImage) -> CommandResult {
+        match self {
+            Self::Earlier(command) => return image.apply(command),
+            Self::Register(registration, declared) => return image.register_with(registration, declared),
+            Self::ByHand(command) => return image.apply_by_hand(command),
+            Self::Inherit(node, inherited) => image.inherit(node, inherited),
+            Self::Release(topics) => image.release(&topics),
+            Self::SetDead(node, is_dead) => image.set_dead(node, is_dead),
+        }
+        Ok(CommandOutcome::Done)
+    }
+}

@@ -1,0 +1,98 @@
+//! What nodes say of their settings, from level 10 on, and what new ones inherit.
+
+use std::sync::Arc;
+
+use helix_raft::planted;
+
+use super::commands::{
+    ClientListener, CommandError, CommandResult, ConfigChange, ConfigOperation, ConfigSubject,
+    NodeRegistration,
+};
+use super::image::ClusterImage;
+use crate::config::agreement::{AllSettings, Declared, Inherited, NodeSettings};
+use crate::ids::NodeId;
+
+impl ClusterImage {
+    pub(crate) fn settings_of(&self, node: NodeId) -> Option<&NodeSettings> {
+        self.settings.get(&node)
+    }
+
+    /// Lacks the nodes that have been down since level 10 began.
+    pub(crate) fn all_settings(&self) -> AllSettings {
+        let nodes = self.settings.iter().filter(|_| !planted("own-defaults-count"));
+        nodes.map(|(node, it)| (*node, (it.clone(), self.broker_configs(Some(*node)).clone()))).collect()
+    }
+
+    /// The other nodes that advertise an address of these listeners. Beside the first one, each machine may have
+    /// its own loopback listener.
+    pub(crate) fn nodes_at<'a>(
+        &'a self,
+        except: NodeId,
+        listeners: &'a [ClientListener],
+    ) -> impl Iterator<Item = (NodeId, &'a ClientListener)> {
+        let is_local = |host: &str| {
+            host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
+        };
+        let public =
+            listeners.iter().enumerate().filter(move |(place, it)| *place == 0 || !is_local(&it.host));
+        public.flat_map(move |(_, own)| {
+            let others = self.brokers.keys().copied().filter(move |node| *node != except);
+            others.filter(move |node| self.advertises(*node, own)).map(move |node| (node, own))
+        })
+    }
+
+    pub(crate) fn advertises(&self, node: NodeId, address: &ClientListener) -> bool {
+        let further =
+            self.details(node).into_iter().flat_map(|it| &it.listeners).map(|it| (&it.host, it.port));
+        let mut all = self.broker(node).map(|it| (&it.host, it.port)).into_iter().chain(further);
+        all.any(|(host, port)| host.eq_ignore_ascii_case(&address.host) && port == address.port)
+    }
+
+    /// A known disk may drop a guard, because a cluster changes one node at a time.
+    pub(super) fn register_with(
+        &mut self,
+        registration: NodeRegistration,
+        declared: Declared,
+    ) -> CommandResult {
+        let (node, is_new) = (registration.node, !self.disks.contains_key(&registration.disk));
+        let guards = || self.settings.values().map(|settings| &settings.declared.guards);
+        let missing = guards().take(1).flat_map(|first| first.difference(&declared.guards));
+        let missing: Vec<&str> =
+            missing.filter(|it| guards().all(|all| all.contains(*it))).map(String::as_str).collect();
+        if is_new && !missing.is_empty() {
+            let reason = format!(
+                "it lacks what all other nodes have: {}. Give it the same settings",
+                missing.join(", ")
+            );
+            return Err(CommandError::JoinRefused { node, reason });
+        }
+        let outcome = self.register_node(registration)?;
+        let settings = Arc::make_mut(&mut self.settings).entry(node);
+        let settings = settings
+            .or_insert_with(|| NodeSettings { inherited: Some(Inherited::new()), ..Default::default() });
+        settings.inherited.take_if(|_| is_new);
+        settings.declare(declared);
+        Ok(outcome)
+    }
+
+    /// A late repetition must not bring back what was unset.
+    pub(super) fn inherit(&mut self, node: NodeId, inherited: Inherited) {
+        if let Some(settings) = Arc::make_mut(&mut self.settings).get_mut(&node) {
+            settings.inherited.get_or_insert(inherited);
+        }
+    }
+
+    /// Unsetting a value of one node removes the altered one, and otherwise the inherited one.
+    pub(super) fn disinherit(&mut self, change: &ConfigChange) {
+        let ConfigSubject::Broker(node) = change.subject else { return };
+        let is_altered =
+            |name| self.broker_configs.get(&change.subject).is_some_and(|all| all.contains_key(name));
+        let inherited = Arc::make_mut(&mut self.settings).get_mut(&node).and_then(|it| it.inherited.as_mut());
+        let Some(inherited) = inherited else { return };
+        for (name, _) in
+            change.values.iter().filter(|(name, how)| **how == ConfigOperation::Delete && !is_altered(*name))
+        {
+            inherited.remove(name);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Shares the free space of each disk among all moves that lead to it. Pure.
+//!
+//! Every node computes this from the same reports, in the same order, and again each second. So leaders need no
+//! reservations, and a copy pauses if its target fills up.
+
+use std::collections::{BTreeMap, HashMap};
+
+use helix_raft::{GroupId, planted};
+use serde::{Deserialize, Serialize};
+
+use super::image::{ClusterImage, ReplicaAssignment};
+use crate::ids::NodeId;
+
+/// How many more bytes a disk takes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Room {
+    pub(crate) for_moves: u64,
+    pub(crate) for_healing: u64,
+    /// The log grows by this much at once, so a copy begins only with so much to spare.
+    pub(crate) step_bytes: u64,
+}
+
+impl Room {
+    /// Moves fill a disk up to 85 %, and healing up to 70 %. Other programs' files don't count as part of it.
+    pub(crate) fn of(log_bytes: u64, free_bytes: u64, reserve_bytes: u64, step_bytes: u64) -> Self {
+        let percent_bytes = log_bytes.saturating_add(free_bytes) / 100;
+        let up_to =
+            |percent: u64| free_bytes.saturating_sub(reserve_bytes.max((100 - percent) * percent_bytes));
+        Self { for_moves: up_to(85), for_healing: up_to(70), step_bytes }
+    }
+
+    /// For a node that reports a single number.
+    pub(crate) const fn flat(bytes: u64) -> Self {
+        Self { for_moves: bytes, for_healing: bytes, step_bytes: 0 }
+    }
+
+    const fn bytes(self, is_healing: bool) -> u64 {
+        if is_healing { self.for_healing } else { self.for_moves }
+    }
+
+    /// Whether a new copy of this size may begin.
+    pub(crate) const fn takes(self, bytes: u64, is_healing: bool) -> bool {
+        self.bytes(is_healing).saturating_sub(self.step_bytes) > bytes
+    }
+}
+
+/// A replica that a move adds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NewReplica {
+    pub(crate) group: GroupId,
+    pub(crate) place: ReplicaAssignment,
+    pub(crate) has_begun: bool,
+    /// `None` if its node does not respond.
+    pub(crate) fits: Option<bool>,
+    bytes_left: u64,
+    is_healing: bool,
+    number: u64,
+}
+
+/// The disks of a cluster, with the moves that are under way.
+#[derive(Debug, Default)]
+pub(crate) struct Allotment {
+    pub(crate) copies: Vec<NewReplica>,
+    /// What they leave on the nodes that respond.
+    pub(crate) rooms: BTreeMap<NodeId, Room>,
+    /// The largest replica of each reported partition.
+    pub(crate) sizes: HashMap<GroupId, u64>,
+}
+
+impl Allotment {
+    /// Takes the room of each node, and the sizes of its replicas.
+    pub(crate) fn of<'a>(
+        image: &ClusterImage,
+        reports: impl Iterator<Item = (NodeId, Room, &'a [(GroupId, u64)])>,
+    ) -> Self {
+        let (mut all, mut held) = (Self::default(), HashMap::new());
+        for (node, room, sizes) in reports {
+            all.rooms.insert(node, room);
+            for &(group, bytes) in sizes {
+                all.sizes.entry(group).and_modify(|most| *most = bytes.max(*most)).or_insert(bytes);
+                held.extend(image.moves().of(group).map(|_| ((group, node), bytes)));
+            }
+        }
+        for (group, one) in image.moves().iter() {
+            let Some((_, partition)) = image.moving(one) else { continue };
+            let (is_healing, number) = (image.healed_of(partition).next().is_some(), one.number);
+            for &place in partition.replicas.iter().filter(|place| one.adds(place.replica)) {
+                let bytes = held.get(&(group, place.node)).copied().unwrap_or(0);
+                let (bytes_left, has_begun) =
+                    (all.sizes.get(&group).map_or(0, |most| most - bytes), bytes > 0);
+                all.copies.push(NewReplica {
+                    group,
+                    place,
+                    has_begun,
+                    fits: None,
+                    bytes_left,
+                    is_healing,
+                    number,
+                });
+            }
+        }
+        all.allot();
+        all
+    }
+
+    /// Copies that are nearly done come first, and then the oldest moves.
+    fn allot(&mut self) {
+        self.copies.sort_by_key(|it| if it.has_begun { (0, it.bytes_left) } else { (1, it.number) });
+        for copy in &mut self.copies {
+            let Some(room) = self.rooms.get_mut(&copy.place.node) else { continue };
+            let NewReplica { bytes_left, is_healing, .. } = *copy;
+            let fits = if copy.has_begun {
+                room.bytes(is_healing) >= bytes_left
+            } else {
+                room.takes(bytes_left, is_healing)
+            };
+            if fits && !planted("room-counts-twice") {
+                room.for_moves = room.for_moves.saturating_sub(bytes_left);
+                room.for_healing = room.for_healing.saturating_sub(bytes_left);
+            }
+            copy.fits = Some(fits);
+        }
+    }
+}
+
+#[test]
+fn moves_fill_a_disk_up_to_85_percent_and_healing_up_to_70() {
+    let room = |(log, free, reserve)| Room::of(log, free, reserve, 0);
+    let rooms = [(0, 1000, 0), (800, 200, 0), (900, 100, 0), (0, 1000, 200)].map(room);
+    assert_eq!(rooms.map(|it| (it.for_moves, it.for_healing)), [(850, 700), (50, 0), (0, 0), (800, 700)]);
+}

@@ -1,0 +1,44 @@
+//! How the machines of a schedule differ.
+
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+
+use crate::network::Place;
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Fleet {
+    /// A letter for each machine; empty without racks.
+    pub(crate) racks: &'static str,
+    pub(crate) heal_after_ms: Option<u64>,
+    /// The spare machines have defaults that would delete nearly everything.
+    pub(crate) has_careless_spares: bool,
+    /// The size of the last machine's disk, until the faults end.
+    pub(crate) small_disk_bytes: Option<u64>,
+    /// A node of another cluster has the addresses of this one in its list.
+    pub(crate) has_stranger: bool,
+}
+
+impl Fleet {
+    pub(crate) fn new(seed: u64, has_deaths: bool, mixes_releases: bool) -> Self {
+        let mut random = SmallRng::seed_from_u64(seed.rotate_left(32) ^ 1);
+        Self {
+            racks: ["", "", "abcab", "aaabc", "abcac"][random.random_range(0..5)],
+            heal_after_ms: (has_deaths || random.random_bool(0.4)).then(|| random.random_range(0..2000)),
+            has_careless_spares: !mixes_releases && random.random(),
+            small_disk_bytes: random.random_bool(0.2).then(|| random.random_range(3 << 20..10 << 20)),
+            has_stranger: random.random_bool(0.2),
+        }
+    }
+
+    /// The values of `--set` that override the usual ones.
+    pub(crate) fn settings(&self, place: Place, is_spare: bool) -> Vec<String> {
+        let careless =
+            ["log.retention.bytes=1000", "log.cleaner.delete.retention.ms=0", "message.max.bytes=1000"];
+        let careless =
+            careless.into_iter().filter(|_| is_spare && self.has_careless_spares).map(str::to_owned);
+        let rack = self.racks.chars().nth(place).map(|rack| format!("rack={rack}"));
+        // Spares inherit it.
+        let healing = self.heal_after_ms.filter(|_| !is_spare).map(|ms| format!("helix.heal.after.ms={ms}"));
+        careless.chain(rack).chain(healing).collect()
+    }
+}

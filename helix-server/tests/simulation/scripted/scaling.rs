@@ -1,0 +1,172 @@
+//! Nodes that join, leave or die while something else goes wrong.
+
+use helix_server::ids::NodeId;
+
+use super::moves::{move_to, settle, stop, throttle};
+use super::*;
+use crate::clients::mover;
+use crate::plan::FewReplicas;
+
+const RECORDS: usize = 120;
+
+/// The topic has its records on these nodes.
+async fn cluster<const N: usize>(plan: Plan, nodes: [i32; N]) -> World {
+    let world = start(plan).await;
+    move_to(&world, nodes).await;
+    let (_, node) = leader(&world).await;
+    for _ in 0..RECORDS {
+        assert!(takes_records(&node).await);
+    }
+    world
+}
+
+fn of_fleet(nodes: usize, spares: usize, fleet: Fleet) -> Plan {
+    Plan { spares, fleet, ..calm_plan(nodes, 0) }
+}
+
+fn target(world: &World) -> Vec<i32> {
+    let nodes = world.image().expect("a running node").topic_named(TOPIC).expect("the topic").partitions[0]
+        .target_nodes();
+    let mut nodes: Vec<i32> = nodes.into_iter().map(NodeId::get).collect();
+    nodes.sort_unstable();
+    nodes
+}
+
+fn is_moving(world: &World) -> bool {
+    !world.image().expect("a running node").moves().is_empty()
+}
+
+async fn drain(world: &mut World, place: Place) {
+    world.machines[place].prepare_to_leave();
+    mover::drain(world.nodes.clone(), place, false).await;
+    settle().await;
+}
+
+#[test]
+fn a_dead_node_is_healed_and_gets_its_place_again() {
+    block_on(async {
+        let fleet = Fleet { racks: "abca", heal_after_ms: Some(15_000), ..Fleet::default() };
+        let mut world = cluster(of_fleet(3, 1, fleet), [1, 2, 3]).await;
+        world.join();
+        throttle(&world, "2000").await;
+        for is_finished in [false, true] {
+            world.machines[2].kill_process();
+            settle().await;
+            assert_eq!(target(&world), [1, 2, 3]);
+            settle().await;
+            assert_eq!((target(&world), is_moving(&world)), (vec![1, 2, 4], !is_finished));
+            assert!(!world.image().unwrap().is_voter(NodeId(3)));
+            world.machines[2].start();
+            settle().await;
+            assert!(target(&world).contains(&3) && world.image().unwrap().is_voter(NodeId(3)));
+            assert_eq!((world.is_still(), world.witness.verdict()), (Ok(()), None));
+            throttle(&world, "0").await;
+        }
+    });
+}
+
+#[test]
+fn a_drain_leaves_a_target_that_has_died_or_filled_up() {
+    for dies in [false, true] {
+        block_on(async {
+            let mut world = cluster(calm_plan(5, 0), [1, 2, 3]).await;
+            throttle(&world, "2000").await;
+            drain(&mut world, 2).await;
+            assert_eq!((target(&world), is_moving(&world)), (vec![1, 2, 4], true));
+            if dies {
+                world.machines[3].kill_process();
+                tokio::time::sleep(25 * SETTLED).await;
+                assert_eq!(target(&world), [1, 2, 4], "it may only restart");
+            } else {
+                world.machines[3].fill_disk(1 << 20);
+            }
+            settle().await;
+            throttle(&world, "0").await;
+            settle().await;
+            assert_eq!((target(&world), is_moving(&world)), (vec![1, 2, 5], false));
+        });
+    }
+}
+
+#[test]
+fn a_drain_gives_a_partition_its_rack_back() {
+    block_on(async {
+        let mut world =
+            cluster(of_fleet(5, 0, Fleet { racks: "abcac", ..Fleet::default() }), [1, 2, 3]).await;
+        stop(&mut world.machines[4]).await;
+        drain(&mut world, 2).await;
+        assert_eq!(target(&world), [1, 2, 4]);
+        world.machines[4].start();
+        settle().await;
+        assert!(target(&world).contains(&2) && target(&world).contains(&5) && !is_moving(&world));
+    });
+}
+
+#[test]
+fn new_topics_avoid_a_full_disk() {
+    block_on(async {
+        let mut world = calm_cluster_of(5, 0).await;
+        move_to(&world, [1, 2, 3]).await;
+        world.machines[3].fill_disk(1 << 20);
+        admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), "new", 8, 3).await;
+        assert_eq!([4, 5].map(|node| world.image().unwrap().held_by(NodeId(node))), [0, 6]);
+    });
+}
+
+#[test]
+fn a_new_leader_does_not_delete_by_its_own_defaults() {
+    block_on(async {
+        let mut world =
+            cluster(of_fleet(3, 1, Fleet { has_careless_spares: true, ..Fleet::default() }), [1, 2, 3]).await;
+        world.join();
+        move_to(&world, [4]).await;
+        let (node, request) = (world.nodes.connect(3).unwrap(), reader::request(&partition(), 0, 1 << 20));
+        let response: FetchResponse = node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await.unwrap();
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    });
+}
+
+#[test]
+fn a_blank_disk_waits_for_its_own_cluster() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        world.start_stranger(&calm_plan(3, 0)).await;
+        world.machines[..2].iter().for_each(|machine| machine.pause());
+        world.lose_disk(2, false);
+        world.machines[2].start();
+        settle().await;
+        assert_eq!(world.machines[2].state().unwrap().founding.record(), None);
+        world.machines.iter().for_each(|machine| machine.resume());
+        settle().await;
+        assert_eq!((world.has_members(1), world.witness.verdict()), (Ok(()), None));
+    });
+}
+
+#[test]
+fn a_replica_that_was_given_up_is_kept_when_its_node_returns() {
+    for has_left in [false, true] {
+        block_on(async {
+            let few_replicas = Some(FewReplicas { of_groups: 3, forced_up_to: 2 });
+            let mut world = cluster(Plan { few_replicas, ..calm_plan(3, 0) }, [3]).await;
+            if has_left {
+                throttle(&world, "2000").await;
+                drain(&mut world, 2).await;
+                stop(&mut world.machines[2]).await;
+            } else {
+                world.lose_disk(2, true);
+                world.machines[2].start();
+                settle().await;
+                move_to(&world, [1]).await;
+            }
+            settle().await;
+            world.machines.iter().for_each(|machine| machine.force(TOPIC));
+            settle().await;
+            assert!(!is_moving(&world) && world.machines[2].return_disk() != has_left);
+            world.machines[2].start();
+            settle().await;
+            let [file] = &world.machines[2].given_up_files()[..] else { panic!("not one file: {has_left}") };
+            let offset = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["offset"].as_u64();
+            assert!(file.lines().map(offset).take(RECORDS + 1).eq((0..=RECORDS as u64).map(Some)));
+        });
+    }
+}
