@@ -46,7 +46,8 @@ impl<P: Payload> Group<P> {
     /// The last entry that the driver has to read for a follower.
     fn last_read_for(&self, cx: &Context, to: ReplicaId) -> Index {
         let before_tail = self.log.tail_first().prev();
-        if cx.config.reads_for_learners && self.membership().learners.contains(&to) {
+        // A learner that is being removed must not get the whole tail at once either.
+        if cx.config.reads_for_learners && !self.membership().is_voter(to) {
             before_tail.max(self.memberships.current_index().prev().min(self.log.stored()))
         } else {
             before_tail

@@ -11,7 +11,7 @@ use crate::controller::commands::BrokerRegistration;
 use crate::controller::healing;
 use crate::controller::image::{ClusterImage, PartitionImage};
 use crate::controller::internal_topics::is_internal;
-use crate::controller::moves::{Move, ReplicaAssignment};
+use crate::controller::moves::{Move, Reason, ReplicaAssignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::ops::move_report::{MoveLine, MoveReport, NodeReport};
@@ -169,7 +169,11 @@ impl Reporter<'_> {
         let holders = || one.before.iter().map(|place| place.node);
         let reports = holders().filter_map(|node| Some((node, self.loads.get(&node)?)));
         let damaged = reports.map(|(node, report)| Some((*report.damaged.get(&partition.group)?, node)));
-        let (end, node) = damaged.collect::<Option<Vec<_>>>()?.into_iter().min()?;
+        let damaged: Vec<_> = damaged.collect();
+        let (end, node) = *damaged.iter().flatten().min()?;
+        if damaged.contains(&None) {
+            return Some(format!("damaged records on node {node}: no other replica has supplied them yet"));
+        }
         let advice = match (self.silent(holders()), end.filter(|_| !is_internal(topic))) {
             (Some(silent), _) => format!("start node {silent}, which may have them"),
             (None, None) => {
@@ -197,14 +201,18 @@ impl Reporter<'_> {
         let group = partition.group;
         if !self.is_led(group) {
             return Some(match self.silent(self.image.holders(partition).map(|place| place.node)) {
-                Some(silent) => format!("a leader: start node {silent}, which may have its records"),
+                Some(silent) => format!(
+                    "a leader: start node {silent}; with an empty disk only if its own is lost for good"
+                ),
                 None => "a leader: if that lasts, `helix-server recover` says why".to_owned(),
             });
         }
         let silent = match &self.changing.get(&group)?.stage {
             Stage::NoRoom(disk) if self.unfit.contains(&(group, *disk)) => {
+                let is_by_hand = self.image.moves().of(group)?.reason == Reason::Operator;
+                let otherwise = if is_by_hand { "reassign the partition" } else { "add a node" };
                 return Some(format!(
-                    "free space on node {}: enlarge its disk, or add a node",
+                    "free space on node {}: enlarge its disk, or {otherwise}",
                     names(self.nodes_of(&[*disk]))
                 ));
             }

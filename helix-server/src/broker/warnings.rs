@@ -54,12 +54,19 @@ fn difference(Difference { name, nodes_by_value, in_force }: &Difference, settin
     let heirs = settings
         .iter()
         .filter(|(_, (it, _))| it.inherited.as_ref().is_some_and(|all| all.contains_key(*name)));
-    let mut advice =
-        format!("It is {}. {effect}. Give all nodes the same value.", Vec::from_iter(values).join("; "));
+    let mut advice = format!(
+        "It is {}. {effect}. Give all nodes the value that you want.",
+        Vec::from_iter(values).join("; ")
+    );
+    if in_force.is_some() && name.starts_with("log.") {
+        advice +=
+            " Records may be DELETED once the last node with the safer value changes it, or is drained.";
+    }
     if let heirs @ [first, ..] = &Vec::from_iter(heirs.map(|(node, _)| *node))[..] {
         let heirs = names(heirs.to_vec());
         advice += &format!(
-            " It is inherited on node {heirs}: set it there, or run `helix-server configs unset --broker {first} {name}` for the default."
+            " It is inherited on node {heirs}: a value of its own replaces that, and `helix-server configs unset --broker {first} {name}` \
+             goes back to the default."
         );
     }
     Warning { title: format!("Nodes differ in {name}"), advice }
@@ -71,7 +78,7 @@ fn guards(settings: &AllSettings) -> impl Iterator<Item = Warning> {
         let missing =
             Vec::from_iter(all.iter().filter(|it| !own.declared.guards.contains(**it)).map(|it| it.as_str()));
         (!missing.is_empty()).then(|| Warning {
-            title: format!("Node {node} asks less of clients than others do"),
+            title: format!("Node {node} differs in its logins or rights"),
             advice: format!("It lacks: {}. Give all nodes the same settings.", missing.join(", ")),
         })
     })

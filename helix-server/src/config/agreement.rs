@@ -23,6 +23,8 @@ pub(crate) type Inherited = BTreeMap<String, (String, NodeId)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(crate) values: Values,
+    /// The values that are never inherited.
+    pub(crate) compared: Values,
     /// What it demands of clients. Releases compare these texts, so they never change.
     pub(crate) guards: BTreeSet<String>,
 }
@@ -70,9 +72,17 @@ impl Declared {
             };
             (is_given || value != get(&defaults, name)).then(|| (name.to_owned(), value))
         });
+        let is_compared = |name: &str| shared::all().any(|it| it == (name, Rule::Compared));
+        let (compared, values) = values.partition(|(name, _)| is_compared(name));
+        Self { values, compared, guards: Self::guards(config) }
+    }
+
+    fn guards(config: &ServerConfig) -> BTreeSet<String> {
+        let broker = &config.broker;
         let is_enforced = broker.authorizer.is_on() && broker.authorizer_mode == AuthorizerMode::Enforce;
         let guards = [
             (broker.authorizer.is_on(), "authorizer.class.name"),
+            (broker.users_file.is_some(), "helix.users.file"),
             (is_enforced, "helix.authorizer.mode=enforce"),
             (
                 broker.authorizer.is_on() && !broker.allow_everyone_if_no_acl_found,
@@ -82,8 +92,11 @@ impl Declared {
         ];
         let guards = guards.into_iter().filter(|(has, _)| *has).map(|(_, guard)| guard.to_owned());
         let closed = config.listeners.iter().filter(|listener| !listener.is_open());
-        let logins = closed.map(|listener| format!("a login on listener {}", listener.name.to_uppercase()));
-        Self { values: values.collect(), guards: guards.chain(logins).collect() }
+        let logins = closed.flat_map(|listener| {
+            let ways = listener.mechanisms.iter().map(|it| it.name()).chain(["a login"]);
+            ways.map(|way| format!("{way} on listener {}", listener.name.to_uppercase()))
+        });
+        guards.chain(logins).collect()
     }
 }
 
@@ -103,6 +116,7 @@ impl Comparison<'_> {
             here.get(name)
                 .or(self.everywhere.get(name))
                 .or(settings.declared.values.get(name))
+                .or(settings.declared.compared.get(name))
                 .or_else(inherited)
                 .cloned()
         };
@@ -141,7 +155,11 @@ impl Comparison<'_> {
     pub(super) fn inheritance(&self, own: &Declared) -> Inherited {
         let open =
             shared::all().filter(|(name, rule)| *rule != Rule::Compared && !own.values.contains_key(*name));
-        let chosen = open.filter_map(|(name, rule)| Some((name.to_owned(), self.chosen(name, rule)?)));
+        // Lists may have nothing in common, and that must not outlast the difference.
+        let real = |name, rule| {
+            self.chosen(name, rule).filter(|it| !it.0.is_empty()).or_else(|| self.chosen(name, Rule::Usual))
+        };
+        let chosen = open.filter_map(|(name, rule)| Some((name.to_owned(), real(name, rule)?)));
         chosen.filter(|(name, (value, _))| *value != get(&self.defaults, name)).collect()
     }
 
@@ -189,4 +207,23 @@ pub(super) fn put(config: &mut BrokerConfig, name: &str, value: &str) {
     } else if let Some(property) = properties::find(name) {
         let _ignored = property.set(config, value);
     }
+}
+
+#[test]
+fn guards_name_the_authorizer_and_each_login() {
+    let given = [
+        ("listeners", "SASL_PLAINTEXT://127.0.0.1:9092"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("helix.authorizer.mode", "report"),
+    ];
+    let config = super::resolve(given.map(|(name, value)| super::Given::by_set(name, value)).into()).unwrap();
+    let expected = [
+        "SCRAM-SHA-512 on listener SASL_PLAINTEXT",
+        "a login on every listener",
+        "a login on listener SASL_PLAINTEXT",
+        "allow.everyone.if.no.acl.found=false",
+        "authorizer.class.name",
+    ];
+    assert_eq!(Vec::from_iter(Declared::of(&config).guards), expected);
 }

@@ -618,6 +618,12 @@ mod tests {
     }
 
     #[test]
+    fn a_new_node_inherits_a_policy_that_some_node_has() {
+        let nodes = [(NodeId(2), member(&[("log.cleanup.policy", "compact")])), (NodeId(3), member(&[]))];
+        assert_eq!(started(&[]).inheritance(&nodes.into())["log.cleanup.policy"].0, "compact");
+    }
+
+    #[test]
     fn names_are_shown_once() {
         let mut names: Vec<_> = shown().map(Shown::name).collect();
         names.sort_unstable();

@@ -152,6 +152,7 @@ macro_rules! properties {
     };
 }
 
+const HEAL_AFTER_MS: i64 = 900_000;
 const HEAL_AFTER: Property = Property {
     name: "helix.heal.after.ms",
     doc: "After a node has been down for this long, its replicas and its vote [move to other nodes](scaling.md#healing); \
@@ -162,7 +163,8 @@ const HEAL_AFTER: Property = Property {
     narrow_kind: <i64 as Value>::KIND,
     dynamic: true,
     set: |config, text, range| {
-        i64::read(text, range).map(|ms| config.topic_defaults.heal_after_ms = Some(ms))
+        i64::read(text, range)
+            .map(|ms| config.topic_defaults.heal_after_ms = Some(ms).filter(|ms| *ms != HEAL_AFTER_MS))
     },
     show: |config| config.heal_after_ms().show(),
 };
@@ -520,7 +522,7 @@ impl BrokerConfig {
     }
 
     fn heal_after_ms(&self) -> i64 {
-        self.topic_defaults.heal_after_ms.unwrap_or(900_000)
+        self.topic_defaults.heal_after_ms.unwrap_or(HEAL_AFTER_MS)
     }
 
     /// `None` if healing is off.

@@ -54,8 +54,11 @@ impl ClusterImage {
         let under_way = self.moves.of(group).map(|one| one.reason);
         let Some(target) = target.filter(|_| reason != Reason::Operator) else {
             self.intents.end_detour(group);
-            // No arrival follows another order of the same nodes.
-            if target.is_some_and(|target| are_same(target, &nodes)) && under_way != Some(Reason::Operator) {
+            // An arrival at the nodes that it has counts as a cancelled move.
+            let settled = self.moves.of(group).map_or(&partition.replicas, |one| &one.before);
+            let settled = Vec::from_iter(settled.iter().map(|place| place.node));
+            let is_adopted = |target| are_same(target, &nodes) && under_way != Some(Reason::Operator);
+            if target.is_some_and(|target| are_same(target, &settled) || is_adopted(target)) {
                 self.intents.set_by_hand(group, true);
             }
             return;

@@ -43,7 +43,11 @@ pub(crate) fn check(
                 .map(|(feature, level)| not_supported(feature, level, broker.node)),
             None => unknown(broker.node, "is down, and has never said whether it supports it: start it"),
         };
-        if let Some(error) = error {
+        let is_needed = (image.levels().helix().0 + 1..=levels.helix().0).contains(&Level::HEALING.0);
+        let absent = || unknown(broker.node, "is down, and has yet to register its settings: start it");
+        if let Some(error) =
+            error.or_else(|| absent().filter(|_| is_needed && connected(broker.node).is_none()))
+        {
             return Err(error);
         }
     }
@@ -179,6 +183,13 @@ mod tests {
             let refused = check(&image, &NODES[..2], &level(2), up(&nodes)).unwrap_err().to_string();
             assert!(refused.contains(reason), "{refused}");
         }
+    }
+
+    #[test]
+    fn nodes_must_run_when_their_settings_begin_to_count() {
+        let mut image = ClusterImage::empty();
+        image.apply(crate::controller::registration::tests::node(1, 1, 1, Level::NEWEST)).unwrap();
+        assert_eq!([9, 10].map(|to| check(&image, &NODES[..1], &level(to), |_| None).is_ok()), [true, false]);
     }
 
     #[test]

@@ -68,9 +68,16 @@ impl ClusterImage {
         }
         let outcome = self.register_node(registration)?;
         let settings = Arc::make_mut(&mut self.settings).entry(node);
-        let settings = settings
-            .or_insert_with(|| NodeSettings { inherited: Some(Inherited::new()), ..Default::default() });
-        settings.inherited.take_if(|_| is_new);
+        let settings = settings.or_insert_with(|| NodeSettings {
+            inherited: (!is_new).then(Inherited::new),
+            ..Default::default()
+        });
+        if let Some(inherited) = settings.inherited.as_mut().filter(|_| is_new) {
+            // Its old disk may have been the last with a value that keeps records.
+            inherited.extend(
+                settings.declared.values.iter().map(|(name, value)| (name.clone(), (value.clone(), node))),
+            );
+        }
         settings.declare(declared);
         Ok(outcome)
     }

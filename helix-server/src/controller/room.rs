@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use helix_raft::{GroupId, planted};
+use helix_raft::{GroupId, ReplicaId, planted};
 use serde::{Deserialize, Serialize};
 
 use super::image::{ClusterImage, ReplicaAssignment};
@@ -101,6 +101,18 @@ impl Allotment {
         }
         all.allot();
         all
+    }
+
+    /// The copies that fit, each with the size to which its partition may grow before it has to pause.
+    pub(crate) fn permits(&self) -> BTreeMap<(GroupId, ReplicaId), u64> {
+        let (fitting, mut counts) =
+            (self.copies.iter().filter(|it| it.fits == Some(true)), BTreeMap::<_, u64>::new());
+        fitting.clone().for_each(|copy| *counts.entry(copy.place.node).or_default() += 1);
+        let permit = |&NewReplica { group, place, is_healing, .. }: &NewReplica| {
+            let spare_bytes = self.rooms[&place.node].bytes(is_healing) / counts[&place.node];
+            ((group, place.replica), self.sizes.get(&group).unwrap_or(&0).saturating_add(spare_bytes))
+        };
+        fitting.map(permit).collect()
     }
 
     /// Copies that are nearly done come first, and then the oldest moves.

@@ -129,6 +129,13 @@ fn a_partition_stays_placed_by_hand_until_it_is_released_or_its_node_dies() {
     assert!(cluster.0.intents().crowded.contains_key(&GROUP));
     cluster.apply(&returns).aim(0, Reason::Balance, &[2, 1, 3]).arrive();
     assert_eq!(*cluster.0.intents(), Default::default());
+    assert!(
+        cluster
+            .aim(0, Reason::Balance, &[2, 4, 3])
+            .aim(0, Reason::Operator, &[2, 1, 3])
+            .arrive()
+            .is_by_hand()
+    );
 }
 
 #[test]
@@ -142,6 +149,11 @@ fn voters_spread_over_racks_and_keep_a_live_majority() {
     five.apply(&Command::Earlier(MetadataCommand::SetVoters(ids(&[1, 2, 3, 4, 5]))))
         .set(3, NodeState::Draining);
     assert_eq!((five.voters(&[4, 5]), five.voters(&[5])), (None, Some(ids(&[1, 2, 4, 5]))));
+    let mut racks = Cluster::new("abcac", &[&[1]]);
+    racks
+        .apply(&Command::Earlier(MetadataCommand::SetVoters(ids(&[1, 2, 3, 4, 5]))))
+        .set(3, NodeState::Draining);
+    assert_eq!(racks.voters(&[]), Some(ids(&[1, 2, 5])));
 }
 
 #[test]
@@ -168,11 +180,11 @@ fn copies_from_all_leaders_share_the_room_of_their_target() {
         let sizes = [1, 2, 3].map(|group| [(GroupId(group), 40)]);
         let reports = (1..).zip(&sizes).map(|(node, sizes)| (NodeId(node), Room::default(), &sizes[..]));
         let all = Allotment::of(&cluster.0, reports.chain([(NodeId(4), Room::flat(room), held)]));
-        Vec::from_iter(all.copies.iter().filter(|copy| copy.fits == Some(true)).map(|copy| copy.group.0))
+        Vec::from_iter(all.permits().into_iter().map(|((group, _), bytes)| (group.0, bytes)))
     };
-    assert_eq!(fitting(100, &[]), [1, 2]);
-    assert_eq!(fitting(70, &[(GroupId(3), 30)]), [3, 1]);
-    assert_eq!(fitting(9, &[(GroupId(3), 30)]), [0; 0], "producers have filled the disk");
+    assert_eq!(fitting(100, &[]), [(1, 50), (2, 50)]);
+    assert_eq!(fitting(70, &[(GroupId(3), 30)]), [(1, 50), (3, 50)]);
+    assert_eq!(fitting(9, &[(GroupId(3), 30)]), [], "producers have filled the disk");
 }
 
 #[test]
@@ -201,4 +213,18 @@ fn an_inherited_value_outlasts_an_altered_one() {
     cluster.apply(&inherit).apply(&alter(ConfigOperation::Set("2".into()))).apply(&register(1, 1, 'a', &[]));
     assert_eq!(count(cluster.apply(&alter(ConfigOperation::Delete))), 1);
     assert_eq!(count(cluster.apply(&alter(ConfigOperation::Delete)).apply(&inherit)), 0);
+}
+
+#[test]
+fn a_new_disk_keeps_the_values_of_the_old_one() {
+    let Command::Register(old, _) = register(1, 1, 'a', &[]) else { unreachable!() };
+    let [values, compared] =
+        ["log.retention.ms", "super.users"].map(|name| [(name.into(), "-1".into())].into());
+    let mut cluster = Cluster::new("aaa", &[&[1]]);
+    cluster.apply(&Command::Inherit(NodeId(1), [].into()));
+    cluster
+        .apply(&Command::Register(old, Declared { values, compared, guards: [].into() }))
+        .apply(&register(1, 9, 'a', &[]));
+    let kept = [("log.retention.ms".into(), ("-1".into(), NodeId(1)))].into();
+    assert_eq!(cluster.0.settings_of(NodeId(1)).unwrap().inherited, Some(kept));
 }

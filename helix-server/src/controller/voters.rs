@@ -40,6 +40,11 @@ pub(crate) fn next(image: &ClusterImage, is_alive: impl Fn(NodeId) -> bool) -> O
         }
         voters[worst] = new;
     }
+    // Four voters don't survive the loss of a rack with two of them, but three do.
+    let paired = Vec::from_iter(voters.iter().copied().filter(|node| image.in_rack_of(*node, &voters) > 1));
+    if let (3, 4, &[one, other]) = (wanted, voters.len(), &paired[..]) {
+        voters.retain(|node| *node != if is_alive(one) { other } else { one });
+    }
     let is_enough = is_complete || !loses_one || voters.len() >= 3;
     let has_majority = 2 * voters.iter().filter(|node| is_alive(**node)).count() > voters.len();
     (is_enough && has_majority && voters != current).then_some(voters)

@@ -162,6 +162,12 @@ impl<'a> Search<'a> {
 
     fn handle(&mut self, event: FoundingEvent, machine: &mut FoundingMachine) {
         match event {
+            // A node that has restarted without a majority may lack the metadata to invite a founder.
+            FoundingEvent::Status(from, FoundingStatus { founding: Founding::Founded(record), .. })
+                if !self.listed.contains(&from.node) && record.replica_of(machine.me.node).is_some() =>
+            {
+                self.handle(FoundingEvent::Invitation(record), machine);
+            }
             FoundingEvent::Status(from, status) => {
                 // A node of another cluster may have a listed id.
                 let is_listed =

@@ -62,7 +62,7 @@ pub(super) struct Engine {
 }
 
 impl Engine {
-    /// If the node has left its cluster, only force can have given up the replicas that no other node had.
+    /// If the node has left its cluster, force may have given up its partitions with one or two replicas.
     pub(super) async fn keep_sole_replicas(&self, parts: &Parts) {
         let opened = self.followed.clone().wait_for(|(_, image)| image.was_allocated(METADATA_GROUP)).await;
         // A node that has seen its own removal has released everything.

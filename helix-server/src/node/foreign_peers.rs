@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use crate::config::ServerConfig;
 use crate::controller::image::ClusterImage;
 use crate::ids::{ClusterId, NodeId};
 use crate::peers::PeerState;
 use crate::peers::hello::Refusal;
 
 pub(super) struct ForeignPeers {
-    /// A node that was meant to join stays unready while the others are down.
+    /// `--cluster-id` says that this node is the right one.
+    is_certain: bool,
+    /// A node that its own list lacks was meant to join, and stays unready while the others are down.
     only_joins: bool,
     clusters: Mutex<BTreeMap<NodeId, ClusterId>>,
 }
 
 impl ForeignPeers {
-    pub(super) fn new(only_joins: bool) -> Self {
-        Self { only_joins, clusters: Mutex::default() }
+    pub(super) fn new(config: &ServerConfig) -> Self {
+        let only_joins = config.peers.iter().all(|peer| peer.node != config.node_id);
+        Self { is_certain: config.cluster_id().is_some(), only_joins, clusters: Mutex::default() }
     }
 
     /// Takes the state of the connection to a node of `--peers`.
@@ -31,8 +35,11 @@ impl ForeignPeers {
 
     /// Why the node is not ready. It can't know which of the two clusters is the mistake.
     pub(super) fn reason(&self, image: &ClusterImage) -> Option<String> {
-        let (&node, &cluster) =
-            self.clusters.lock().first_key_value().filter(|_| image.brokers().count() == 1)?;
+        let (&node, &cluster) = self
+            .clusters
+            .lock()
+            .first_key_value()
+            .filter(|_| image.brokers().count() == 1 && !self.is_certain)?;
         Some(format!(
             "this node is alone in a cluster of its own with {} topic(s), and node {node} of --peers belongs to \
              cluster {cluster}. To join that one, move this node's data directory away and start it again. If this \

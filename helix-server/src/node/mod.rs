@@ -110,7 +110,7 @@ pub async fn run_with(
         fatal: Fatal::new(),
         has_left: watch::Sender::new(false),
         obstacle: watch::Sender::new(None),
-        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(config.only_joins)),
+        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
         metrics: Arc::new(Metrics::new(SERVED.iter().map(|api| api.key))),
         leaders: Arc::default(),
         partitions: Arc::default(),

@@ -91,10 +91,8 @@ impl Mover {
                 return;
             };
             self.throttle.set_receivers_rate(self.receivers_rate(&image));
-            let copies = allot(&image, &self.broker.loads(&image, Detail::Sums).await).copies;
-            let fits = copies.iter().filter_map(|copy| Some(((copy.group, copy.place.replica), copy.fits?)));
-            let fits = Arc::new(fits.collect());
-            self.broker.parts.shards.tell_all(|| MoveMessage::Room(Arc::clone(&fits)));
+            let permits = Arc::new(allot(&image, &self.broker.loads(&image, Detail::Sums).await).permits());
+            self.broker.parts.shards.tell_all(|| MoveMessage::Room(Arc::clone(&permits)));
             tokio::time::sleep(ROOM_INTERVAL / 5).await;
             let further =
                 followed.wait_for(|(_, now)| now.moves().last_number() != image.moves().last_number());

@@ -83,7 +83,10 @@ impl LevelRaiser {
                 (highest, Instant::now())
             });
             let leads = self.leaders.get(METADATA_GROUP).is_some_and(|info| info.leader == Some(self.me));
-            if leads && self.is_due(&image, since) {
+            if leads
+                && self.is_due(&image, since)
+                && levels::check(&image, &nodes, &levels, supported_by).is_ok()
+            {
                 self.raise(&image, levels.clone()).await;
             }
             possible = Some((levels, since));

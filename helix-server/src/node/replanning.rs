@@ -77,11 +77,11 @@ impl Review<'_> {
         let is_due = |node: &NodeId| {
             !image.is_draining(*node) && healing::check(image, &self.down, after, *node).is_ok()
         };
-        let has_spare_voter =
-            image.staying_nodes().any(|it| !image.is_voter(it) && !self.down.contains_key(&it));
+        // With three nodes or fewer, nobody could take its vote, or would wait for it.
+        let is_large = image.staying_nodes().count() > 3;
         for node in self.down.keys().copied().filter(is_due) {
             let plan = self.without(node).await;
-            if !image.is_dead(node) && (!plan.is_empty() || (image.is_voter(node) && has_spare_voter)) {
+            if !image.is_dead(node) && (!plan.is_empty() || is_large) {
                 warn!(%node, "healing: a node has been down for too long, and others take its replicas");
                 self.set_dead(node, true).await?;
             }

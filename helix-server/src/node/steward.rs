@@ -27,8 +27,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Time between two plans with `helix.balance=always`.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(60);
-/// Reviews of a large cluster take at most one part in so many of the time.
-const REVIEW_SHARE: u32 = 10;
+/// A review may ask for the size of each replica, so a large cluster has fewer.
+const REVIEW_PAUSE_PER_REPLICA: Duration = Duration::from_micros(200);
 /// Leaderships that are handed over at the same time.
 const MAX_TRANSFERS: usize = 64;
 
@@ -72,11 +72,12 @@ impl Steward {
     }
 
     async fn review(&mut self) {
-        let begun = Instant::now();
-        if let Err(error) = replanning::review(&self.broker, &self.broker.image()).await {
+        let image = self.broker.image();
+        if let Err(error) = replanning::review(&self.broker, &image).await {
             debug!(%error, "cannot change the plans now");
         }
-        self.next_review = begun + (REVIEW_SHARE * begun.elapsed()).clamp(RETRY_PAUSE, SUBMIT_TIMEOUT);
+        let replicas: usize = image.brokers().map(|it| image.load_of(it.node).replicas).sum();
+        self.next_review = Instant::now() + RETRY_PAUSE.max(REVIEW_PAUSE_PER_REPLICA * replicas as u32);
     }
 
     async fn submit(&self, command: MetadataCommand) {

@@ -160,7 +160,7 @@ impl fmt::Display for GroupReport {
             None if self.is_left_alone() => f.write_str("waits for a leader")?,
             None if self.needs_takeover => {
                 f.write_str(
-                    "waits for a leader; since a disk was replaced, no election can choose this node",
+                    "waits for a leader; since a disk was replaced or given up, no election can choose this node",
                 )?;
             }
             None => {

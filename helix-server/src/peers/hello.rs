@@ -300,7 +300,8 @@ pub enum Refusal {
     Unknown,
     /// The disk belongs to a node that has left the cluster.
     #[error(
-        "node {node} has left the cluster: keep it stopped, or give it a blank --data-dir to let it join again"
+        "node {node} has left the cluster: keep it stopped, or give it a blank --data-dir to let it join again. \
+         Keep the old one if its partitions were recovered by force"
     )]
     Removed {
         /// The connecting node.

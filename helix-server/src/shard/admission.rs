@@ -14,9 +14,15 @@ use crate::levels::{HELIX_VERSION, Level};
 use crate::peers::hello::Refusal;
 
 impl ShardContext {
-    /// Nodes must know the command, and support the levels that it raises.
-    pub(super) fn admit(&self, metadata: &MetadataMachine, command: &[u8]) -> Result<EntryTag, CommandError> {
+    /// Nodes must know the command, and support the levels that it raises. Also returns the address
+    /// that it registers.
+    pub(super) fn admit(
+        &self,
+        metadata: &MetadataMachine,
+        command: &[u8],
+    ) -> Result<(EntryTag, Option<HostPort>), CommandError> {
         let (command, image) = (metadata.admit_any(command)?, metadata.image());
+        let mut address = None;
         match &command {
             Command::Earlier(MetadataCommand::SetLevels(change)) => {
                 let supported_by = |node| self.cluster.supported_by(node);
@@ -25,14 +31,19 @@ impl ShardContext {
             Command::Earlier(MetadataCommand::RegisterBroker(new)) => {
                 let (name, protocol) = Default::default();
                 let listener = ClientListener { name, protocol, host: new.host.clone(), port: new.port };
+                address = Some(HostPort::new(&new.host, new.port));
                 self.admit_node(image, new.node, &[listener], command.level())?;
             }
             Command::Earlier(MetadataCommand::RegisterNode(new)) | Command::Register(new, _) => {
+                address = new.listeners.first().map(|first| HostPort::new(&first.host, first.port));
                 self.admit_node(image, new.node, &new.listeners, command.level())?;
             }
             _ => {}
         }
-        Ok(if command.level() == Level::FIRST { EntryTag::Metadata } else { EntryTag::LaterMetadata })
+        Ok((
+            if command.level() == Level::FIRST { EntryTag::Metadata } else { EntryTag::LaterMetadata },
+            address,
+        ))
     }
 
     fn admit_node(

@@ -125,8 +125,8 @@ pub(crate) struct Shard {
     pub(super) leader_updates: Vec<(GroupId, LeaderInfo)>,
     /// Groups whose members may differ from those that the metadata assigns.
     pub(super) reconfiguring: BTreeSet<GroupId>,
-    /// Whether the replicas that moves add fit on their disks, as far as that is known.
-    pub(super) fits: Arc<BTreeMap<(GroupId, ReplicaId), bool>>,
+    /// The replicas that moves may fill, each up to this size.
+    pub(super) copy_permits: Arc<BTreeMap<(GroupId, ReplicaId), u64>>,
     /// Whether its replicas follow metadata that is newer than this process.
     pub(super) is_current: bool,
     /// The learners of moves for which entries are being read, or wait for the throttle.
@@ -171,7 +171,7 @@ impl Shard {
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
             reconfiguring: BTreeSet::new(),
-            fits: Arc::default(),
+            copy_permits: Arc::default(),
             is_current: false,
             throttled: BTreeSet::new(),
             keeping: BTreeSet::new(),
@@ -322,8 +322,9 @@ impl Shard {
             MoveMessage::Release(floors, reply) => drop(reply.send(self.release(&floors))),
             MoveMessage::ImageConfirmed(groups) => self.on_image_confirmed(&groups),
             MoveMessage::Kept(group, term) => self.on_kept(group, term),
+            MoveMessage::KeptBeforeReset(group) => self.mark_suspect(group),
             MoveMessage::ListSole(reply) => drop(reply.send(self.sole_replicas())),
-            MoveMessage::Room(fits) => self.fits = fits,
+            MoveMessage::Room(permits) => self.copy_permits = permits,
             MoveMessage::Current => self.is_current = true,
         }
     }
@@ -373,8 +374,12 @@ impl Shard {
                 // Dropping the reply makes the caller retry.
                 return;
             }
-            let tag = match shard.context.admit(&metadata.machine, &command) {
-                Ok(tag) => tag,
+            let (tag, address) = match shard.context.admit(&metadata.machine, &command) {
+                // The caller retries, and is then compared with the earlier registration.
+                Ok((_, address @ Some(_))) if metadata.pending.iter().any(|it| it.address == address) => {
+                    return;
+                }
+                Ok(admitted) => admitted,
                 Err(refused) => {
                     // The caller may have given up.
                     drop(reply.send(Proposed::Applied { index: Index::ZERO, result: Err(refused) }));
@@ -392,7 +397,7 @@ impl Shard {
                 && let Some(replica) = shard.replicas.get_mut(group)
                 && let Machine::Metadata(metadata) = &mut replica.machine
             {
-                metadata.pending.push_back(PendingCommand { index, term, reply });
+                metadata.pending.push_back(PendingCommand { index, term, address, reply });
             }
         });
     }

@@ -11,7 +11,7 @@ use super::given_up_file::GivenUpFile;
 use super::mailbox::{MoveMessage, ShardMessage};
 use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
-use crate::partition::head::{Head, PieceId};
+use crate::partition::head::PieceId;
 use crate::partition::reader::salvage::Salvage;
 
 /// The pause after a file could not be written.
@@ -27,11 +27,11 @@ impl Shard {
             return true;
         }
         if !self.may_be_given_up(group, term) {
-            self.replicas.get_mut(group).into_iter().for_each(|replica| replica.kept_for = term);
+            self.on_kept(group, term);
             return true;
         }
         if self.has_current_metadata() && self.keeping.insert(group) {
-            self.keep(group, term);
+            self.keep(group, self.given_up_file(group), MoveMessage::Kept(group, term));
         }
         false
     }
@@ -47,32 +47,33 @@ impl Shard {
         is_takeover_between(last, term) && status.membership.is_voter(self.context.me) && !is_harmless
     }
 
-    fn keep(&self, group: GroupId, term: Term) {
-        let (file, turn) = (self.given_up_file(group), Arc::clone(&self.keeping_turn));
+    /// Sends `done` to the shard once the file is written.
+    pub(super) fn keep(&self, group: GroupId, file: GivenUpFile, done: MoveMessage) {
+        let (file, turn) = (Arc::new(file), Arc::clone(&self.keeping_turn));
         let (env, shards) = (self.context.env.clone(), self.context.shards.clone());
         self.context.env.spawn(async move {
-            let turn = turn.lock().await;
-            let is_kept = env.spawn_blocking(move || file.write()).await.unwrap_or(false);
-            drop(turn);
-            if !is_kept {
+            loop {
+                let (file, turn) = (Arc::clone(&file), turn.lock().await);
+                if env.spawn_blocking(move || file.write()).await.unwrap_or(false) {
+                    return shards.send(group, ShardMessage::Move(done));
+                }
+                drop(turn);
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-            shards.send(group, ShardMessage::Move(MoveMessage::Kept(group, is_kept.then_some(term))));
         });
     }
 
-    pub(super) fn on_kept(&mut self, group: GroupId, term: Option<Term>) {
+    pub(super) fn on_kept(&mut self, group: GroupId, term: Term) {
         self.keeping.remove(&group);
-        if let Some((replica, term)) = self.replicas.get_mut(group).zip(term) {
-            replica.kept_for = term;
-        }
+        self.replicas.get_mut(group).into_iter().for_each(|replica| replica.kept_for = term);
     }
 
-    /// For a node that was removed while it was down, and gets no metadata any more: the replicas that no other
-    /// node has had, and those of topics that it does not know.
+    /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be the
+    /// last ones, and those of topics that it does not know.
     pub(super) fn sole_replicas(&self) -> Vec<GivenUpFile> {
-        let me = [self.context.me];
-        let is_sole = |group: &GroupId| self.raft.status(*group).is_some_and(|it| it.membership.voters == me);
+        let is_needed = |voters: &[_]| voters.len() <= 2 && voters.contains(&self.context.me);
+        let is_sole =
+            |group: &GroupId| self.raft.status(*group).is_some_and(|it| is_needed(&it.membership.voters));
         let unknown = self.recovered.keys().copied().filter(|group| PieceId::of(group.to_wal()).is_none());
         let mut groups: Vec<GroupId> =
             self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
@@ -80,17 +81,16 @@ impl Shard {
         groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.given_up_file(it)).collect()
     }
 
-    fn given_up_file(&self, group: GroupId) -> GivenUpFile {
+    pub(super) fn given_up_file(&self, group: GroupId) -> GivenUpFile {
         let (image, config) = (self.context.image.load(), self.context.config.get());
         let named = image.topics().find_map(|topic| {
             Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
         });
         let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
         let view = self.context.partitions.get(group);
-        let (head, log_start) =
-            view.map(|view| (Head::clone(&view.head()), view.log_start())).unwrap_or_default();
+
         GivenUpFile {
-            replica: Salvage { wal: self.context.wal.clone(), group, head, log_start, topic, partition },
+            replica: Salvage { wal: self.context.wal.clone(), group, view, topic, partition },
             directory: Arc::clone(&self.context.directory),
             free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes,
         }

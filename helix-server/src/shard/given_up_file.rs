@@ -27,8 +27,10 @@ impl std::fmt::Debug for GivenUpFile {
 impl GivenUpFile {
     /// Returns whether the file exists now, or the replica has no records.
     pub(crate) fn write(&self) -> bool {
-        let Salvage { wal, group, topic, partition, log_start, .. } = &self.replica;
-        let Some(log) = wal.bounds(group.to_wal()).filter(|log| log.next_offset.0 as i64 > *log_start) else {
+        let Salvage { wal, group, topic, partition, .. } = &self.replica;
+        let Some(log) =
+            wal.bounds(group.to_wal()).filter(|log| log.next_offset.0 as i64 > self.replica.log_start())
+        else {
             return true;
         };
         // A sole voter begins a term with each start, but only another takeover means other records.
@@ -44,15 +46,15 @@ impl GivenUpFile {
             Ok(unreadable) => warn!(
                 file,
                 unreadable,
-                "this replica was given up by force. Its records are kept in this file of the data directory, \
-                 which `helix-server produce --json` reads"
+                "the cluster has given up this replica. Its records are kept in this file of the data directory, \
+                 which `helix-server produce --input json` reads"
             ),
             Err(error) => {
                 let _may_not_exist = self.directory.remove(&unfinished);
                 error!(
                     file,
                     %error,
-                    "a replica that was given up by force stays as it is, because its records can't be kept: free \
+                    "a replica that was given up stays as it is, because its records can't be kept: free \
                      some space, or create this file in the data directory to do without them"
                 );
             }

@@ -152,13 +152,15 @@ pub(crate) enum MoveMessage {
     ListChanging(oneshot::Sender<Vec<Changing>>),
     /// The node's image has been current at some moment of these terms.
     ImageConfirmed(Arc<[(GroupId, Term)]>),
-    /// Whether the replicas that moves add fit on their disks.
-    Room(Arc<BTreeMap<(GroupId, ReplicaId), bool>>),
+    /// The replicas that moves may fill, each up to this size.
+    Room(Arc<BTreeMap<(GroupId, ReplicaId), u64>>),
     /// It has been sent the configurations and targets of metadata that is newer than this process.
     Current,
-    /// The records of a given-up replica are safe from leaders up to this term; `None` after a failure.
-    Kept(GroupId, Option<Term>),
-    /// List the replicas that no other node has had.
+    /// The records of a given-up replica are safe from leaders up to this term.
+    Kept(GroupId, Term),
+    /// Those of a replica that is being reset are safe.
+    KeptBeforeReset(GroupId),
+    /// List the replicas that may be the last ones of their partitions.
     ListSole(oneshot::Sender<Vec<GivenUpFile>>),
     /// These partitions have left this node, each with its floor. The reply has those that are released.
     Release(Arc<[(GroupId, Position)]>, oneshot::Sender<Vec<GroupId>>),

@@ -173,7 +173,7 @@ impl Shard {
                 new.retain(|learner| !status.membership.contains(*learner));
                 if !new.is_empty() && group != METADATA_GROUP {
                     let mut added = new.iter().filter(|disk| moving.is_some_and(|one| one.adds(**disk)));
-                    if let Some(full) = added.find(|disk| self.fits.get(&(group, **disk)) != Some(&true)) {
+                    if let Some(full) = added.find(|disk| !self.may_copy(group, **disk)) {
                         return Stage::NoRoom(*full);
                     } else if *copying_bytes >= COPYING_BYTES {
                         return Stage::Queued;
@@ -201,8 +201,9 @@ impl Shard {
                 };
                 if learners.iter().all(has_caught_up) && !silent.is_empty() {
                     Stage::Silent(silent)
-                } else if let Some(full) =
-                    learners.iter().find(|it| self.fits.get(&(group, **it)) == Some(&false))
+                } else if let Some(full) = learners
+                    .iter()
+                    .find(|it| !self.may_copy(group, **it) && moving.is_some_and(|one| one.adds(**it)))
                 {
                     Stage::NoRoom(*full)
                 } else {
@@ -225,6 +226,13 @@ impl Shard {
             debug!(%group, %refused, "cannot end a move now");
         }
         Stage::Switching
+    }
+
+    /// Whether a disk is a target of the group's move, and has room for all that the group has by now.
+    pub(super) fn may_copy(&self, group: GroupId, to: ReplicaId) -> bool {
+        let is_left = || self.replicas.get(group).is_some_and(|it| !it.target_replicas.contains(&to));
+        self.copy_permits.get(&(group, to)).is_some_and(|max_bytes| self.bytes_of(group) <= *max_bytes)
+            || (planted("left-target-is-filled") && is_left())
     }
 
     fn has_space(&self) -> bool {

@@ -373,10 +373,9 @@ impl Shard {
         let ReadRequest { to, from, through, max_bytes } = request;
         let is_throttled = self.context.image.load().moves().of(group).is_some_and(|one| one.adds(to))
             && self.raft.status(group).is_some_and(|status| !status.membership.is_voter(to));
-        if is_throttled
-            && (self.fits.get(&(group, to)) == Some(&false) || !self.throttled.insert((group, to)))
-        {
-            // The disk has filled up, or an earlier read waits for the throttle. The core asks again later.
+        if is_throttled && (!self.may_copy(group, to) || !self.throttled.insert((group, to))) {
+            // The disk may be full or no target any more, or an earlier read waits for the throttle. Without
+            // entries, the core asks again later.
             let (prev_term, entries) = (Term::ZERO, Vec::new());
             return self.raft.entries_read(group, to, from, prev_term, entries);
         }

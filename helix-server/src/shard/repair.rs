@@ -155,11 +155,11 @@ impl Repairs {
         last: Index,
         permit: Option<ReceivePermit>,
     ) {
-        let Self { inner } = self.clone();
+        let (repairs, Self { inner }) = (self.clone(), self.clone());
         let env = inner.parts.env.clone();
         env.spawn_blocking(move || {
             let _permit = permit;
-            let entries = read_available(&inner.parts.wal, group, first, last);
+            let entries = read_available(&repairs, group, first, last);
             debug!(%group, %first, %last, %from, available = entries.len(), "another node requests entries that are damaged there");
             inner.parts.cluster.send_repair(from, &RepairMessage::Answer { id, entries });
         });
@@ -316,16 +316,17 @@ impl Repairs {
 /// Reads the first of these entries that this node has, each with its offset. They need not be committed,
 /// because the requesting node accepts only entries that it can prove to be its own.
 fn read_available(
-    wal: &Wal,
+    repairs: &Repairs,
     group: GroupId,
     first: Index,
     last: Index,
 ) -> Vec<(helix_wal::Offset, Entry<Command>)> {
     let limit = ReadLimit { max_bytes: RESPONSE_BYTES, max_records: RESPONSE_RECORDS };
-    let stored = match wal.read(group.to_wal(), first.to_wal(), limit) {
+    let stored = match repairs.inner.parts.wal.read(group.to_wal(), first.to_wal(), limit) {
         Ok(stored) => stored,
         Err(error) => {
             debug!(%group, %first, %error, "cannot read the entries that another node requests");
+            repairs.report_failed_read(&error);
             return Vec::new();
         }
     };

@@ -6,6 +6,7 @@ use helix_raft::{CommittedRange, Durability, HardState, Index, ReplicaId, Term};
 use helix_wal::Offset;
 use tokio::sync::oneshot;
 
+use crate::config::HostPort;
 use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
 use crate::entry::OffsetTrack;
@@ -82,6 +83,8 @@ pub(super) struct MetadataReplica {
 pub(super) struct PendingCommand {
     pub(super) index: Index,
     pub(super) term: Term,
+    /// The address that it registers.
+    pub(super) address: Option<HostPort>,
     pub(super) reply: oneshot::Sender<Proposed>,
 }
 

@@ -20,7 +20,7 @@ use crate::partition::head::Head;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::Shard;
 use crate::shard::entries::snapshot_record;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{MoveMessage, ShardMessage};
 use crate::shard::open::hard_state;
 use crate::shard::replica::{Machine, Replica};
 use crate::shard::slots::AfterReset;
@@ -33,6 +33,7 @@ impl Shard {
             %group, %position,
             "the leader's log lacks an entry that is committed here, lost in an unclean recovery: resetting this replica to an empty log"
         );
+        let file = (group != METADATA_GROUP).then(|| self.given_up_file(group));
         let Some(replica) = self.remove_replica(group) else { return };
         let Replica { machine, hard_state, target_replicas, .. } = replica;
         let machine = self.initial_machine(group, &machine);
@@ -40,6 +41,10 @@ impl Shard {
             group,
             Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
         );
+        match file {
+            Some(file) => self.keep(group, file, MoveMessage::KeptBeforeReset(group)),
+            None => self.mark_suspect(group),
+        }
     }
 
     /// The log of a group on disk is unusable: resets the replica, and its leader sends it the log again.
@@ -66,13 +71,13 @@ impl Shard {
             group,
             Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
         );
+        self.mark_suspect(group);
         Ok(())
     }
 
     fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {
         self.context.metrics.replica_reset();
         self.replicas.insert(group, Slot::Resetting(Box::new(resetting)));
-        self.mark_suspect(group);
     }
 
     /// Records in the node's state file that the log of a group is suspect. `on_marked_recovering` continues

@@ -315,6 +315,14 @@ impl Machine {
         self.hardware.wal().set_capacity_bytes(bytes);
     }
 
+    /// The bytes of the log without the zeros at the ends of its files.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn written_bytes(&self) -> usize {
+        let wal = self.hardware.wal();
+        let files = wal.list().expect("readable").into_iter().filter_map(|name| wal.contents(&name));
+        files.filter_map(|bytes| bytes.iter().rposition(|byte| *byte != 0)).sum()
+    }
+
     /// The text of each file with the records of a given-up replica.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn given_up_files(&self) -> Vec<String> {

@@ -34,7 +34,7 @@ pub(crate) struct World {
     pub(crate) witness: Arc<Witness>,
     pub(crate) nodes: Nodes,
     /// The addresses of all machines.
-    peers: Vec<Peer>,
+    pub(crate) peers: Vec<Peer>,
     /// New nodes would need TLS.
     is_closed: bool,
     stranger: Option<Machine>,

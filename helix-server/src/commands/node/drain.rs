@@ -6,7 +6,7 @@ use crate::client::cluster::Cluster;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::moving;
-use crate::commands::output::{Change, Output, counted};
+use crate::commands::output::{Change, Output, counted, warn};
 use crate::ops::move_report::{DrainAction, MoveReport};
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -37,6 +37,10 @@ impl DrainArgs {
             cluster.drain(id, DrainAction::Cancel).await?;
             "stays in the cluster"
         } else {
+            // The node may be the last one whose settings keep some records.
+            for warning in cluster.warnings().await?.unwrap_or_default() {
+                warn(&format!("{}. {}", warning.title, warning.advice));
+            }
             self.confirmation.ask(&format!(
                 "Node {id} gives its {} to other nodes, and leaves the cluster. Its data directory can't return.",
                 counted(node.replicas, "replica")

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use helix_wal::{GroupId, LogIndex, ReadError, ReadLimit, Wal};
@@ -13,24 +14,34 @@ use crate::partition::batch::stored::StoredRecords;
 use crate::partition::batch::{Allowance, BatchHeader, Effort, Marker};
 use crate::partition::head::{Head, PieceId};
 use crate::partition::slices;
+use crate::partition::view::PartitionView;
 
 const READ_LIMIT: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
 
-/// A replica that nothing writes to.
+/// A replica that no leader writes to.
 pub(crate) struct Salvage {
     pub(crate) wal: Wal,
     pub(crate) group: helix_raft::GroupId,
-    pub(crate) head: Head,
-    pub(crate) log_start: i64,
+    /// `None` if it is not open.
+    pub(crate) view: Option<Arc<PartitionView>>,
     pub(crate) topic: String,
     pub(crate) partition: i32,
 }
 
 impl Salvage {
+    pub(crate) fn log_start(&self) -> i64 {
+        self.view.as_ref().map_or(0, |view| view.log_start())
+    }
+
+    fn head(&self) -> Arc<Head> {
+        self.view.as_ref().map(|view| view.head()).unwrap_or_default()
+    }
+
     /// Writes the lines of `consume --json`, without aborted records. Returns the number of unreadable places.
     pub(crate) fn export(&self, out: &mut impl Write) -> io::Result<usize> {
-        let (aborted, mut unreadable) = (self.aborted()?, 0);
-        let damaged = self.for_each_batch(|header, batch| {
+        let head = self.head();
+        let (aborted, mut unreadable) = (self.aborted(&head)?, 0);
+        let damaged = self.for_each_batch(&head, |header, batch| {
             let place = (header.producer_id, header.base_offset);
             let last = aborted.range((header.producer_id, 0)..=place).next_back();
             if !header.is_control() && last.is_none_or(|(_, end)| *end < header.base_offset) {
@@ -38,6 +49,9 @@ impl Salvage {
             }
             Ok(())
         })?;
+        if head != self.head() {
+            return Err(io::Error::other("compaction has changed them meanwhile"));
+        }
         Ok(damaged + unreadable)
     }
 
@@ -47,7 +61,7 @@ impl Salvage {
         let Ok(mut records) = StoredRecords::open(batch, &allowance) else { return Ok(false) };
         loop {
             let record = match records.next() {
-                Ok(Some(record)) if record.offset < self.log_start => continue,
+                Ok(Some(record)) if record.offset < self.log_start() => continue,
                 Ok(Some(record)) => record,
                 end => return Ok(end.is_ok()),
             };
@@ -66,14 +80,14 @@ impl Salvage {
     }
 
     /// The ends of the aborted transactions, by producer and first offset.
-    fn aborted(&self) -> io::Result<BTreeMap<(i64, i64), i64>> {
+    fn aborted(&self, head: &Head) -> io::Result<BTreeMap<(i64, i64), i64>> {
         let (mut open, mut aborted) = (BTreeMap::new(), BTreeMap::new());
-        self.for_each_batch(|header, batch| {
+        self.for_each_batch(head, |header, batch| {
             let BatchHeader { producer_id, base_offset, .. } = *header;
             if let Some(marker) = Marker::decode(batch) {
                 let first = open.remove(&producer_id).filter(|_| !marker.is_commit);
                 aborted.extend(first.map(|first| ((producer_id, first), base_offset)));
-            } else if header.needs_marker() && base_offset >= self.head.end {
+            } else if header.needs_marker() && base_offset >= head.end {
                 // A head has no aborted records.
                 open.entry(producer_id).or_insert(base_offset);
             }
@@ -85,9 +99,10 @@ impl Salvage {
     /// Returns the number of damaged entries, which it skips.
     fn for_each_batch(
         &self,
+        head: &Head,
         mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
     ) -> io::Result<usize> {
-        let pieces = self.head.pieces.iter().map(|piece| piece.id.group());
+        let pieces = head.pieces.iter().map(|piece| piece.id.group());
         pieces.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
     }
 
@@ -116,5 +131,49 @@ impl Salvage {
             }
         }
         Ok(damaged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use helix_raft::{Body, Entry, Index, Term};
+    use helix_wal::disk::FaultyDisk;
+    use helix_wal::{Durability, Offset, Payload, WalOptions};
+
+    use super::*;
+    use crate::entry::{self, Command, EntryTag};
+    use crate::partition::batch::Producer;
+    use crate::partition::batch::testing::BatchBuilder;
+
+    #[test]
+    fn aborted_records_are_left_out_and_open_ones_are_kept() {
+        let options = WalOptions { segment_bytes: 1 << 16, ..WalOptions::default() };
+        let (wal, _) = Wal::open_stepped(Arc::new(FaultyDisk::new(1)), options).unwrap();
+        let steps = [(7, None), (8, None), (7, None), (7, Some(false)), (8, Some(true)), (7, None)];
+        let batches = (0..).zip(steps).flat_map(|(offset, (id, end))| match end {
+            None => vec![
+                BatchBuilder::new().base_offset(offset).producer(id, 0, 0).transactional().records(1).build(),
+            ],
+            Some(is_commit) => {
+                let producer = Producer { id, epoch: 0 };
+                let marker =
+                    Marker { producer, coordinator_epoch: 0, is_commit, number: 1, first_offset: None };
+                marker.batch(0).chunks(offset, 0).into()
+            }
+        });
+        let command =
+            Command::without_offsets(EntryTag::Data, Offset(0), Payload::from_chunks(batches.collect()));
+        let body = Body::Data(Command { offset_count: 6, ..command });
+        let (group, entry) =
+            (helix_raft::GroupId(1), Entry { index: Index(1), term: Term(1), prev_term: Term(0), body });
+        wal.append(vec![entry::to_record(group, &entry, Offset(0))], Durability::PageCache, Result::unwrap);
+        wal.step_until_idle();
+        let mut out = Vec::new();
+        assert_eq!(
+            Salvage { wal, group, view: None, topic: "t".into(), partition: 0 }.export(&mut out).unwrap(),
+            0
+        );
+        let lines = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();
+        assert_eq!(Vec::from_iter(lines.map(|line| line.unwrap()["offset"].clone())), [1, 5]);
     }
 }

@@ -270,7 +270,7 @@ fn later_commands() -> Vec<Vec<u8>> {
     let mut earlier = example_commands()[..2].to_vec();
     earlier.push(MetadataCommand::SetLevels(LevelChange { levels, voters }));
     let later = [
-        versioned::encode(&(1_u8, node, vec![("log.retention.ms", "-1")], vec!["a login"])),
+        versioned::encode(&(1_u8, node, vec![("log.retention.ms", "-1")], vec![("a", "b")], vec!["a login"])),
         versioned::encode(&(2_u8, NodeId(2), vec![("num.partitions", "3", NodeId(1))])),
         versioned::encode(&(3_u8, create)),
         versioned::encode(&(4_u8, vec![Uuid::from_u128(5)])),

@@ -121,7 +121,7 @@ async fn recover_leaves_a_partition_alone_whose_draining_node_is_down() {
     grown.nodes.pop().unwrap().node.end().await;
     grown
         .shows("node status", |it| {
-            it["moves"][0]["waits_for"] == "a leader: start node 3, which may have its records"
+            it["moves"][0]["waits_for"].to_string().contains("a leader: start node 3;")
         })
         .await;
     let arguments = ["recover", "--http", &grown.nodes[to - 1].node.http, "--force", "--all"];
@@ -132,4 +132,14 @@ async fn recover_leaves_a_partition_alone_whose_draining_node_is_down() {
     .await;
     assert!(!said.contains("was replaced"), "{said}");
     grown.end().await;
+}
+
+#[tokio::test]
+async fn of_two_founders_with_one_address_one_is_refused() {
+    let nodes = Node::cluster(&["a"; 2], &[&format!("advertise={}", free_address())]);
+    let stops = Vec::from_iter(nodes.iter().map(|node| node.stop.clone()));
+    let ends = nodes.into_iter().map(|node| Box::pin(node.fails()));
+    let (refusal, _, _other) = futures_util::future::select_all(ends).await;
+    stops.iter().for_each(|stop| stop.send_replace(true));
+    assert!(refusal.contains("give each its own --advertise"), "{refusal}");
 }

@@ -1,10 +1,11 @@
 //! Nodes that join, leave or die while something else goes wrong.
 
 use helix_server::ids::NodeId;
+use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
 use super::moves::{move_to, settle, stop, throttle};
 use super::*;
-use crate::clients::mover;
+use crate::clients::{keyed, mover};
 use crate::plan::FewReplicas;
 
 const RECORDS: usize = 120;
@@ -169,4 +170,64 @@ fn a_replica_that_was_given_up_is_kept_when_its_node_returns() {
             assert!(file.lines().map(offset).take(RECORDS + 1).eq((0..=RECORDS as u64).map(Some)));
         });
     }
+}
+
+#[test]
+fn blank_founders_follow_a_later_node_that_has_restarted() {
+    block_on(async {
+        let mut world = start(of_fleet(3, 1, Fleet::default())).await;
+        world.join();
+        settle().await;
+        let record = |machine: &crate::machine::Machine| machine.state().unwrap().founding.record().cloned();
+        let (before, founders) = (record(&world.machines[3]), world.peers[..3].to_vec());
+        world.machines[3].kill_process();
+        for machine in &mut world.machines[..3] {
+            machine.lose_disk(false);
+            machine.only_join(&founders);
+        }
+        world.machines.iter_mut().for_each(|machine| machine.start());
+        settle().await;
+        assert!(before.is_some() && world.machines.iter().all(|machine| record(machine) == before));
+    });
+}
+
+#[test]
+fn a_target_that_was_left_gets_no_more_records() {
+    block_on(async {
+        let mut world = cluster(calm_plan(5, 0), [1, 2, 3]).await;
+        throttle(&world, "2000").await;
+        move_to(&world, [1, 2, 4]).await;
+        // It stays a learner until the next target responds.
+        world.machines[4].kill_process();
+        move_to(&world, [1, 2, 5]).await;
+        let used_bytes = world.machines[3].written_bytes();
+        throttle(&world, "0").await;
+        settle().await;
+        assert!(world.machines[3].written_bytes() < used_bytes + 20_000);
+    });
+}
+
+#[test]
+fn the_report_names_damage_and_the_deletion_that_gets_past_it() {
+    block_on(async {
+        const MARKED: &str = "a value that is nowhere else";
+        const REPORT_TAG: i32 = 0x4858;
+        let world = cluster(calm_plan(3, 0), [3]).await;
+        let (node, batch) =
+            (world.nodes.connect(2).unwrap(), keyed::batch(vec![(None, Some(MARKED.into()))]));
+        assert_eq!(producer::write(&node, &partition(), batch).await, Some(0));
+        assert!(takes_records(&node).await);
+        settle().await;
+        world.machines[2].damage_bytes(MARKED.as_bytes());
+        move_to(&world, [1]).await;
+        let request =
+            ListPartitionReassignmentsRequest::default().with_unknown_tagged_field(REPORT_TAG, "".into());
+        let response: ListPartitionReassignmentsResponse =
+            node.ask(ApiKey::ListPartitionReassignments, 0, &request).await.unwrap();
+        let report = String::from_utf8_lossy(&response.unknown_tagged_fields[&REPORT_TAG]);
+        let (_, advice) = report.split_once("delete-records main --partition 0 --before ").expect(&report);
+        while !admin::delete_below(&world.nodes, &partition(), advice[..3].parse().unwrap()).await {}
+        settle().await;
+        assert!(!is_moving(&world), "{report}");
+    });
 }

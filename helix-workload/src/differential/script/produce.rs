@@ -122,7 +122,8 @@ pub(super) fn produce(version: i16, times: &Timestamps) -> Vec<Case> {
     let batch = || Batch::of(&["a", "b"], times.at(0));
     let good = || Some(batch().bytes());
     let nowhere = produces.of("nowhere", unknown_id(), &[(0, good())]);
-    let mut cases = create_topic(&name, 5, &[]);
+    // More replicas in sync than the topic has are not demanded.
+    let mut cases = create_topic(&name, 5, &[("min.insync.replicas", "2")]);
     cases.extend([
         produces.call("two records", &name, vec![(0, good())]),
         produces.call_modified("acknowledged by the leader", &name, vec![(0, good())], |r| r.with_acks(1)),
