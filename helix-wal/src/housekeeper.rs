@@ -150,7 +150,11 @@ fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
 /// Takes segments out of use. When this returns, their files have been removed or renamed; the next directory
 /// sync makes that durable. Returns the bytes freed. After an error, the remaining segments stay in the
 /// index.
-pub(crate) fn retire(shared: &WalShared, segments: &[SegmentId]) -> io::Result<u64> {
+pub(crate) fn retire(
+    shared: &WalShared,
+    segments: &[SegmentId],
+    may_reuse: &dyn Fn(SegmentId) -> bool,
+) -> io::Result<u64> {
     let mut retired = VecDeque::new();
     {
         let mut index = shared.index.write();
@@ -158,7 +162,7 @@ pub(crate) fn retire(shared: &WalShared, segments: &[SegmentId]) -> io::Result<u
     }
     let mut freed_bytes = 0;
     while let Some(entry) = retired.pop_front() {
-        if let Err(error) = retire_file(shared, &entry) {
+        if let Err(error) = retire_file(shared, &entry, may_reuse(entry.segment.id)) {
             retired.push_front(entry);
             shared.index.write().segments.extend(retired.into_iter().map(|entry| (entry.segment.id, entry)));
             return Err(error);
@@ -187,6 +191,19 @@ pub(crate) fn release_spare(shared: &WalShared) -> io::Result<Option<u64>> {
     Ok(Some(spare.bytes))
 }
 
+/// Removes all unused files. Returns a number from which on no segment is a reused file, until the next one is
+/// retired; `None` while a segment is being prepared.
+pub(crate) fn release_all(shared: &WalShared) -> io::Result<Option<SegmentId>> {
+    while release_spare(shared)?.is_some() {}
+    let Some((prepared, first_fresh)) = shared.pool.take_all_prepared(|| shared.allocate_segment_id()) else {
+        return Ok(None);
+    };
+    prepared.iter().try_for_each(|segment| shared.disk.remove(&segment.name()))?;
+    shared.push_job(HousekeeperJob::Prepare);
+    shared.disk.sync_dir()?;
+    Ok(Some(first_fresh))
+}
+
 /// Removes a prepared segment. False if the log needs them all.
 fn release_prepared(shared: &WalShared) -> io::Result<bool> {
     let needed = usize::from(shared.space.active_bytes.get() < shared.options.segment_bytes / 2);
@@ -195,7 +212,7 @@ fn release_prepared(shared: &WalShared) -> io::Result<bool> {
     Ok(true)
 }
 
-fn retire_file(shared: &WalShared, entry: &SegmentEntry) -> io::Result<()> {
+fn retire_file(shared: &WalShared, entry: &SegmentEntry, may_reuse: bool) -> io::Result<()> {
     let SegmentEntry { segment, file_bytes, .. } = entry;
     let file_bytes = *file_bytes;
     shared.footers.forget(segment.id);
@@ -209,7 +226,7 @@ fn retire_file(shared: &WalShared, entry: &SegmentEntry) -> io::Result<()> {
         && shared.pool.wants_spare()
         && file_bytes <= shared.options.segment_bytes
         && file_bytes >= shared.options.segment_bytes / 2;
-    if unused && wanted {
+    if unused && wanted && may_reuse {
         shared.disk.rename(&name, &FileName::Spare(segment.id).to_string())?;
         shared.pool.add_spare(SpareFile { id: segment.id, bytes: file_bytes, durable: false });
         Ok(())

@@ -18,7 +18,7 @@ use crate::record::{StoredRecord, written_ms};
 use crate::recovery::scan::scan;
 use crate::segment_reader::{MAX_CALL_BYTES, ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
-use crate::types::{GroupId, LogIndex, Offset, SegmentId, Term};
+use crate::types::{GroupId, LogIndex, Lsn, Offset, SegmentId, Term};
 
 /// Limits of a read. At least one record is read, if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,6 +224,34 @@ pub(crate) fn base_offset_at(
         Err(error) => return Err(error),
     };
     Ok(place.entries(shared, index, 1)?.first().map(|meta| meta.base_offset))
+}
+
+pub(crate) fn first_offset_after(
+    shared: &WalShared,
+    group: GroupId,
+    lsn: Lsn,
+) -> Result<Option<Offset>, ReadError> {
+    let (mut low, mut high) = {
+        let index = shared.index.read();
+        let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
+        let Some(range) = log.ranges.get(log.ranges.partition_point(|range| range.run.last_lsn <= lsn))
+        else {
+            return Ok(None);
+        };
+        (range.first.0, range.last.0 + 1)
+    };
+    while low < high {
+        let middle = LogIndex(low.midpoint(high));
+        let is_later = match place_of(shared, group, middle, 1) {
+            Ok(Some(place)) => place.entries(shared, middle, 1)?.first().is_none_or(|meta| meta.lsn > lsn),
+            Ok(None) => true,
+            Err(ReadError::BelowStart { .. }) => false,
+            Err(error) => return Err(error),
+        };
+        (low, high) = if is_later { (low, middle.0) } else { (middle.0 + 1, high) };
+    }
+    // If the log has changed meanwhile, all of it counts as later.
+    Ok(Some(base_offset_at(shared, group, LogIndex(low))?.unwrap_or_default()))
 }
 
 /// The term at an index in a hole, if the neighbouring entries determine it.

@@ -152,6 +152,17 @@ impl SegmentPool {
         self.change(|files| if files.prepared.len() > needed { files.prepared.pop_back() } else { None })
     }
 
+    /// Takes all prepared segments if the pool has no other file, with a number below those of all later ones.
+    pub(crate) fn take_all_prepared(
+        &self,
+        allocate: impl FnOnce() -> SegmentId,
+    ) -> Option<(VecDeque<Arc<Segment>>, SegmentId)> {
+        self.change(|files| {
+            (!files.preparing && files.spares.is_empty())
+                .then(|| (std::mem::take(&mut files.prepared), allocate()))
+        })
+    }
+
     /// Whether another retired file should be kept. Creating and removing files under load delays writes,
     /// because the file system's journal has to wait for the disk.
     pub(crate) fn wants_spare(&self) -> bool {

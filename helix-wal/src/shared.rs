@@ -42,6 +42,8 @@ pub(crate) enum WriterCommand {
     Append(AppendUnit),
     /// Write a frame with the synced position.
     Mark,
+    /// Begin another segment, unless the active one has this number or a higher one.
+    RollBelow(SegmentId),
     /// Write everything queued before, accept nothing more, and have the last segment sealed.
     Close,
 }
@@ -186,6 +188,10 @@ impl WalShared {
 
     pub(crate) fn synced_lsn(&self) -> Lsn {
         Lsn(self.synced_lsn.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn written_lsn(&self) -> Lsn {
+        self.sync.lock().written_lsn
     }
 
     pub(crate) fn release_lock(&self) {

@@ -24,7 +24,7 @@ use crate::repair;
 use crate::scratch::Scratch;
 use crate::shared::{AppendUnit, WalShared, WriterCommand};
 use crate::stats::WalStats;
-use crate::types::{GroupId, LogIndex, Offset, Term};
+use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
 use crate::write::large_write;
 use crate::write::syncer;
 use crate::write::writer::{self, Writer};
@@ -253,6 +253,17 @@ impl Wal {
         reader::base_offset_at(self.shared(), group, index)
     }
 
+    /// The LSN of the last record that has been written.
+    #[must_use]
+    pub fn written_lsn(&self) -> Lsn {
+        self.shared().written_lsn()
+    }
+
+    /// The base offset of the group's first entry that was written after `lsn`. May block on the disk.
+    pub fn first_offset_after(&self, group: GroupId, lsn: Lsn) -> Result<Option<Offset>, ReadError> {
+        reader::first_offset_after(self.shared(), group, lsn)
+    }
+
     /// The first entry that ends above `offset`; `None` if there is none.
     pub fn index_at_offset(&self, group: GroupId, offset: Offset) -> Result<Option<LogIndex>, ReadError> {
         reader::index_at_offset(self.shared(), group, offset)
@@ -325,6 +336,19 @@ impl Wal {
         let undeleted = std::mem::take(&mut *self.shared().undeleted.lock());
         self.delete_eventually(undeleted);
         reclaim::reclaim(self.shared(), &self.handle.reclaimer, committed, &|| self.sync_now(), limits)
+    }
+
+    /// Has the next reclaims remove from all files the dead entries of these groups and of deleted ones. They copy
+    /// whatever is live in the same segments. Waits for a reclaim that is running.
+    pub fn begin_erasure(&self, groups: &[GroupId]) {
+        self.handle.reclaimer.lock().erasure.begin(groups);
+    }
+
+    /// Whether that needs further reclaims. It waits for space, and for segments with entries that are damaged or not
+    /// committed.
+    #[must_use]
+    pub fn is_erasing(&self) -> bool {
+        self.handle.reclaimer.lock().erasure.is_running()
     }
 
     /// Whether a reclaim has segments to sort; see [`WalOptions::sort_below_bytes`].

@@ -5,6 +5,7 @@
 //! records that supersede them are durable. Only then are segments removed. A tombstone is kept until the
 //! removal of the last other segment with a record of its group is durable.
 
+mod erasure;
 pub(crate) mod rewrite;
 pub(crate) mod sorting;
 pub(crate) mod space_usage;
@@ -81,6 +82,7 @@ pub(crate) struct Reclaimer {
     /// Segments with unreadable live records. They cannot be rewritten until they are repaired.
     unreadable: HashSet<SegmentId>,
     pins: TombstonePins,
+    pub(crate) erasure: erasure::Erasure,
     /// Bytes that had been written to the log when its usage was last measured.
     measured_bytes: u64,
     /// Segments that had been filled then. `None` before the first time, which may be long after the start.
@@ -151,7 +153,14 @@ impl Reclaimer {
             let is_source = |id| self.rewriting.as_ref().is_some_and(|rewriting| rewriting.has_source(id));
             let dead: Vec<SegmentId> = space.dead().filter(|id| !is_source(*id)).collect();
             if dead.is_empty() {
+                // On a full disk, space comes first.
+                if self.rewriting.is_none() && call.limits.thorough {
+                    self.rewriting = self.begin_rewrite(call, &space)?;
+                }
                 if self.rewriting.is_none() {
+                    self.rewriting = self.begin_erasing(call, &space)?;
+                }
+                if self.rewriting.is_none() && !call.limits.thorough {
                     self.rewriting = self.begin_rewrite(call, &space)?;
                 }
                 if self.rewriting.is_none() {
@@ -195,13 +204,39 @@ impl Reclaimer {
             return Ok(());
         }
         let segments: Vec<SegmentId> = self.condemned.drain(..count).collect();
-        report.freed_bytes += retire_durably(shared, &segments)?;
+        report.freed_bytes += retire_durably(shared, &segments, &|id| self.erasure.may_reuse(id))?;
         for segment in &segments {
             self.unreadable.remove(segment);
             let was_rewritten = self.rewritten.remove(segment);
             *(if was_rewritten { &mut report.rewritten_segments } else { &mut report.dead_segments }) += 1;
         }
         Ok(())
+    }
+
+    fn begin_erasing(
+        &mut self,
+        call: &ReclaimRequest<'_>,
+        space: &SpaceUsage,
+    ) -> Result<Option<Rewrite>, ReclaimError> {
+        if !self.erasure.is_running() {
+            return Ok(None);
+        }
+        // The index then knows what the caller has appended before.
+        (call.sync)()?;
+        let shared = call.shared;
+        let mut left = self.erasure.advance(shared).map_err(failed("erasing removed records"))?;
+        left.retain(|id| !self.unreadable.contains(id) && !self.rewritten.contains(id));
+        let room_bytes = copying_room_bytes(shared, call.limits.thorough)?;
+        for repair in [false, true] {
+            let sources =
+                space.fitting(&left, repair, room_bytes, SEGMENTS_AT_ONCE * shared.options.segment_bytes);
+            if !sources.is_empty() {
+                let rewriting = Rewrite::of(shared, &sources, repair, &space.expendable);
+                (call.sync)()?;
+                return Ok(Some(rewriting));
+            }
+        }
+        Ok(None)
     }
 
     fn begin_rewrite(
@@ -330,8 +365,12 @@ fn failed(operation: &str) -> impl Fn(std::io::Error) -> ReclaimError {
     move |source| ReclaimError::Io { operation: operation.to_owned(), source }
 }
 
-fn retire_durably(shared: &WalShared, segments: &[SegmentId]) -> Result<u64, ReclaimError> {
-    let freed_bytes = retire(shared, segments).map_err(failed("retiring segments"))?;
+fn retire_durably(
+    shared: &WalShared,
+    segments: &[SegmentId],
+    may_reuse: &dyn Fn(SegmentId) -> bool,
+) -> Result<u64, ReclaimError> {
+    let freed_bytes = retire(shared, segments, may_reuse).map_err(failed("retiring segments"))?;
     shared.disk.sync_dir().map_err(failed("syncing the directory"))?;
     shared.pool.spares_are_durable();
     let gone: HashSet<&SegmentId> = segments.iter().collect();

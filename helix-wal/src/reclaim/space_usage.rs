@@ -223,6 +223,28 @@ impl SpaceUsage {
         self.usage.iter().filter(|(_, usage)| usage.live_bytes == 0).map(|(id, _)| *id)
     }
 
+    /// The first of these segments that can be rewritten, until they have `wanted_bytes` to copy.
+    pub(crate) fn fitting(
+        &self,
+        segments: &[SegmentId],
+        repair: bool,
+        room_bytes: u64,
+        wanted_bytes: u64,
+    ) -> Vec<SegmentId> {
+        let (mut chosen, mut bytes) = (Vec::new(), 0);
+        for (id, usage) in segments.iter().filter_map(|id| self.usage.get_key_value(id)) {
+            if !usage.fixed
+                && usage.repair == repair
+                && bytes < wanted_bytes
+                && bytes + usage.live_bytes <= room_bytes
+            {
+                bytes += usage.live_bytes;
+                chosen.push(*id);
+            }
+        }
+        chosen
+    }
+
     /// The segments to be rewritten next, together. With `repair`, those that hold repairs of damaged
     /// records. These are never mixed with others, since they supersede nothing.
     pub(crate) fn worth_rewriting(

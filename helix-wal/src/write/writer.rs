@@ -186,12 +186,9 @@ impl Writer {
                     self.accept(unit);
                 }
                 WriterCommand::Mark => self.mark(),
+                WriterCommand::RollBelow(id) => self.roll_below(id),
                 WriterCommand::Close => {
-                    while self.large.is_some() {
-                        self.finish_large();
-                        self.resume();
-                    }
-                    self.flush();
+                    self.write_all();
                     self.close_active();
                 }
             }
@@ -204,6 +201,24 @@ impl Writer {
         }
         let left = self.active.as_ref().map_or(0, ActiveSegment::bytes_left);
         self.shared.space.active_bytes.set(left);
+    }
+
+    /// Writes everything that has been accepted.
+    fn write_all(&mut self) {
+        while self.large.is_some() {
+            self.finish_large();
+            self.resume();
+        }
+        self.flush();
+    }
+
+    fn roll_below(&mut self, id: SegmentId) {
+        self.write_all();
+        let is_below = self.active.as_ref().is_none_or(|active| active.segment.id < id);
+        if is_below && self.shared.failure().is_none() && self.roll(0).is_ok() {
+            // The header is written with the first frame, and says where the last segment has ended.
+            self.push(FrameHeader::mark(self.next_lsn, self.shared.synced_lsn()), Payload::empty(), false);
+        }
     }
 
     /// Takes a unit in its turn: it may have to wait for a large record.

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // The helpers of tests are tests too.
 
 mod cached_disk;
+mod erasing;
 mod importing;
 mod large_records;
 mod layout;

@@ -381,6 +381,9 @@ impl World {
             copied_bytes: if self.random.random() { u64::MAX } else { 1 },
             thorough: self.random.random_range(0..3) > 0,
         };
+        if self.random.random_ratio(1, 5) {
+            self.wal().begin_erasure(&Vec::from_iter(self.groups.keys().copied()));
+        }
         let outcome = self.wal().reclaim_some(&|group| committed[&group], limits);
         assert!(outcome.is_ok() || self.disk.is_stopped(), "reclaiming failed: {outcome:?}");
     }

@@ -1,0 +1,139 @@
+//! Removes the bytes of dead entries from all files, however little space that frees.
+//!
+//! They may be in sealed segments, in the active one, and in reused files, which keep their old content until
+//! they are sealed.
+
+use std::collections::{BTreeSet, HashSet};
+use std::io;
+use std::sync::Arc;
+
+use crate::entry_index::EntryIndex;
+use crate::format::footer::Directory;
+use crate::format::meta::{RunSummary, StateKind, StateMeta};
+use crate::format::segment::SEGMENT_HEADER_BYTES;
+use crate::housekeeper::release_all;
+use crate::shared::{WalShared, WriterCommand};
+use crate::types::{GroupId, SegmentId};
+
+#[derive(Default)]
+enum Stage {
+    #[default]
+    Idle,
+    /// Unused files have yet to go.
+    Begun,
+    /// Segments below this one may be reused files. They have yet to be sealed.
+    Sealing(SegmentId),
+    /// These segments have yet to go.
+    Rewriting(BTreeSet<SegmentId>),
+}
+
+/// The erasure in progress, if there is one.
+#[derive(Default)]
+pub(crate) struct Erasure {
+    groups: HashSet<GroupId>,
+    stage: Stage,
+}
+
+impl Erasure {
+    /// One that is unfinished starts again, with these groups too.
+    pub(crate) fn begin(&mut self, groups: &[GroupId]) {
+        self.groups.extend(groups);
+        self.stage = Stage::Begun;
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        !matches!(self.stage, Stage::Idle)
+    }
+
+    pub(super) fn may_reuse(&self, segment: SegmentId) -> bool {
+        match &self.stage {
+            Stage::Idle => true,
+            Stage::Begun | Stage::Sealing(_) => false,
+            Stage::Rewriting(left) => !left.contains(&segment),
+        }
+    }
+
+    /// Returns the segments to rewrite. No rewrite may be running: its copies could have entries that have died
+    /// since it began.
+    pub(super) fn advance(&mut self, shared: &WalShared) -> io::Result<Vec<SegmentId>> {
+        if matches!(self.stage, Stage::Begun)
+            && let Some(first_fresh) = release_all(shared)?
+        {
+            self.stage = Stage::Sealing(first_fresh);
+        }
+        if let Stage::Sealing(first_fresh) = self.stage {
+            if !is_sealed_below(&shared.index.read(), first_fresh) {
+                // A closed log refuses the next reclaim.
+                let _queued = shared.enqueue(WriterCommand::RollBelow(first_fresh));
+            } else if shared.undeleted.lock().is_empty() {
+                self.stage = Stage::Rewriting(self.segments_with_dead_entries(shared)?);
+            }
+        }
+        let Stage::Rewriting(left) = &mut self.stage else { return Ok(Vec::new()) };
+        left.retain(|segment| shared.index.read().segments.contains_key(segment));
+        let left = Vec::from_iter(left.iter().copied());
+        if left.is_empty() {
+            *self = Self::default();
+        }
+        Ok(left)
+    }
+
+    fn covers(&self, index: &EntryIndex, group: GroupId) -> bool {
+        self.groups.contains(&group) || !index.groups.contains_key(&group)
+    }
+
+    fn segments_with_dead_entries(&self, shared: &WalShared) -> io::Result<BTreeSet<SegmentId>> {
+        let all = Vec::from_iter(shared.index.read().segments.keys().copied());
+        let mut found = BTreeSet::new();
+        for id in all {
+            let (segment, file_bytes) = {
+                let index = shared.index.read();
+                let Some(entry) = index.segments.get(&id) else { continue };
+                if !entry.sealed_groups().iter().any(|group| self.covers(&index, *group)) {
+                    continue;
+                }
+                (Arc::clone(&entry.segment), entry.file_bytes)
+            };
+            let directory = Directory::load(&*segment.file, id, file_bytes)?;
+            let index = shared.index.read();
+            if directory.is_none_or(|directory| self.has_dead_entries(&index, id, &directory)) {
+                found.insert(id);
+            }
+        }
+        Ok(found)
+    }
+
+    fn has_dead_entries(&self, index: &EntryIndex, segment: SegmentId, directory: &Directory) -> bool {
+        // A footer may omit the entries that a state in the same segment has superseded. Copies have none of those.
+        let may_omit = || {
+            directory
+                .states
+                .iter()
+                .any(|state| state.kind != StateKind::Checkpoint && self.groups.contains(&state.group))
+                && has_unlisted_frames(directory)
+        };
+        directory.runs.iter().any(|run| self.covers(index, run.group) && !is_whole(index, segment, run))
+            || may_omit()
+    }
+}
+
+fn has_unlisted_frames(directory: &Directory) -> bool {
+    let listed =
+        directory.runs.iter().map(|run| run.bytes).chain(directory.states.iter().map(StateMeta::frame_bytes));
+    SEGMENT_HEADER_BYTES + listed.sum::<u64>() < directory.data_end
+}
+
+/// Also demands a fresh segment: the writer may have taken a reused file that the index doesn't know yet.
+fn is_sealed_below(index: &EntryIndex, first_fresh: SegmentId) -> bool {
+    let mut unsealed = index.segments.iter().filter(|(_, entry)| entry.dense().is_some()).peekable();
+    unsealed.peek().is_some() && unsealed.all(|(id, _)| *id >= first_fresh)
+}
+
+/// Whether all of a run is live, and in this segment.
+fn is_whole(index: &EntryIndex, segment: SegmentId, run: &RunSummary) -> bool {
+    let range = index
+        .groups
+        .get(&run.group)
+        .and_then(|log| log.ranges.get(log.ranges.partition_point(|range| range.last < run.first)));
+    range.is_some_and(|range| (range.segment, range.first, range.last) == (segment, run.first, run.last()))
+}

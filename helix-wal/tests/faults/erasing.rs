@@ -1,0 +1,64 @@
+//! Dead entries leave all files on request.
+
+use helix_wal::ReclaimLimits;
+
+use super::*;
+
+const SECRET: &[u8] = b"a value that must go";
+const ERASED: GroupId = GroupId(1);
+const OTHER: GroupId = GroupId(2);
+
+fn has_secret(disk: &FaultyDisk) -> bool {
+    let mut files = names(disk, "").into_iter().filter_map(|name| disk.contents(&name));
+    files.any(|bytes| bytes.windows(SECRET.len()).any(|found| found == SECRET))
+}
+
+/// Returns the bytes copied.
+fn reclaim(wal: &Wal) -> u64 {
+    let report = wal
+        .reclaim_some(&|_| LogIndex(u64::MAX), ReclaimLimits { thorough: false, ..ReclaimLimits::NONE })
+        .unwrap();
+    wal.step_until_idle();
+    report.copied_bytes
+}
+
+fn erase(wal: &Wal) -> u64 {
+    wal.begin_erasure(&[ERASED]);
+    let copied_bytes = (0..100).take_while(|_| wal.is_erasing()).map(|_| reclaim(wal)).sum();
+    assert!(!wal.is_erasing());
+    copied_bytes
+}
+
+#[test]
+fn dead_entries_leave_active_sealed_and_reused_files_and_nothing_is_copied_twice() {
+    for (secrets, before, after) in [(1, 1, 0), (1, 300, 0), (3000, 1, 0), (3000, 1, 80), (3000, 1, 280)] {
+        let disk = FaultyDisk::new(1);
+        let options =
+            WalOptions { segment_bytes: 64 << 10, reserve_bytes: 0, recycled_segments: 8, ..options() };
+        let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+        let write = |record| append(&wal, vec![record], Durability::Synced).unwrap();
+        let secret =
+            |index| Record { payload: Payload::from_chunks(vec![SECRET.into()]), ..entry(ERASED, index, 0) };
+        (1..=secrets).map(secret).for_each(write);
+        (1..=before).for_each(|index| write(entry(OTHER, index, 1000)));
+        let base_offset = bounds(&wal, ERASED).next_offset;
+        write(Record {
+            kind: RecordKind::Snapshot,
+            base_offset,
+            offset_count: 0,
+            ..entry(ERASED, secrets, 0)
+        });
+        reclaim(&wal);
+        (before + 1..=before + after).for_each(|index| write(entry(OTHER, index, 1000)));
+        assert!(has_secret(&disk));
+        erase(&wal);
+        assert!(!has_secret(&disk), "{secrets} {before} {after}");
+        assert_eq!(erase(&wal), 0);
+        wal.close().unwrap();
+        let (wal, _) = open(&disk, false);
+        for index in 1..=before + after {
+            let read = wal.read(OTHER, LogIndex(index), ReadLimit { max_bytes: 1, max_records: 1 }).unwrap();
+            assert_eq!(read[0].record, entry(OTHER, index, 1000));
+        }
+    }
+}
