@@ -1,6 +1,7 @@
 //! Members of the classic protocol in a group of the consumer protocol. The coordinator assigns their
 //! partitions too, so none of them leads, and none waits for another. Its epoch is a member's generation. Pure.
 
+use bytes::Bytes;
 use uuid::Uuid;
 
 use super::call::Cluster;
@@ -9,8 +10,8 @@ use super::member::{Classic, Subscription};
 use super::members::{Member, Members};
 use crate::config::assignment::MigrationPolicy;
 use crate::coordinator::groups::call::{
-    GroupError, Heartbeat, JoinGroup, JoinRefused, JoinResult, Joined, LeavingMember, LeftMember, SyncGroup,
-    SyncResult, Synced,
+    GroupError, Heartbeat, JoinGroup, JoinRefused, JoinResult, Joined, JoinedMember, LeavingMember,
+    LeftMember, SyncGroup, SyncResult, Synced,
 };
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
@@ -66,6 +67,7 @@ impl Members {
             classic: Some(classic),
             ..Subscription::default()
         };
+        let (was_mixed, epoch) = (!self.are_all_classic(), self.epochs.group);
         self.admit(&id, &subscription, 0, space)
             .and_then(|()| self.subscribe(&id, subscription, now))
             .map_err(|error| JoinRefused { error, member: id.clone() })?;
@@ -74,15 +76,30 @@ impl Members {
         // It has the whole timeout for its SyncGroup.
         self.renew(&id, false, &cluster.settings, now);
         self.renew(&id, true, &cluster.settings, now);
+        // A static member has replaced the last one of the consumer protocol. As the leader, it watches the
+        // topics once the group has turned back.
+        let leads = was_mixed && self.are_all_classic() && cluster.settings.migration.downgrades();
+        self.next_leader = leads.then(|| (id.clone(), epoch));
+        // As after the restart of a static leader, it is told so only if it can skip the assignment (KIP-814).
+        let skip_assignment = leads && request.can_skip_assignment;
         Ok(Joined {
             generation: self.all[id.as_str()].assignment.epoch,
             protocol_type: Some(PROTOCOL_TYPE.to_owned()),
             protocol,
-            leader: String::new(),
+            leader: if skip_assignment { id.clone() } else { String::new() },
             member: id,
-            skip_assignment: false,
-            members: Vec::new(),
+            skip_assignment,
+            members: if skip_assignment { self.joined_members() } else { Vec::new() },
         })
+    }
+
+    fn joined_members(&self) -> Vec<JoinedMember> {
+        let members = self.all.iter().filter_map(|(id, member)| {
+            let (_, metadata) = member.subscription.classic.as_ref()?.protocols.first()?;
+            let instance = member.subscription.instance.clone();
+            Some(JoinedMember { id: id.to_string(), instance, metadata: Bytes::copy_from_slice(metadata) })
+        });
+        members.collect()
     }
 
     fn check_classic_join(

@@ -75,6 +75,8 @@ pub(in super::super) struct Members {
     deadlines: BTreeSet<(Instant, Arc<str>)>,
     /// The number of members of the classic protocol.
     classic: usize,
+    /// The member that leads if the group turns back in this epoch. A new coordinator rebalances instead.
+    pub(super) next_leader: Option<(String, i32)>,
     /// What has changed since the last write began.
     pub(super) changed: BTreeSet<Part>,
     /// The size of the subscriptions among them.
@@ -102,6 +104,7 @@ impl Members {
             held: Partitions::new(),
             deadlines: BTreeSet::new(),
             classic: 0,
+            next_leader: None,
             changed: BTreeSet::from([Part::Epochs]),
             subscribed_bytes: 0,
             writing: BTreeSet::new(),

@@ -8,7 +8,7 @@ use super::members::Members;
 use super::records::Epochs;
 use super::subscriptions::Subscriptions;
 use crate::controller::image::ClusterImage;
-use crate::coordinator::groups::classic::membership::{Member, Membership};
+use crate::coordinator::groups::classic::membership::{Member, Membership, State};
 use crate::coordinator::groups::records::{StoredGroup, StoredMember};
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
@@ -55,6 +55,10 @@ impl Members {
                 now,
             );
         }
+        if classic.state == State::Stable {
+            // If a static member only takes its own place, the others need not join again.
+            members.epochs.topics_checksum = members.checksum_if_complete(image).unwrap_or_default();
+        }
         Ok(members)
     }
 
@@ -86,10 +90,19 @@ impl Members {
             protocol_type: PROTOCOL_TYPE.to_owned(),
             generation,
             protocol: Some(protocol.clone()),
-            leader: None,
+            leader: self.leader_without_rebalance(image),
             since_ms: now.unix_ms,
             members: members.collect::<Option<_>>()?,
         })
+    }
+
+    /// A group that turns back without a leader rebalances.
+    fn leader_without_rebalance(&self, image: &ClusterImage) -> Option<String> {
+        let (id, epoch) = self.next_leader.as_ref()?;
+        let is_settled = *epoch == self.epochs.group
+            && self.all.contains_key(id.as_str())
+            && self.all.values().all(|it| it.assignment.is_reconciled(*epoch));
+        (is_settled && self.checksum_if_complete(image).is_some()).then(|| id.clone())
     }
 }
 

@@ -145,6 +145,23 @@ impl Members {
         self.changed.insert(Part::Epochs);
     }
 
+    /// The checksum of the topics, if the target gives each of their partitions to a subscriber, and has no
+    /// others.
+    pub(super) fn checksum_if_complete(&self, image: &ClusterImage) -> Option<u32> {
+        let check = || {
+            let (ids, problem) = self.problem(image);
+            let units = || problem.topics.iter().flat_map(|topic| &topic.partitions);
+            let targeted: usize = self.all.values().map(|member| member.assignment.target.len()).sum();
+            let are_subscribed = self.all.values().all(|member| {
+                let mut topics = member.assignment.target.iter().filter_map(|(id, _)| image.topic(*id));
+                topics.all(|topic| member.subscription.topics.contains(&topic.name[..]))
+            });
+            let is_complete = units().count() == targeted && units().all(|unit| unit.owner.is_some());
+            (are_subscribed && is_complete).then(|| checksum(&ids, &problem))
+        };
+        if self.all.len() < MANY_MEMBERS { check() } else { long_work::run(check) }
+    }
+
     /// Leaves out new partitions until the group has room for them. The others are still assigned. Each
     /// committed offset stands for the room of one partition.
     fn fit(&mut self, ids: &[Uuid], problem: &mut Problem, space: &Space<'_>) {

@@ -4,7 +4,7 @@ use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubsc
 use kafka_protocol::messages::{consumer_protocol_assignment, consumer_protocol_subscription};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use super::super::consumer::call::LEAVES;
+use super::super::consumer::call::{LEAVES, PAUSES};
 use super::consumers::Client;
 use super::*;
 use crate::config::assignment::MigrationPolicy;
@@ -80,6 +80,69 @@ impl World {
         world.commit();
         (world, joined)
     }
+
+    /// A classic group of the static members "one", which has these partitions, and "two", which has none.
+    fn with_static_members(partitions: &[i32]) -> (Self, Joined) {
+        let mut world = Self::with_topic();
+        let one = world.join(static_consumer("one"));
+        let two = world.join(static_consumer("two"));
+        world.commit();
+        // The first rebalance waits once more after the second member.
+        world.wait_ms(3000);
+        world.wait_ms(3000);
+        let (one, two) = (one.joined(), two.joined());
+        world.sync_with(&one, partitions);
+        world.sync_with(&two, &[]);
+        (world, two)
+    }
+
+    /// Restarts "one" with the consumer protocol.
+    fn upgrade_one(&mut self) -> Client {
+        let more_topics = vec!["later".to_owned()];
+        let mut one = Client { instance: Some("one"), more_topics, ..Client::named("new") };
+        self.beat(&mut one).unwrap();
+        one
+    }
+}
+
+fn static_consumer(instance: &str) -> JoinGroup {
+    let topics = vec!["topic".into(), "later".into()];
+    let metadata = embedded(&ConsumerProtocolSubscription::default().with_topics(topics));
+    JoinGroup { protocols: vec![Protocol { name: "range".to_owned(), metadata }], ..static_member(instance) }
+}
+
+#[test]
+fn a_static_member_changes_the_protocol_and_turns_it_back_without_a_rebalance() {
+    for can_skip_assignment in [true, false] {
+        let (mut world, two) = World::with_static_members(&[0, 1, 2, 3]);
+        let one = world.upgrade_one();
+        assert_eq!((world.kind(), one.numbers()), ("consumer", vec![0, 1, 2, 3]));
+        assert_eq!(world.heartbeat(&two.member, two.generation), Ok(()));
+
+        world.beat(&mut Client { epoch: PAUSES, ..one }).unwrap();
+        let one = world.join_with(JoinGroup { can_skip_assignment, ..static_consumer("one") });
+        let is_told = [one.skip_assignment, one.leader == one.member, one.members.len() == 2];
+        assert_eq!(is_told, [can_skip_assignment; 3]);
+        assert_eq!(world.sync_with(&one, &[]), [0, 1, 2, 3]);
+        assert_eq!((world.kind(), world.heartbeat(&two.member, two.generation)), ("classic", Ok(())));
+        world.fail_over();
+        assert_eq!(world.heartbeat(&two.member, two.generation), Ok(()));
+    }
+}
+
+#[test]
+fn static_members_rebalance_if_a_partition_has_no_owner_when_the_protocol_changes() {
+    let (mut world, two) = World::with_static_members(&[0, 1]);
+    world.upgrade_one();
+    assert_eq!(world.heartbeat(&two.member, two.generation), Err(GroupError::RebalanceInProgress));
+
+    let (mut world, two) = World::with_static_members(&[0, 1, 2, 3]);
+    world.upgrade_one();
+    let one = world.join_with(static_consumer("one"));
+    world.create("later", Uuid::from_u128(2), 1);
+    world.sync_with(&one, &[]);
+    assert_eq!(world.kind(), "classic");
+    assert_eq!(world.heartbeat(&two.member, two.generation), Err(GroupError::RebalanceInProgress));
 }
 
 #[test]
