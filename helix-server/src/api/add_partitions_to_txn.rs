@@ -79,7 +79,7 @@ pub(super) async fn add(
         return Some(ResponseError::InvalidRequest.code());
     }
     let join = Request::Join(Join { producer, members, adds: true, known_epoch: None });
-    match context.transactions().request(id, join, Some(context.session.connection)).await {
+    match context.transactions().request_from(id, join, context.sender()).await {
         Ok(_) => Some(errors::NONE),
         Err(error) => errors::of_transaction(error, context.version >= FENCED_FROM).map(|error| error.code()),
     }

@@ -20,6 +20,7 @@ use crate::controller::commands::{
     CommandOutcome, ConfigChange, ConfigOperation, ConfigSubject, ListChange, MetadataCommand,
 };
 use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::internal_topics::own_configs;
 
 /// Kafka's resource types.
 pub(super) const TOPIC: i8 = 2;
@@ -97,7 +98,7 @@ pub(super) fn invalid_request(message: impl Into<String>) -> ApiError {
 pub(super) fn entries(broker: &Broker, image: &ClusterImage, subject: &Subject) -> Vec<ConfigEntry> {
     let (live, altered) = (broker.live_config(), broker.altered(image));
     match subject {
-        Subject::Topic(topic) => describe::topic(live, &topic.configs, altered),
+        Subject::Topic(topic) => describe::topic(live, &own_configs(topic, &broker.config()), altered),
         Subject::Broker => describe::broker(live, altered),
         Subject::Brokers => describe::all_brokers(altered.everywhere),
     }
@@ -256,7 +257,7 @@ fn resolve(
     }
     let altered = broker.altered(image);
     match subject {
-        Subject::Topic(topic) => check_topic(&change, &topic.configs)?,
+        Subject::Topic(topic) => check_topic(broker, &change, &topic.configs)?,
         Subject::Broker => {
             let here = changed(&change, altered.here)?;
             check_broker(broker, Altered { here: &here, ..altered }, &change)?;
@@ -334,7 +335,7 @@ fn no_list(subject: &Subject, requested: &RequestedChange) -> ApiError {
 
 /// Checks the values that the topic would have now. Another client may change the same list concurrently;
 /// each client's change is checked on its own.
-fn check_topic(change: &ConfigChange, before: &Overrides) -> Result<(), ApiError> {
+fn check_topic(broker: &Broker, change: &ConfigChange, before: &Overrides) -> Result<(), ApiError> {
     let after = changed(change, before)?;
     for name in change.values.keys() {
         if let Some(value) = after.get(name) {
@@ -342,7 +343,8 @@ fn check_topic(change: &ConfigChange, before: &Overrides) -> Result<(), ApiError
                 .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
         }
     }
-    Ok(())
+    topic::check_lags(&after, &broker.config(), |name| after.get(name) != before.get(name))
+        .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))
 }
 
 fn check_broker(broker: &Broker, altered: Altered<'_>, change: &ConfigChange) -> Result<(), ApiError> {

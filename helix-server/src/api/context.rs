@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
+use super::reading_pace::ReadingPace;
 use super::request::Outcome;
 use super::response_budget::ResponseBudget;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
+use crate::coordinator::connections::Sender;
 use crate::coordinator::matcher::Matcher;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
@@ -74,6 +77,7 @@ pub(super) struct Context {
     pub(super) version: i16,
     /// For responses that can be much larger than their requests.
     pub(super) response_budget: ResponseBudget,
+    impatient_since: Option<Instant>,
     /// Permits for the memory of the request's bytes.
     request_permits: Vec<Permit>,
 }
@@ -84,13 +88,29 @@ impl Context {
         session: Arc<Session>,
         version: i16,
         request_permits: Vec<Permit>,
+        pace: &ReadingPace,
     ) -> Self {
         let response_budget = ResponseBudget::of(&services.broker.budgets().answers);
-        Self { services, session, version, response_budget, request_permits }
+        Self {
+            services,
+            session,
+            version,
+            response_budget,
+            request_permits,
+            impatient_since: pace.impatient_since(),
+        }
     }
 
     pub(super) fn broker(&self) -> &Broker {
         &self.services.broker
+    }
+
+    /// The sender of a request about a transaction. Only the clients of its first two versions may not retry.
+    pub(super) fn sender(&self) -> Sender {
+        Sender {
+            connection: self.session.connection,
+            impatient_since: self.impatient_since.filter(|_| self.version < 2),
+        }
     }
 
     pub(super) fn groups(&self) -> &GroupCoordinators {

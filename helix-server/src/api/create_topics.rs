@@ -125,6 +125,8 @@ fn resolve(
             .map_err(|error| ApiError::new(ResponseError::InvalidConfig, error.to_string()))?;
         configs.insert(config.name.to_string(), value.trim().to_owned());
     }
+    topic::check_lags(&configs, &broker.config(), |name| configs.contains_key(name))
+        .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     Ok(NewTopic {
         name: topic.name.to_string(),
         topic_id: broker.env().random_uuid(),

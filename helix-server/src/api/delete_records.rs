@@ -16,10 +16,12 @@ use super::errors;
 use crate::broker::Broker;
 use crate::broker::delete_records::LogStartMove;
 use crate::controller::internal_topics;
+use crate::ops::compaction_report::{MEND_TAG, Mended};
 use crate::partition::log_start_request::DeleteRecordsError;
 
 /// The log start in the response for a partition that was not changed.
 const NO_LOW_WATERMARK: i64 = -1;
+const STANDING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The partitions of one topic, each once, with the requested offsets.
 struct RequestedTopic {
@@ -30,7 +32,13 @@ struct RequestedTopic {
 pub(super) async fn handle(context: &mut Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let broker = context.broker();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let mend_request = request.unknown_tagged_fields.get(&MEND_TAG).cloned();
     let requested = merged(request);
+    if let Some(json) = mend_request {
+        let answer = serde_json::to_vec(&mend(broker, &requested, &json).await)
+            .expect("numbers and texts can be written as JSON");
+        return DeleteRecordsResponse::default().with_unknown_tagged_field(MEND_TAG, answer.into());
+    }
     // Start all of them before waiting for the first.
     let moves = requested.iter().flat_map(|topic| {
         topic.partitions.iter().map(|(partition, offset)| start(broker, &topic.name, *partition, *offset))
@@ -52,6 +60,29 @@ pub(super) async fn handle(context: &mut Context, request: DeleteRecordsRequest)
         DeleteRecordsTopicResult::default().with_name(topic.name).with_partitions(partitions)
     });
     DeleteRecordsResponse::default().with_topics(topics.collect())
+}
+
+/// `topics drop-damaged`, which needs the same right.
+async fn mend(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> Result<Mended, String> {
+    let request = serde_json::from_slice(json).map_err(|error| error.to_string())?;
+    let first = requested.first().and_then(|topic| Some((&topic.name, topic.partitions.first()?.0)));
+    let (topic, index) = first.ok_or("you need the right Delete on the topic")?;
+    let view = broker.leading_view(topic, index, -1).map_err(|_| "its leader has changed: try again")?;
+    if view.compactable().is_none() {
+        return Err("it has never been compacted: use `topics delete-records` to get past damage".to_owned());
+    }
+    let image = broker.image();
+    let partition =
+        image.topic_named(topic).and_then(|it| it.partitions.get(index as usize)).ok_or("it was deleted")?;
+    let until = Instant::now() + STANDING_TIMEOUT;
+    let ask = async |node| {
+        (node, !broker.parts.leader_requests.standings(node, vec![view.group], until).await.is_empty())
+    };
+    let others =
+        join_all(partition.replicas.iter().map(|it| it.node).filter(|node| *node != broker.node()).map(ask))
+            .await;
+    let _turn = broker.budgets().costly_search.acquire(1).await;
+    broker.repairs().fills().mend(view, &others, request).await.map_err(|error| error.to_string())
 }
 
 /// Collects the partitions by topic. If a partition is named more than once, the last offset counts, as in

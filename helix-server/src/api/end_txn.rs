@@ -6,7 +6,7 @@ use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use super::context::Context;
 use super::errors;
 use super::init_producer_id::new_id;
-use crate::coordinator::transactions::call::{End, Request};
+use crate::coordinator::transactions::call::{End, Origin, Request};
 use crate::coordinator::transactions::state::EXHAUSTED_EPOCH;
 use crate::partition::batch::Producer;
 
@@ -25,8 +25,11 @@ pub(super) async fn handle(context: &mut Context, request: EndTxnRequest) -> Opt
     let needs_id = raises_epoch && producer.epoch == EXHAUSTED_EPOCH - 1;
     let spare_id = if needs_id { new_id(context.broker()).await.ok() } else { None };
     let end = Request::End(End { producer, is_commit: request.committed, raises_epoch, spare_id });
-    let connection = (!raises_epoch).then_some(context.session.connection);
-    Some(match context.transactions().request(id, end, connection).await.map(|granted| granted.producer) {
+    let answer = match raises_epoch {
+        true => context.transactions().request(id, end, Origin::Any).await,
+        false => context.transactions().request_from(id, end, context.sender()).await,
+    };
+    Some(match answer.map(|granted| granted.producer) {
         Ok(next) if raises_epoch => {
             response.with_producer_id(ProducerId(next.id)).with_producer_epoch(next.epoch)
         }

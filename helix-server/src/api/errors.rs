@@ -165,6 +165,8 @@ impl From<&GroupError> for ResponseError {
             | GroupError::TooManyProtocols { .. } => Self::InvalidRequest,
             // As in Kafka since 4.0. Older versions return INVALID_COMMIT_OFFSET_SIZE.
             GroupError::TooLarge(_) => Self::UnknownServerError,
+            // Clients repeat the request on the same connection.
+            GroupError::MaybeLate => Self::CoordinatorLoadInProgress,
             // Nothing was stored. On this code, clients look up the coordinator and retry.
             GroupError::NotStored(_)
             | GroupError::OutdatedConnection

@@ -26,6 +26,7 @@ use crate::budget::{Pause, Permit};
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
+use crate::partition::reader::records::end_of_head;
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
@@ -145,15 +146,16 @@ async fn fetch(
     let begun = Instant::now();
     for one in &planned {
         if let Ok(view) = &one.view {
-            view.consumers().note_fetch(pace.consumer, one.requested.fetch_offset, begun);
+            view.consumers().note_fetch(*pace.consumer, one.requested.fetch_offset, begun);
         }
     }
     let mut idle = Duration::ZERO;
     let (partitions, permit) = wait_and_read(broker, &planned, &options, interrupted, &mut idle).await;
     broker.metrics().fetch_processed(begun.elapsed().saturating_sub(idle));
-    for (view, partition) in planned.iter().map(|planned| &planned.view).zip(&partitions) {
-        if let Ok(view) = view {
+    for (one, partition) in planned.iter().zip(&partitions) {
+        if let Ok(view) = &one.view {
             view.note_sent(partition.records.bytes);
+            note_position(view, pace, one.requested.fetch_offset, partition);
         }
     }
     let answered: Vec<PartitionSummary> = partitions.iter().map(FetchedPartition::answered).collect();
@@ -172,6 +174,19 @@ async fn fetch(
     let leaders = topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.current_leader);
     let endpoints = leader_endpoints(broker, &session.listener, leaders);
     FetchReply { error_code: 0, session_id: answer.session_id, topics, endpoints, permit }
+}
+
+/// Tells compaction how far the consumer has got.
+fn note_position(view: &PartitionView, pace: &ReadingPace, offset: i64, sent: &FetchedPartition) {
+    if !view.config().compacts {
+        return;
+    }
+    if sent.error_code == 0 && sent.preferred_replica.is_none() {
+        let next_offset = sent.records.headers().last().map_or(offset, |last| last.next_offset());
+        view.positions().note(&pace.consumer, next_offset, Instant::now());
+    } else {
+        view.positions().send_away(*pace.consumer, Instant::now());
+    }
 }
 
 /// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset
@@ -469,6 +484,8 @@ fn after_reading(
         warn!(group = view.group.0, offset, %error, "fetch failed");
         ResponseError::KafkaStorageError
     })?;
+    let slice =
+        (slice.bytes == 0 && !slice.cut).then(|| end_of_head(view, offset)).flatten().unwrap_or(slice);
     // Retention may have removed the offset during the read.
     if offset < view.log_start() && !planted("removed-while-read") {
         out_of_range(view)

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::context::Context;
 use super::errors;
 use crate::broker::Broker;
-use crate::coordinator::transactions::call::{Init, Request};
+use crate::coordinator::transactions::call::{Init, Origin, Request};
 use crate::partition::batch::Producer;
 
 const NO_PRODUCER: Producer = Producer { id: -1, epoch: -1 };
@@ -46,7 +46,7 @@ async fn init(context: &Context, request: &InitProducerIdRequest) -> Result<Prod
     let init =
         Init { producer: (had != NO_PRODUCER).then_some(had), timeout_ms, spare_id: new_id(broker).await? };
     let answer =
-        context.transactions().request(id, Request::Init(init), Some(context.session.connection)).await;
+        context.transactions().request(id, Request::Init(init), Origin::Client(context.sender())).await;
     let code = |error| errors::of_transaction(error, context.version >= FENCED_FROM);
     Ok(answer.map_err(|error| code(error).unwrap_or(ResponseError::CoordinatorNotAvailable))?.producer)
 }

@@ -20,6 +20,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{FetchOffsets, FetchedOffset, FetchedOffsets};
+use crate::ops::transaction_report::HOLDER_TAG;
 
 /// First version with several groups in a request (KIP-709).
 const BATCHED_FROM: i16 = 8;
@@ -43,8 +44,17 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
         let topics = request
             .topics
             .map(|topics| by_topic(topics.into_iter().map(|topic| (topic.name, topic.partition_indexes))));
-        let found = fetch(groups, &request.group_id, topics.clone(), None, requires_stable).await;
-        return single(charged(response_budget, found).await, topics.unwrap_or_default(), version);
+        let lists_pending = request.unknown_tagged_fields.contains_key(&HOLDER_TAG);
+        let (group, partitions) = (request.group_id.to_string(), topics.clone());
+        let found =
+            fetch(groups, FetchOffsets { group, partitions, member: None, requires_stable, lists_pending })
+                .await;
+        return single(
+            charged(response_budget, found).await,
+            topics.unwrap_or_default(),
+            version,
+            lists_pending,
+        );
     }
     let mut answered = Vec::with_capacity(request.groups.len());
     let mut requested = request.groups.into_iter().peekable();
@@ -86,7 +96,17 @@ async fn fetch_one_of_many(
         .member_id
         .filter(|id| !id.is_empty() || group.member_epoch >= 0)
         .map(|id| (id.to_string(), group.member_epoch));
-    let found = fetch(groups, &group.group_id, topics, member, requires_stable).await;
+    let found = fetch(
+        groups,
+        FetchOffsets {
+            group: group.group_id.to_string(),
+            partitions: topics,
+            member,
+            requires_stable,
+            lists_pending: false,
+        },
+    )
+    .await;
     (group.group_id, found)
 }
 
@@ -117,17 +137,11 @@ fn by_topic(topics: impl Iterator<Item = (TopicName, Vec<i32>)>) -> Partitions {
     all
 }
 
-async fn fetch(
-    groups: &GroupCoordinators,
-    group: &str,
-    partitions: Option<Partitions>,
-    member: Option<(String, i32)>,
-    requires_stable: bool,
-) -> Found {
-    let call = FetchOffsets { group: group.to_owned(), partitions, member, requires_stable };
+async fn fetch(groups: &GroupCoordinators, call: FetchOffsets) -> Found {
+    let group = call.group.clone();
     let bytes = |found: &Result<_, GroupError>| found.as_ref().map_or(0, bytes);
     let call = |reply| GroupCall::FetchOffsets(call, charging(groups.broker(), reply, bytes));
-    groups.call_confirmed(group, call).await?.ok_or(RESPONSE_TOO_LARGE)
+    groups.call_confirmed(&group, call).await?.ok_or(RESPONSE_TOO_LARGE)
 }
 
 /// The response in versions with a single group.
@@ -135,11 +149,13 @@ fn single(
     found: Result<FetchedOffsets, ResponseError>,
     requested: Partitions,
     version: i16,
+    names_holders: bool,
 ) -> OffsetFetchResponse {
     match found {
         Ok(found) => {
             let topics = found.into_iter().map(|(topic, offsets)| {
-                let partitions = offsets.into_iter().map(|one| partition(one, version)).collect();
+                let partitions =
+                    offsets.into_iter().map(|one| partition(one, version, names_holders)).collect();
                 OffsetFetchResponseTopic::default().with_name(name(&topic)).with_partitions(partitions)
             });
             OffsetFetchResponse::default().with_topics(topics.collect())
@@ -169,17 +185,20 @@ fn name(topic: &str) -> TopicName {
 type Fetched = (i32, FetchedOffset);
 
 fn error_code(fetched: &FetchedOffset) -> i16 {
-    if *fetched == FetchedOffset::Unstable {
+    if matches!(fetched, FetchedOffset::Unstable(_)) {
         ResponseError::UnstableOffsetCommit.code()
     } else {
         errors::NONE
     }
 }
 
-fn partition((index, committed): Fetched, version: i16) -> OffsetFetchResponsePartition {
-    let out = OffsetFetchResponsePartition::default()
+fn partition((index, committed): Fetched, version: i16, names_holder: bool) -> OffsetFetchResponsePartition {
+    let mut out = OffsetFetchResponsePartition::default()
         .with_partition_index(index)
         .with_error_code(error_code(&committed));
+    if names_holder && let FetchedOffset::Unstable(producer_id) = committed {
+        out.unknown_tagged_fields.insert(HOLDER_TAG, producer_id.to_be_bytes().to_vec().into());
+    }
     let FetchedOffset::Committed(committed) = committed else {
         return out.with_committed_offset(-1).with_metadata(Some(StrBytes::default()));
     };
@@ -196,7 +215,7 @@ fn of_group((topic, offsets): (Arc<str>, Vec<Fetched>)) -> OffsetFetchResponseTo
             .with_partition_index(index)
             .with_error_code(error_code(&committed));
         match committed {
-            FetchedOffset::None | FetchedOffset::Unstable => {
+            FetchedOffset::None | FetchedOffset::Unstable(_) => {
                 out.with_committed_offset(-1).with_metadata(Some(StrBytes::default()))
             }
             FetchedOffset::Committed(committed) => out

@@ -34,7 +34,7 @@ use crate::coordinator::transactions::state::Member;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
 };
-use crate::partition::batch::{BatchError, InvalidRecord, ProduceRules, ValidBatch};
+use crate::partition::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
 use crate::partition::producers::SentBatch;
 use crate::partition::transactions::TransactionRefusal;
 use crate::partition::view::PartitionView;
@@ -76,6 +76,9 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
     Box::pin(async move {
         let (decoded, reply, version) = (decode(&request)?, Reply::to(&request), request.version);
         let throttled_ms = i32::try_from(request.throttled.as_millis()).unwrap_or(i32::MAX);
+        if is_late(&services, &request.session, &decoded) {
+            return Ok(Box::pin(std::future::ready(Outcome::Close)) as PendingOutcome);
+        }
         let (outline_bytes, mut backlog) = (outline_bytes(&decoded)?, request.backlog);
         grow(&mut backlog, outline_bytes);
         let admission = Admission::new(request.permits, request.hold_until);
@@ -89,6 +92,26 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
         });
         Ok(outcome)
     })
+}
+
+/// The producer of the first batch that belongs to a transaction.
+fn transactional_producer(request: &ProduceRequest) -> Option<i64> {
+    let batches = request
+        .topic_data
+        .iter()
+        .flat_map(|topic| &topic.partition_data)
+        .filter_map(|it| it.records.as_ref());
+    batches
+        .filter_map(|it| BatchHeader::parse(it).ok())
+        .find(BatchHeader::is_transactional)
+        .map(|it| it.producer_id)
+}
+
+/// Whether the producer has given up this connection, so that its batches may be of an earlier transaction.
+fn is_late(services: &Services, session: &Session, request: &ProduceRequest) -> bool {
+    let Some(id) = &request.transactional_id else { return false };
+    transactional_producer(request)
+        .is_some_and(|producer_id| services.transactions.is_replaced(id, producer_id, session.connection))
 }
 
 /// The memory that the topics and partitions of a request take until its response.
@@ -122,7 +145,9 @@ async fn append(
         -1 => Ok(Acks::All),
         _ => Err(AppendError::InvalidRequiredAcks),
     };
-    let transactional_id = request.transactional_id.clone();
+    // As in Kafka, the id means nothing to other batches.
+    let transactional_id =
+        request.transactional_id.clone().filter(|_| transactional_producer(&request).is_some());
     let request_error =
         request_error(&broker, &session, &acks, transactional_id.as_ref().map(|id| id.as_str()));
     let mut admission = admission;

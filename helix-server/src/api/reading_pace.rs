@@ -1,7 +1,9 @@
-//! Whether a client takes its responses promptly. The connection's writer sees that, and fetches act on it.
+//! How a client uses its connection: whether it takes its responses promptly, and when it sends requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -12,16 +14,27 @@ const SLOW_WRITE: Duration = Duration::from_millis(500);
 /// It stays so for this time. The smaller responses that it gets fit into the socket, and prove nothing.
 const SLOW_FOR: Duration = Duration::from_secs(30);
 
+/// Requests that arrive within this time may have been delayed together.
+const BURST: Duration = Duration::from_millis(100);
+/// Clients with this version of ApiVersions repeat a request after a retriable error.
+const RETRIES_FROM: i16 = 3;
+
 /// The pace of one connection.
 #[derive(Debug)]
 pub(crate) struct ReadingPace {
-    pub(super) consumer: ConsumerId,
+    pub(super) consumer: Arc<ConsumerId>,
+    /// The last two times at which requests began to arrive after a pause; `None` for a client that is known to retry.
+    heard: Mutex<Option<[Instant; 2]>>,
     slow_until: Mutex<Option<Instant>>,
 }
 
 impl Default for ReadingPace {
     fn default() -> Self {
-        Self { consumer: ConsumerId::unique(), slow_until: Mutex::default() }
+        Self {
+            consumer: Arc::new(ConsumerId::unique()),
+            heard: Mutex::new(Some([Instant::now(); 2])),
+            slow_until: Mutex::default(),
+        }
     }
 }
 
@@ -31,6 +44,20 @@ impl ReadingPace {
         if took >= SLOW_WRITE {
             *self.slow_until.lock() = Some(Instant::now() + SLOW_FOR);
         }
+    }
+
+    pub(crate) fn note_request(&self, api: ApiKey, version: i16, received: Instant) {
+        let mut heard = self.heard.lock();
+        match *heard {
+            _ if api == ApiKey::ApiVersions && version >= RETRIES_FROM => *heard = None,
+            Some([_, last]) if received >= last + BURST => *heard = Some([last, received]),
+            _ => {}
+        }
+    }
+
+    /// When the client was heard before its last request, unless it is known to retry.
+    pub(super) fn impatient_since(&self) -> Option<Instant> {
+        self.heard.lock().map(|[before, _]| before)
     }
 
     pub(super) fn is_slow(&self) -> bool {

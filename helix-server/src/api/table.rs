@@ -69,9 +69,9 @@ macro_rules! started {
     ($services:ident, $request:ident, |$context:ident, $decoded:ident| $response:expr) => {{
         let started = decode(&$request).map(|$decoded| {
             let reply = Reply::to(&$request);
-            let Request { session, version, permits, .. } = $request;
+            let Request { session, version, permits, pace, .. } = $request;
             #[allow(unused_mut, reason = "some handlers don't use it")]
-            let mut $context = Context::new($services, session, version, permits);
+            let mut $context = Context::new($services, session, version, permits, &pace);
             let outcome: PendingOutcome = Box::pin(async move {
                 let mut $decoded = $decoded;
                 let response = match permissions::check(&$context, &mut $decoded) {
@@ -137,8 +137,8 @@ macro_rules! interruptible {
         |services, request| {
             let started = decode(&request).map(|decoded| {
                 let reply = Reply::to(&request);
-                let Request { session, version, permits, mut reading, .. } = request;
-                let mut context = Context::new(services, session, version, permits);
+                let Request { session, version, permits, pace, mut reading, .. } = request;
+                let mut context = Context::new(services, session, version, permits, &pace);
                 let outcome: PendingOutcome = Box::pin(async move {
                     let mut decoded = decoded;
                     if let Checked::Refused(refused) = permissions::check(&context, &mut decoded) {

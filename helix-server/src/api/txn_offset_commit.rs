@@ -114,7 +114,8 @@ async fn commit(
         offsets,
         transaction: Some(InTransaction {
             permission,
-            connection: (!adds).then_some(context.session.connection),
+            sender: (!adds).then(|| context.sender()),
+            is_first: known_epoch.is_none(),
         }),
     };
     let pending = groups.call(&request.group_id, |reply| GroupCall::CommitOffsets(call, reply));

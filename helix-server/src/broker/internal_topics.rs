@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::Broker;
 use crate::controller::commands::NewTopic;
 use crate::controller::image::TopicImage;
-use crate::controller::internal_topics::is_internal;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, TRANSACTIONS_TOPIC_ID};
+use crate::controller::internal_topics::{config_of, is_internal};
 
 /// The number of replicas, as in Kafka, if the cluster has enough nodes.
 const REPLICAS: usize = 3;
@@ -41,6 +41,41 @@ impl Broker {
             _ => self.config().transaction_state_log_replication_factor,
         };
         Some(configured.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(REPLICAS))
+    }
+
+    /// Why an internal topic can't be created or written, as far as the metadata and the leaders tell.
+    pub(crate) fn internal_obstacle(&self, name: &str) -> Option<String> {
+        let (image, config) = (self.image(), self.config());
+        let (prefix, replicas, minimum) = match name {
+            GROUPS_TOPIC => {
+                ("offsets.topic", config.offsets_topic_replication_factor, "its min.insync.replicas")
+            }
+            _ => (
+                "transaction.state.log",
+                config.transaction_state_log_replication_factor,
+                "its min.insync.replicas or transaction.state.log.min.isr",
+            ),
+        };
+        let Some(topic) = image.topic_named(name) else {
+            let (replicas, nodes) = (usize::try_from(replicas?).ok()?, self.cluster_size());
+            return (replicas > nodes).then(|| format!("It can't be created: {prefix}.replication.factor is {replicas}, and the cluster has {nodes} node(s). \
+                     Lower it, or add nodes."));
+        };
+        if !is_internal(topic) {
+            return Some("A client has created a topic of this name: delete it.".to_owned());
+        }
+        let required = config_of(topic, &config).min_insync_replicas as usize;
+        let stopped = topic
+            .partitions
+            .iter()
+            .filter(|partition| {
+                let leader =
+                    self.running_leader(partition.group).and_then(|_| self.leaders().get(partition.group));
+                leader.is_none_or(|it| it.in_sync.len() < required.min(image.expected_in_sync(partition)))
+            })
+            .count();
+        (stopped > 0).then(|| format!("{stopped} of its partitions have no leader, or fewer than {required} replica(s) in sync. Start the nodes \
+                 that are down, or lower {minimum}."))
     }
 
     fn internal_topic(&self, name: &str, partitions: i32, replicas: Option<i16>) -> NewTopic {

@@ -7,6 +7,7 @@ use super::move_report::names;
 use crate::config::HostPort;
 use crate::config::agreement::{AllSettings, Difference};
 use crate::controller::image::ClusterImage;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 
@@ -23,6 +24,10 @@ impl Broker {
             all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
         }
         all.extend(self.shared_address(&image));
+        for (name, users) in [(GROUPS_TOPIC, "Consumer groups"), (TRANSACTIONS_TOPIC, "Transactions")] {
+            let title = format!("{users} can't write to {name}");
+            all.extend(self.internal_obstacle(name).map(|advice| Warning { title, advice }));
+        }
         if image.rack_count() > 1 {
             all.extend(crowded_voters(&image).into_iter().chain(crowded_partitions(&image)));
         }

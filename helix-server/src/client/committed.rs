@@ -1,5 +1,6 @@
 //! The offsets that a group has committed.
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -11,6 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::cluster::{Cluster, text, topic_name};
 use super::error::{ClientError, check};
 use super::offsets::Offsets;
+use super::topics::TopicPartition;
+use crate::ops::transaction_report::HOLDER_TAG;
 
 /// Reads the offsets of all partitions for which the group has one.
 pub(crate) async fn read(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
@@ -68,4 +71,32 @@ pub(crate) async fn write(
         }
     }
     Ok(())
+}
+
+/// The partitions whose offsets an open transaction holds, each with its producer id if the broker tells it.
+pub(crate) async fn pending(
+    cluster: &mut Cluster,
+    group: &str,
+) -> Result<Vec<(TopicPartition, Option<i64>)>, ClientError> {
+    let request = OffsetFetchRequest::default()
+        .with_group_id(GroupId(text(group)))
+        .with_topics(None)
+        .with_require_stable(true)
+        .with_unknown_tagged_field(HOLDER_TAG, Default::default());
+    let response = cluster.group(group, &request, 7..=7, |it: &OffsetFetchResponse| it.error_code).await?;
+    check(&format!("group {group}"), response.error_code, None)?;
+    let mut found = Vec::new();
+    for topic in &response.topics {
+        for partition in
+            topic.partitions.iter().filter(|it| it.error_code == ResponseError::UnstableOffsetCommit.code())
+        {
+            let holder =
+                partition.unknown_tagged_fields.get(&HOLDER_TAG).and_then(|id| id[..].try_into().ok());
+            found.push((
+                (topic.name.as_str().to_owned(), partition.partition_index),
+                holder.map(i64::from_be_bytes),
+            ));
+        }
+    }
+    Ok(found)
 }

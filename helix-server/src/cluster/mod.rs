@@ -171,6 +171,10 @@ impl ClusterLink {
         }
     }
 
+    pub(crate) fn own_disk(&self) -> ReplicaId {
+        self.me.disk
+    }
+
     /// Whether this node was started without `--peers`.
     pub(crate) const fn is_single(&self) -> bool {
         self.peers.is_none()

@@ -192,7 +192,6 @@ pub(super) static INERT: &[InertGroup] = &[
             alterable("transaction.partition.verification.enable", Boolean),
             fixed("transaction.remove.expired.transaction.cleanup.interval.ms", Int),
             fixed("transaction.state.log.load.buffer.size", Int),
-            fixed("transaction.state.log.min.isr", Int),
             fixed("transaction.state.log.segment.bytes", Int),
         ],
     },

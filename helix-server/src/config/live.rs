@@ -1,5 +1,5 @@
 //! The broker's configuration in force (KIP-226): the values with which the node was started, overridden by
-//! those altered since for all brokers, and by those for this one. Where nodes disagree, [`super::shared`] decides.
+//! those altered since for all brokers, and by those for this one. Where nodes disagree, `shared.rs` decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -359,8 +359,19 @@ impl LiveConfig {
     /// # Errors
     /// If a name is unknown or cannot be altered while the node runs, or if a value is invalid.
     pub fn check(&self, altered: Altered<'_>, new: impl Fn(&str) -> bool) -> Result<(), BrokerConfigError> {
-        let refused = self.with(altered).1.into_iter().find(|(name, _)| new(name));
-        refused.map_or(Ok(()), |(_, refused)| Err(refused))
+        let (config, refused) = self.with(altered);
+        if let Some((_, refused)) = refused.into_iter().find(|(name, _)| new(name)) {
+            return Err(refused);
+        }
+        let lags = ["log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"];
+        let Some(name) = lags.into_iter().find(|name| new(name)) else { return Ok(()) };
+        super::topic::check_lags(&Overrides::new(), &config, |_| true).map_err(|reason| {
+            BrokerConfigError::BadValue {
+                name: name.to_owned(),
+                value: agreement::get(&config, name),
+                reason,
+            }
+        })
     }
 
     fn with<'a>(&self, altered: Altered<'a>) -> (BrokerConfig, Vec<(&'a str, BrokerConfigError)>) {

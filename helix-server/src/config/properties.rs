@@ -148,6 +148,7 @@ macro_rules! properties {
                 show: |config| config.topic_defaults.limits.get($limit).copied().show(),
             },)+
             HEAL_AFTER,
+            TRANSACTIONS_MIN_ISR,
         ];
     };
 }
@@ -167,6 +168,20 @@ const HEAL_AFTER: Property = Property {
             .map(|ms| config.topic_defaults.heal_after_ms = Some(ms).filter(|ms| *ms != HEAL_AFTER_MS))
     },
     show: |config| config.heal_after_ms().show(),
+};
+
+const TRANSACTIONS_MIN_ISR: Property = Property {
+    name: "transaction.state.log.min.isr",
+    doc: "Replaces `min.insync.replicas` for `__transaction_state`, unless that topic sets its own.",
+    type_name: <i32 as Value>::TYPE,
+    unit: "",
+    range: Some(1..=I32_MAX),
+    narrow_kind: <i32 as Value>::KIND,
+    dynamic: false,
+    set: |config, text, range| {
+        Value::read(text, range).map(|count| config.topic_defaults.transactions_min_isr = count)
+    },
+    show: |config| config.topic_defaults.transactions_min_isr.show(),
 };
 
 const KIB: i64 = 1024;
@@ -521,6 +536,10 @@ impl BrokerConfig {
         Duration::from_millis(self.election_timeout_ms)
     }
 
+    pub(crate) fn transactions_min_isr(&self) -> Option<u32> {
+        self.topic_defaults.transactions_min_isr.map(i32::unsigned_abs)
+    }
+
     fn heal_after_ms(&self) -> i64 {
         self.topic_defaults.heal_after_ms.unwrap_or(HEAL_AFTER_MS)
     }
@@ -560,7 +579,7 @@ impl BrokerConfig {
 
     /// Values that contradict each other, but do not prevent the node from working.
     pub(super) fn contradictions(&self) -> Vec<String> {
-        let mut found = Vec::new();
+        let mut found = Vec::from_iter(topic::check_lags(&Default::default(), self, |_| true).err());
         if self.message_max_bytes > self.socket_request_max_bytes {
             found.push(format!(
                 "message.max.bytes ({}) is above socket.request.max.bytes ({}): larger requests are refused",

@@ -44,6 +44,7 @@ pub(super) const SHARED: &[(Rule, &[&str])] = &[
             "offsets.retention.minutes",
             "transactional.id.expiration.ms",
             "helix.heal.after.ms",
+            "transaction.state.log.min.isr",
             "helix.levels.raise.after.ms",
         ],
     ),

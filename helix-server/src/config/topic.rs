@@ -313,6 +313,23 @@ fn log_if_ignored(name: &str, value: &str) {
     }
 }
 
+/// Checks that the lags of a topic with these configurations don't contradict each other, if one is `is_changed`.
+pub(crate) fn check_lags(
+    own: &BTreeMap<String, String>,
+    broker: &BrokerConfig,
+    is_changed: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    if !["min.compaction.lag.ms", "max.compaction.lag.ms"].into_iter().any(is_changed) {
+        return Ok(());
+    }
+    let TopicCompaction { min_lag_ms, max_lag_ms, .. } = TopicConfig::resolve(own, broker).compaction;
+    if min_lag_ms <= max_lag_ms {
+        return Ok(());
+    }
+    Err(format!(
+        "min.compaction.lag.ms ({min_lag_ms}) is above max.compaction.lag.ms ({max_lag_ms}): change one of them"
+    ))
+}
 #[cfg(test)]
 mod tests {
     use super::*;

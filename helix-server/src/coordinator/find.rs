@@ -40,8 +40,10 @@ impl<M: StateMachine> Coordinators<M> {
             match outcome {
                 // Another request has just created it.
                 Ok(_) | Err(SubmitError::Refused(CommandError::TopicExists { .. })) => {}
+                Err(_) if self.failures.admit().is_none() => {}
                 Err(error) => {
-                    tracing::warn!(topic = self.topic, %error, "cannot create an internal topic; clients will retry");
+                    let advice = self.broker().internal_obstacle(self.topic);
+                    tracing::warn!(topic = self.topic, %error, advice, "cannot create an internal topic; clients will retry");
                 }
             }
         }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::connections::Connections;
 use super::groups::committed::OffsetKey;
 use super::groups::consumer::call::Cluster;
 use super::groups::space::Limits;
@@ -22,9 +21,8 @@ impl GroupCoordinators {
         let limits = Limits::of(&broker.config());
         let budgets = limits.budgets();
         let machine_broker = Arc::clone(&broker);
-        let new_machine = move |_| {
+        let new_machine = move |_, connections| {
             let (env, broker) = (machine_broker.env().clone(), Arc::clone(&machine_broker));
-            let connections = Connections::starting_at(broker.next_connection());
             let is_deleted = move |key: &OffsetKey, incarnation| {
                 broker.image().was_deleted(&key.topic, key.partition, incarnation)
             };

@@ -22,10 +22,11 @@
 //!   live state, and no append is in flight, the coordinator appends all live state again and moves the start
 //!   of the log there.
 
-mod connections;
+pub(crate) mod connections;
 mod find;
 pub(crate) mod groups;
 mod groups_topic;
+mod hand_over;
 mod hash;
 mod log;
 pub(crate) mod machine;

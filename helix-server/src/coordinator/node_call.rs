@@ -1,6 +1,6 @@
 //! What nodes ask each other about transactions, and for the console.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::transactions::call::{Join, TransactionError};
+use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
 use crate::broker::Broker;
 use crate::ids::NodeId;
@@ -46,6 +46,18 @@ pub(crate) enum NodeCall {
     WrittenAt(Vec<Place>),
     /// For what the console shows of the node.
     Report(ReportCall),
+    /// From the former coordinator of this transactional id, with its leader epoch. The response is as for `Join`.
+    PassOn(String, Request, i32),
+    /// For what consumers have yet to read of these partitions.
+    Unread(BTreeSet<GroupId>),
+}
+
+/// The response to [`NodeCall::Unread`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct UnreadOnNode {
+    pub(crate) first: BTreeMap<GroupId, i64>,
+    /// How many coordinators of groups have contributed.
+    pub(crate) coordinators: usize,
 }
 
 /// Another node, with a method for each [`NodeCall`]. Each returns `None` without a response.
@@ -61,6 +73,19 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn join(self, id: &str, join: Join) -> Option<Result<u64, TransactionError>> {
         self.ask(NodeCall::Join(id.to_owned(), join)).await
+    }
+
+    pub(super) async fn pass_on(
+        self,
+        id: &str,
+        request: Request,
+        epoch: i32,
+    ) -> Option<Result<u64, TransactionError>> {
+        self.ask(NodeCall::PassOn(id.to_owned(), request, epoch)).await
+    }
+
+    pub(crate) async fn unread(self, groups: BTreeSet<GroupId>) -> Option<UnreadOnNode> {
+        self.ask(NodeCall::Unread(groups)).await
     }
 
     pub(crate) async fn end(self, marker: Marker, members: Vec<Member>) -> Option<Vec<bool>> {

@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 
 use crate::broker::Broker;
 use crate::broker::fetch::{self, FetchError};
-use crate::partition::append_request::{AppendResult, Role};
+use crate::log_limit::LogLimit;
+use crate::partition::append_request::{AppendError, AppendResult, Role};
 use crate::partition::batch::ValidBatch;
 use crate::partition::slices::Slice;
 use crate::partition::view::{Leadership, PartitionView};
@@ -18,11 +19,19 @@ pub(super) struct PartitionLog {
     view: Arc<PartitionView>,
     /// Appends in another epoch are refused.
     epoch: i32,
+    topic: &'static str,
+    failures: Arc<LogLimit>,
 }
 
 impl PartitionLog {
-    pub(super) fn new(broker: Arc<Broker>, view: Arc<PartitionView>, epoch: i32) -> Self {
-        Self { broker, view, epoch }
+    pub(super) fn new(
+        broker: Arc<Broker>,
+        view: Arc<PartitionView>,
+        epoch: i32,
+        topic: &'static str,
+        failures: Arc<LogLimit>,
+    ) -> Self {
+        Self { broker, view, epoch, topic, failures }
     }
 
     /// Whether this node still leads the partition in this epoch.
@@ -62,6 +71,16 @@ impl PartitionLog {
     /// Appends a batch; the future gives its outcome.
     pub(super) fn append(&self, batch: ValidBatch, role: Role) -> BoxFuture<'static, AppendResult> {
         self.broker.append_own(&self.view, batch, role, Some(self.epoch))
+    }
+
+    /// Clients only learn that the coordinator is not available.
+    pub(super) fn log_refusal(&self, error: &AppendError) {
+        if !matches!(error, AppendError::Transaction(_) | AppendError::Sequence(_))
+            && self.failures.admit().is_some()
+        {
+            let advice = self.broker.internal_obstacle(self.topic);
+            tracing::warn!(topic = self.topic, %error, advice, "cannot write to an internal topic; clients will retry");
+        }
     }
 
     /// Deletes the log below this offset.

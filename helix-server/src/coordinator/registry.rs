@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
+use super::connections::Connections;
 use super::hash;
 use super::machine::{CoordinatorError, Reply, StateMachine};
 use super::partition_log::PartitionLog;
@@ -20,6 +21,7 @@ use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::is_internal;
+use crate::log_limit::LogLimit;
 use crate::partition::view::{Leadership, PartitionView};
 use crate::watch;
 
@@ -30,7 +32,7 @@ const MAX_WAITING_CALLS: usize = 1024;
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
 /// Makes the state machine for a leadership with this epoch.
-pub(super) type NewMachine<M> = Arc<dyn Fn(i32) -> M + Send + Sync>;
+pub(super) type NewMachine<M> = Arc<dyn Fn(i32, Connections) -> M + Send + Sync>;
 
 /// The coordinators of this node that keep their logs in one topic.
 pub(crate) struct Coordinators<M: StateMachine> {
@@ -42,6 +44,18 @@ pub(crate) struct Coordinators<M: StateMachine> {
     budgets: Vec<(&'static str, Budget)>,
     /// By partition of the topic.
     handles: RwLock<BTreeMap<usize, Handle<M::Call>>>,
+    /// The last one of each partition.
+    tenures: RwLock<BTreeMap<usize, Tenure>>,
+    /// For failures to create or write the topic.
+    pub(super) failures: Arc<LogLimit>,
+}
+
+/// The time in which this node leads a partition.
+#[derive(Debug, Clone)]
+pub(super) struct Tenure {
+    pub(super) epoch: i32,
+    pub(super) connections: Connections,
+    pub(super) ended: Option<Instant>,
 }
 
 /// Sends calls to one coordinator.
@@ -78,7 +92,16 @@ impl<M: StateMachine> Coordinators<M> {
         deliver: Deliver<M>,
         budgets: Vec<(&'static str, Budget)>,
     ) -> Self {
-        Self { broker, topic, new_machine, deliver, budgets, handles: RwLock::default() }
+        Self {
+            broker,
+            topic,
+            new_machine,
+            deliver,
+            budgets,
+            handles: RwLock::default(),
+            tenures: RwLock::default(),
+            failures: Arc::default(),
+        }
     }
 
     pub(crate) fn budgets(&self) -> &[(&'static str, Budget)] {
@@ -174,6 +197,10 @@ impl<M: StateMachine> Coordinators<M> {
         self.handles.read().get(&partition).cloned().ok_or(CoordinatorError::NotCoordinator)
     }
 
+    pub(super) fn last_tenure(&self, key: &str) -> Option<Tenure> {
+        self.tenures.read().get(&self.partition_of(key).ok()?).cloned()
+    }
+
     fn all_handles(&self) -> Vec<Handle<M::Call>> {
         self.handles.read().values().cloned().collect()
     }
@@ -260,6 +287,7 @@ impl<M: StateMachine> Coordinators<M> {
         let ended: Vec<usize> = ended.map(|(partition, _)| *partition).collect();
         for partition in ended {
             self.handles.write().remove(&partition);
+            self.tenures.write().entry(partition).and_modify(|it| it.ended = Some(Instant::now()));
             if let Some(coordinator) = running.remove(&partition) {
                 let (topic, epoch) = (self.topic, coordinator.leadership.epoch);
                 debug!(topic, partition, epoch, "stopping a coordinator: its leadership has ended");
@@ -278,16 +306,34 @@ impl<M: StateMachine> Coordinators<M> {
         let leadership = LeadershipId { group: view.group, epoch };
         let handle = Handle { calls, stage: Arc::clone(&stage), view: Arc::clone(&view), epoch };
         self.handles.write().insert(partition, handle);
-        let log = PartitionLog::new(Arc::clone(&self.broker), view, epoch);
-        let topic = self.topic;
+        let log =
+            PartitionLog::new(Arc::clone(&self.broker), view, epoch, self.topic, Arc::clone(&self.failures));
+        let (topic, connections) = (self.topic, self.begin_tenure(partition, epoch));
         let (new_machine, deliver) = (Arc::clone(&self.new_machine), Arc::clone(&self.deliver));
         let task = self.broker.env().spawn(async move {
-            let new_runtime =
-                |is_first| Runtime::new(log.clone(), new_machine(epoch), Arc::clone(&deliver), is_first);
+            let new_runtime = |is_first| {
+                Runtime::new(
+                    log.clone(),
+                    new_machine(epoch, connections.clone()),
+                    Arc::clone(&deliver),
+                    is_first,
+                )
+            };
             let ended = run_until_deposed(&log, new_runtime, queue, stopped, &stage).await;
             debug!(topic, partition, epoch, ?ended, "coordinator ended");
         });
         Running { leadership, stop, task }
+    }
+
+    fn begin_tenure(&self, partition: usize, epoch: i32) -> Connections {
+        let mut tenures = self.tenures.write();
+        let connections = match tenures.remove(&partition) {
+            // A handover has failed, so no other node has had requests.
+            Some(last) if last.epoch == epoch => last.connections,
+            last => Connections::starting_at(self.broker.next_connection(), last.and_then(|last| last.ended)),
+        };
+        tenures.insert(partition, Tenure { epoch, connections: connections.clone(), ended: None });
+        connections
     }
 
     /// Notifies the coordinators of deleted topics, so that they delete the offsets committed for them.

@@ -363,6 +363,7 @@ impl<M: StateMachine> Runtime<M> {
             Err(error) => {
                 match purpose {
                     Purpose::Write(write) => {
+                        self.partition.log_refusal(&error);
                         let error = WriteError::Refused(error);
                         self.step(|machine, now, effects| {
                             machine.refused(write.continuation, &error, now, effects);

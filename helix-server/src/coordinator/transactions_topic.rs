@@ -5,13 +5,14 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::connections::Connections;
 use super::groups_topic::GroupCoordinators;
 use super::markers;
 use super::node_call::{Backoff, Callee};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
-use super::transactions::call::{Answer, Filter, Join, Markers, Request, TransactionCall, TransactionError};
+use super::transactions::call::{
+    Answer, Filter, Join, Markers, Origin, Request, TransactionCall, TransactionError,
+};
 use super::transactions::space::Limits;
 use super::transactions::state::Member;
 use super::transactions::{Retention, Transactions};
@@ -36,8 +37,7 @@ impl TransactionCoordinators {
         let (broker, machine_broker) = (Arc::clone(groups.broker()), Arc::clone(groups.broker()));
         let limits = Limits::of(&broker.config());
         let budgets = limits.budgets();
-        let new_machine = move |epoch| {
-            let connections = Connections::starting_at(machine_broker.next_connection());
+        let new_machine = move |epoch, connections| {
             Transactions::new(retention(&machine_broker), limits.clone(), epoch, connections)
         };
         let deliver: Deliver<Transactions> =
@@ -52,9 +52,8 @@ impl TransactionCoordinators {
         Self::new(broker, TRANSACTIONS_TOPIC, Arc::new(new_machine), deliver, budgets)
     }
 
-    /// Passes a request to the coordinator of a transactional id on this node. `connection` is given for
-    /// requests that must not come from an outdated one.
-    pub(crate) async fn request(&self, id: &str, request: Request, connection: Option<u64>) -> Answer {
+    /// Passes a request to the coordinator of a transactional id on this node.
+    pub(crate) async fn request(&self, id: &str, request: Request, origin: Origin) -> Answer {
         // A deposed coordinator would make a producer give up, or take a new EndTxn for a repeated one. Its
         // permissions are harmless, because partitions know which transactions have ended.
         let is_join = matches!(request, Request::Join(_));
@@ -62,7 +61,7 @@ impl TransactionCoordinators {
             Ok(granted) => !granted.is_written && !is_join,
             Err(error) => error.is_final(),
         };
-        let call = |reply| TransactionCall::Request { id: id.into(), request, connection, reply };
+        let call = |reply| TransactionCall::Request { id: id.into(), request, origin, reply };
         self.call_checked(id, call, may_be_outdated).await?
     }
 
@@ -109,8 +108,13 @@ impl TransactionCoordinators {
         listed.map_or(true, |listed| listed.iter().any(|id| id.phase.is_open()))
     }
 
+    /// Whether the producer has given up this connection, as far as a coordinator on this node knows.
+    pub(crate) fn is_replaced(&self, id: &str, producer_id: i64, connection: u64) -> bool {
+        self.last_tenure(id).is_some_and(|it| it.connections.is_replaced(producer_id, connection))
+    }
+
     /// One attempt with the coordinator on this node.
     pub(crate) async fn join_here(&self, id: &str, join: Join) -> Result<u64, TransactionError> {
-        self.request(id, Request::Join(join), None).await.map(|granted| granted.number)
+        self.request(id, Request::Join(join), Origin::Any).await.map(|granted| granted.number)
     }
 }

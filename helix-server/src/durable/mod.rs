@@ -1,6 +1,7 @@
 //! The node's data on disk except the WAL: the layout of the data directory, the node's identity, and its
 //! votes.
 
+pub mod arrival_times;
 pub mod file_system;
 pub mod founded;
 pub mod layout;
@@ -11,3 +12,4 @@ pub mod suspect;
 pub mod vote_slot;
 pub mod vote_writer;
 pub mod votes;
+mod whole_file;

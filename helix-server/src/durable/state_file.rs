@@ -10,6 +10,7 @@ use super::founded::{FoundedCluster, Founding};
 use super::layout::STATE_FILE;
 use super::start::{StartContext, StartDecision, WrongNode, decide};
 use super::state::{DecodeStateError, NodeState, WriteMode};
+use super::whole_file;
 use crate::durable::suspect::{Recovering, SuspectLogUpdate};
 use crate::ids::GroupId;
 
@@ -284,31 +285,11 @@ fn after_disk_failure(state: &NodeState) -> NodeState {
 }
 
 fn read(disk: &dyn Disk) -> io::Result<Option<Vec<u8>>> {
-    let file = match disk.open(STATE_FILE) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    let length = usize::try_from(file.len_bytes()?).map_err(io::Error::other)?;
-    let mut bytes = vec![0; length];
-    let read = file.read_at(&mut bytes, 0)?;
-    bytes.truncate(read);
-    Ok(Some(bytes))
+    whole_file::read(disk, STATE_FILE)
 }
 
-/// Replaces the file atomically: a crash leaves the old or the new one.
 fn write(disk: &dyn Disk, state: &NodeState) -> io::Result<()> {
-    let bytes = state.encode();
-    // A crash may have left this file. It was never renamed, so nothing depends on it.
-    match disk.remove(TEMPORARY_FILE) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let file = disk.create(TEMPORARY_FILE, bytes.len() as u64)?;
-    file.write_at(&bytes, 0)?;
-    file.sync_data()?;
-    disk.rename(TEMPORARY_FILE, STATE_FILE)?;
-    disk.sync_dir()
+    whole_file::replace(disk, STATE_FILE, TEMPORARY_FILE, &state.encode())
 }
 
 #[cfg(test)]

@@ -374,6 +374,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
+        self.pace.note_request(served.key, version, received);
         self.closing |= self.turn_away.after(served.key, || self.services.broker.is_cut_off());
         let mut backlog = None;
         let admitted = if served.key == ApiKey::Produce {

@@ -8,8 +8,9 @@ use crate::api::Services;
 use crate::broker::user_calls::Caller;
 use crate::coordinator::markers;
 use crate::coordinator::node_call::NodeCall;
+use crate::coordinator::transactions::call::Origin;
 use crate::ids::NodeId;
-use crate::monitor::{lag, open_transactions, reports};
+use crate::monitor::{lag, open_transactions, reports, unread};
 use crate::versioned;
 
 /// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own
@@ -50,6 +51,11 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         NodeCall::EmptyEnds(groups) => {
             versioned::encode(&lag::empty_ends_here(&services.broker, &groups).await)
         }
+        NodeCall::PassOn(id, request, epoch) => {
+            let answer = services.transactions.request(&id, request, Origin::Predecessor(epoch)).await;
+            versioned::encode(&answer.map(|granted| granted.number))
+        }
+        NodeCall::Unread(groups) => versioned::encode(&unread::find_here(services, &groups).await),
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into())

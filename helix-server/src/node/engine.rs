@@ -29,7 +29,9 @@ use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
 use crate::peers::board::ShardDigests;
 use crate::peers::hello::Identity;
+use crate::shard::compaction::ages::Ages;
 use crate::shard::compaction::fill::Fills;
+use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
 use crate::shard::compaction::worker::Worker;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
@@ -56,6 +58,7 @@ pub(super) struct Engine {
     pub(super) reclaimer: JoinHandle<()>,
     pub(super) suspect_log_keeper: JoinHandle<StateFile>,
     pub(super) repairs: Repairs,
+    pub(super) find_unread: FindUnread,
     /// Runs repairs, fills and the passes of compaction.
     pub(super) repairer: JoinHandle<()>,
     pub(super) leader_requests: LeaderRequests,
@@ -124,7 +127,8 @@ pub(super) fn start(
     );
     let throttle =
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
-    let (repairs, fills, repairer) = repair_and_compaction(parts, wal, &cluster, &throttle, &disk.damaged);
+    let find_unread = FindUnread::default();
+    let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let moves_due: Arc<Notify> = Arc::default();
     let unusable = Arc::new(disk.unusable);
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
@@ -180,6 +184,7 @@ pub(super) fn start(
         repairer: parts.env.spawn(repairer),
         repairs,
         metadata_applied,
+        find_unread,
         is_current,
         followed,
         throttle,
@@ -273,12 +278,15 @@ fn start_reclaimer(
 
 fn repair_and_compaction(
     parts: &Parts,
-    wal: &helix_wal::Wal,
+    disk: &DiskState,
     cluster: &ClusterLink,
     throttle: &Arc<Throttle>,
-    damaged: &[(GroupId, Index)],
+    find_unread: &FindUnread,
 ) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
+    let DiskState { wal, damaged, directory, .. } = disk;
+    let ages = Ages::load(parts.env.clone(), wal.clone(), Arc::clone(directory));
     let compaction = CompactionParts {
+        ages: ages.clone(),
         env: parts.env.clone(),
         wal: wal.clone(),
         partitions: Arc::clone(&parts.partitions),
@@ -300,8 +308,9 @@ fn repair_and_compaction(
     for (group, index) in damaged {
         repairs.report(*group, *index);
     }
-    let worker = Worker::new(compaction, fills.clone(), repairs.clone());
-    let tasks = futures_util::future::join3(repairs.clone().run(), fills.clone().run(), worker.run());
+    let worker = Worker::new(compaction, fills.clone(), repairs.clone(), Arc::clone(find_unread));
+    let tasks =
+        futures_util::future::join4(ages.run(), repairs.clone().run(), fills.clone().run(), worker.run());
     (repairs, fills, async move { _ = tasks.await })
 }
 

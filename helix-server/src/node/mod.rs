@@ -7,6 +7,7 @@ mod catching_up;
 mod cut_links;
 mod disk;
 mod engine;
+mod erasure;
 mod events;
 pub mod force_election;
 mod foreign_peers;
@@ -361,7 +362,7 @@ async fn serve(
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);
         phase.send_replace(Phase::Serving);
-        let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services.broker, registration, lagging));
+        let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services, registration, lagging));
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, stop).await;

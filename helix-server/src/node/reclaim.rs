@@ -14,6 +14,7 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, warn};
 
+use super::erasure::Erasures;
 use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{ToRaft, ToWal};
 use crate::env::{Env, Event};
@@ -94,7 +95,7 @@ pub(super) async fn run(
 ) {
     let mut clock = tokio::time::interval(interval);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pace = Pace::new(segment_bytes);
+    let (mut pace, mut erasures) = (Pace::new(segment_bytes), Erasures::default());
     loop {
         tokio::select! {
             biased;
@@ -103,6 +104,7 @@ pub(super) async fn run(
         }
         pace.begin(wal.stats().bytes);
         loop {
+            erasures.begin_due(&wal, &partitions);
             let nearly_full =
                 wal.check_space(NEARLY_FULL_SEGMENTS * segment_bytes, SpaceClass::Normal).is_err();
             let before = wal.stats();

@@ -89,10 +89,7 @@ struct Resolved {
 
 impl Resolved {
     fn of(topic: &Arc<TopicImage>, broker: &Arc<BrokerConfig>) -> Self {
-        let config = TopicConfig::resolve(&topic.configs, broker);
-        let is_internal = internal_topics::is_internal(topic);
-        let config = if is_internal { config.of_coordinator(broker.coordinator_log_bytes) } else { config };
-        let config = Arc::new(config);
+        let config = Arc::new(internal_topics::config_of(topic, broker));
         Self { topic: Arc::clone(topic), broker: Arc::clone(broker), config }
     }
 

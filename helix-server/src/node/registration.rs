@@ -67,6 +67,12 @@ impl Registration {
                 {
                     least_level = level;
                 }
+                // The leader has yet to apply the level that this node knows.
+                Err(SubmitError::Refused(CommandError::AboveLevel { needed, .. }))
+                    if needed <= parts.image.load().levels().helix() =>
+                {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
                 Err(SubmitError::Refused(refused)) => return Err(NodeError::Refused(refused)),
                 Err(error) => info!(%error, "not registered with the cluster yet, trying again"),
             }

@@ -14,7 +14,8 @@ use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
 use super::steward::Steward;
 use super::takeover;
-use crate::broker::Broker;
+use crate::api::Services;
+use crate::monitor::unread;
 use crate::node::parts::Parts;
 use crate::watch;
 
@@ -24,10 +25,13 @@ use crate::watch;
 pub(super) fn run(
     parts: &Parts,
     engine: &Engine,
-    broker: &Arc<Broker>,
+    services: &Arc<Services>,
     registration: Registration,
     lagging: watch::Sender<Option<usize>>,
 ) -> impl Future<Output = ()> + Send + use<> {
+    let (broker, asked) = (&services.broker, Arc::downgrade(services));
+    // A node starts serving only once.
+    let _set = engine.find_unread.set(Box::new(move |groups| Box::pin(unread::find(asked.clone(), groups))));
     let catching_up = CatchingUp::new(parts, &engine.me).run(lagging);
     let returning = LeaderReturn::new(Arc::clone(broker), engine.me.replica).run();
     let registration = registration.complete(Arc::clone(&parts.image), engine.metadata_applied.clone());

@@ -1,5 +1,7 @@
 //! What operators are told about the compaction of a replica.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 /// The tagged field of DescribeLogDirs in which Helix's commands request a [`CompactionReport`] for each partition.
@@ -23,4 +25,23 @@ pub struct CompactionReport {
     pub state: String,
     /// The same as a sentence.
     pub reason: String,
+}
+
+/// In DeleteRecords for one partition, a [`MendRequest`] as JSON; in the response, a [`Mended`] or a reason.
+pub(crate) const MEND_TAG: i32 = 0x4858;
+
+/// Asks a leader to drop the damaged records in the next stretch of a compacted partition.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct MendRequest {
+    pub(crate) from: i64,
+    pub(crate) is_dry_run: bool,
+}
+
+/// What it has found.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Mended {
+    /// The offsets that are still to be searched.
+    pub(crate) left: Range<i64>,
+    /// The damaged offsets, each with the node that has their records.
+    pub(crate) damaged: Vec<(Range<i64>, Option<i32>)>,
 }

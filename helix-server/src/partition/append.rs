@@ -193,8 +193,8 @@ impl Partition {
             after_rejection: self.view.refusals().blocks(&batch, now),
         };
         // Other unknown producers may begin anywhere. These would commit without their first batch.
-        let starts_at_zero =
-            permission.is_some_and(|it| it.starts_at_zero || transactions.has_marker(it.producer.id));
+        let starts_at_zero = permission
+            .is_some_and(|it| it.starts_at_zero || transactions.is_known_from_start(it.producer.id));
         if starts_at_zero && claim.first_sequence != 0 && !self.producers.has_batches(claim.producer_id) {
             return reject_gap(&claim);
         }

@@ -156,7 +156,7 @@ impl Partition {
         self.view.set_epochs(self.epochs.clone());
         self.view.set_compactable(compactable);
         self.view.reset(log_start, next_offset);
-        *self.view.transactions() = Transactions::new(transactions, next_offset);
+        *self.view.transactions() = Transactions::new(transactions, next_offset).restored_at(next_offset);
         self.view.set_log_end(next_offset);
     }
 }

@@ -10,6 +10,8 @@ pub(crate) enum Activity {
     #[default]
     Idle,
     Waiting,
+    /// A pass would be due, but a consumer has yet to read its records.
+    Unread,
     Running,
     Failed(String),
 }
@@ -37,6 +39,15 @@ pub(crate) struct CompactionStatus {
     pub(crate) activity: Activity,
     /// The replica copies its head from others.
     pub(crate) is_filling: bool,
+    /// Records have died in the WAL since the last look for an erasure.
+    pub(crate) has_removed: bool,
+    /// Records below this offset may be much older than their arrival here says. `None` while this replica is
+    /// catching up.
+    pub(crate) copied_end: Option<i64>,
+    /// The head has no bytes of the records below this offset.
+    pub(crate) purged_start: i64,
+    /// The leader has found that its permission fits this `min.compaction.lag.ms`.
+    pub(crate) checked_lag_ms: i64,
     pub(crate) due_since_ms: Option<i64>,
     pub(crate) last_pass_ms: Option<i64>,
     pub(crate) freed_bytes: u64,
@@ -53,7 +64,8 @@ impl CompactionStatus {
 
     /// A pass stays due from the first time that it was, through failures and new attempts.
     pub(crate) fn begin(&mut self, activity: Activity, now_ms: i64) {
-        self.due_since_ms = (activity != Activity::Idle).then(|| self.due_since_ms.unwrap_or(now_ms));
+        self.due_since_ms = (!matches!(activity, Activity::Idle | Activity::Unread))
+            .then(|| self.due_since_ms.unwrap_or(now_ms));
         self.activity = activity;
     }
 }

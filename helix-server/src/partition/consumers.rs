@@ -15,7 +15,7 @@ const READING_FOR: Duration = Duration::from_secs(5);
 const MAX_CONSUMERS: usize = 8;
 
 /// The connection of a consumer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConsumerId(u64);
 
 impl ConsumerId {

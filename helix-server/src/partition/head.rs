@@ -43,6 +43,13 @@ pub(crate) struct Piece {
     pub(crate) bytes: u64,
 }
 
+impl Piece {
+    /// Stands for records that this replica lacks.
+    pub(crate) const fn lost(end: i64) -> Self {
+        Self { id: PieceId(FIRST_PIECE), end, bytes: 0 }
+    }
+}
+
 /// Since this time, each key occurs only once below this offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Cleaned {
@@ -136,7 +143,7 @@ pub(crate) struct HeadChange {
 impl Head {
     /// A head up to `end` whose snapshot is unreadable. It reads like one that is damaged throughout.
     pub(crate) fn lost(end: i64) -> Self {
-        Self { pieces: vec![Piece { id: PieceId(FIRST_PIECE), end, bytes: 0 }], end, ..Self::default() }
+        Self { pieces: vec![Piece::lost(end)], end, ..Self::default() }
     }
 
     pub(crate) const fn exists(&self) -> bool {

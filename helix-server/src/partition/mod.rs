@@ -17,6 +17,7 @@ pub(crate) mod head;
 pub(crate) mod last_record;
 pub mod log_start_request;
 pub(crate) mod partitioner;
+pub(crate) mod positions;
 pub mod producers;
 pub(crate) mod reader;
 pub mod retention;
@@ -83,7 +84,8 @@ impl Partition {
             checkpoint.epochs.clone(),
         ));
         view.set_compactable(checkpoint.compactable);
-        *view.transactions() = Transactions::new(checkpoint.transactions, 0);
+        *view.transactions() =
+            Transactions::new(checkpoint.transactions, 0).restored_at(checkpoint.next_offset);
         Self {
             view,
             producers: Producers::new(checkpoint.producers),

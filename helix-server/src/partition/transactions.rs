@@ -158,6 +158,8 @@ pub(crate) struct Transactions {
     open: BTreeSet<(i64, i64)>,
     /// Records below this offset may belong to aborted transactions that are forgotten.
     known_from: i64,
+    /// Producers up to this id may have had batches that are forgotten.
+    last_forgotten: Option<i64>,
     /// By producer id, with the index of the entry that has changed it last.
     overlay: HashMap<i64, (u64, ProducerTransactions)>,
     /// The numbers of the open transactions that this leader has permitted, by producer id. They show that a
@@ -171,6 +173,11 @@ impl Transactions {
         let open = table.producers.values().filter_map(|standing| standing.open);
         let open = open.map(|open| (open.first_offset, open.entry_offset)).collect();
         Self { table, open, known_from, ..Self::default() }
+    }
+
+    /// A stored state doesn't say which producers it has forgotten, unless its log is empty.
+    pub(super) fn restored_at(self, next_offset: i64) -> Self {
+        Self { last_forgotten: (next_offset > 0).then_some(i64::MAX), ..self }
     }
 
     pub(super) const fn table(&self) -> &TransactionTable {
@@ -239,9 +246,9 @@ impl Transactions {
         open.map(|open| open.epoch).max(ended.map(|ended| ended.epoch))
     }
 
-    /// Whether a marker of the producer is known.
-    pub(super) fn has_marker(&self, producer_id: i64) -> bool {
-        self.newest(producer_id).ended.is_some()
+    /// Whether the producer has a marker, and none of its batches can have been forgotten.
+    pub(super) fn is_known_from_start(&self, producer_id: i64) -> bool {
+        self.newest(producer_id).ended.is_some() && Some(producer_id) > self.last_forgotten
     }
 
     /// Checks a batch of a producer that is not fenced.
@@ -373,6 +380,7 @@ impl Transactions {
 
     /// Applies the committed removal of these producers.
     pub(super) fn remove(&mut self, producer_ids: &[i64]) {
+        self.last_forgotten = self.last_forgotten.max(producer_ids.iter().max().copied());
         for open in producer_ids.iter().filter_map(|id| self.table.producers.remove(id)?.open) {
             self.open.remove(&(open.first_offset, open.entry_offset));
         }

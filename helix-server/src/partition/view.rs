@@ -17,6 +17,7 @@ use super::compaction_status::CompactionStatus;
 use super::consumers::Consumers;
 use super::epochs::EpochCache;
 use super::head::Head;
+use super::positions::Positions;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
 use super::transactions::Transactions;
@@ -79,6 +80,7 @@ pub struct PartitionView {
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
+    positions: Mutex<Positions>,
     transactions: Mutex<Transactions>,
     empty_end: Mutex<Range<i64>>,
     traffic: TrafficCounters,
@@ -133,6 +135,7 @@ impl PartitionView {
             compaction_status: Mutex::default(),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
+            positions: Mutex::default(),
             transactions: Mutex::default(),
             empty_end: Mutex::default(),
             traffic: TrafficCounters::default(),
@@ -320,6 +323,11 @@ impl PartitionView {
     /// Where the consumers are. Hold the lock only briefly.
     pub(crate) fn consumers(&self) -> MutexGuard<'_, Consumers> {
         self.consumers.lock()
+    }
+
+    /// The same for compaction.
+    pub(crate) fn positions(&self) -> MutexGuard<'_, Positions> {
+        self.positions.lock()
     }
 
     /// Registers to be notified when the high watermark or the leadership changes.

@@ -11,10 +11,11 @@ use helix_wal::{Offset, RecoveredGroup, Wal};
 use crate::entry::Command;
 use crate::env::Event;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::{Head, PieceId};
+use crate::partition::head::{Head, Piece, PieceId};
 use crate::partition::reader::head::is_complete;
 use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
-use crate::shard::compaction::fill::{Goal, Need};
+use crate::shard::compaction::copied::Goal;
+use crate::shard::compaction::fill::Need;
 use crate::shard::core::Shard;
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
@@ -69,8 +70,14 @@ impl Shard {
     /// Asks for a fill if a replica that has just been opened lacks pages.
     pub(super) fn check_head(&self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
-        if !view.head().pieces.iter().all(|piece| is_complete(&self.context.wal, piece)) {
+        let head = view.head();
+        let missing =
+            Vec::from_iter(head.pieces.iter().filter(|piece| !is_complete(&self.context.wal, piece)));
+        // A fill may have given up pieces on purpose.
+        if missing.iter().any(|piece| **piece != Piece::lost(piece.end)) {
             self.context.env.show(group, &Event::HeadIncomplete);
+        }
+        if !missing.is_empty() {
             self.context.fills.want(group, Need::Head);
         }
     }
@@ -182,10 +189,14 @@ impl Shard {
 
     /// A snapshot without these pieces is durable.
     pub(super) fn delete_obsolete(&mut self, group: GroupId, pieces: &[PieceId]) {
-        let Some(named) = self.named_pieces.get_mut(&group) else { return };
-        delete_pieces(&self.context.wal, pieces.iter().copied().filter(|piece| named.remove(piece)));
-        if named.is_empty() {
-            self.named_pieces.remove(&group);
+        if let Some(named) = self.named_pieces.get_mut(&group) {
+            delete_pieces(&self.context.wal, pieces.iter().copied().filter(|piece| named.remove(piece)));
+            if named.is_empty() {
+                self.named_pieces.remove(&group);
+            }
+        }
+        if let Some(view) = self.context.partitions.get(group) {
+            view.compaction_status().has_removed = true;
         }
     }
 }

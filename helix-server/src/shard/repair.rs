@@ -119,6 +119,10 @@ impl Repairs {
         }
     }
 
+    pub(crate) fn fills(&self) -> &Fills {
+        &self.inner.parts.fills
+    }
+
     pub(crate) fn beyond_repair(&self) -> BTreeMap<GroupId, Option<i64>> {
         self.inner.beyond_repair.lock().clone()
     }

@@ -41,6 +41,15 @@ pub(crate) struct Throttle {
 #[derive(Debug)]
 struct Bucket(tokio::sync::Mutex<(f64, Instant)>);
 
+/// The permission to pass some bytes. Others wait until it is dropped.
+pub(crate) struct Turn<'a>(tokio::sync::MutexGuard<'a, (f64, Instant)>);
+
+impl Turn<'_> {
+    pub(crate) fn charge(mut self, bytes: usize) {
+        self.0.0 += bytes as f64;
+    }
+}
+
 /// The bytes sent so far, and what they were at two earlier moments.
 #[derive(Debug)]
 struct Speed {
@@ -54,17 +63,24 @@ impl Bucket {
     }
 
     async fn pass(&self, bytes: usize, rate: impl Fn() -> Option<u64>) {
+        if let Some(turn) = self.turn(rate).await {
+            turn.charge(bytes);
+        }
+    }
+
+    /// Waits until nothing has passed too early. `None` if there is no limit.
+    async fn turn(&self, rate: impl Fn() -> Option<u64>) -> Option<Turn<'_>> {
         let mut turn = self.0.lock().await;
         while let Some(rate) = rate().map(|rate| rate as f64) {
             let (before, at) = *turn;
             let debt = (before - rate * at.elapsed().as_secs_f64()).max(-rate * SLACK.as_secs_f64());
-            if debt <= 0.0 {
-                *turn = (debt + bytes as f64, Instant::now());
-                return;
-            }
             *turn = (debt, Instant::now());
+            if debt <= 0.0 {
+                return Some(Turn(turn));
+            }
             sleep(Duration::from_secs_f64((debt / rate).clamp(0.001, LONGEST_PAUSE.as_secs_f64()))).await;
         }
+        None
     }
 }
 
@@ -118,9 +134,9 @@ impl Throttle {
         self.metrics.move_sent(bytes);
     }
 
-    /// Waits until more may be fetched after these bytes.
-    pub(crate) async fn fetched(&self, bytes: usize) {
-        self.fetching.pass(bytes, || self.config.get().move_fetch_rate()).await;
+    /// Waits until more may be fetched.
+    pub(crate) async fn fetch_turn(&self) -> Option<Turn<'_>> {
+        self.fetching.turn(|| self.config.get().move_fetch_rate()).await
     }
 
     /// Shows in the metrics how far the moves are that this node leads.

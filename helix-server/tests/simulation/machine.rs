@@ -414,6 +414,15 @@ impl Machine {
         self.witness.disk_damaged(self.place());
     }
 
+    /// Whether any file of the log has these bytes.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn has_bytes(&self, wanted: &[u8]) -> bool {
+        let wal = self.hardware.wal();
+        let mut files =
+            wal.list().expect("the disk works").into_iter().filter_map(|name| wal.contents(&name));
+        files.any(|bytes| bytes.windows(wanted.len()).any(|found| found == wanted))
+    }
+
     /// From its next start on, the node looks only every five minutes for something to compact.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) const fn delay_cleaner(&mut self) {

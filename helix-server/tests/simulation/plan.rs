@@ -39,11 +39,13 @@ pub(crate) struct Compaction {
     pub(crate) is_eager: bool,
     /// The policy is `compact,delete`.
     pub(crate) deletes: bool,
+    /// Its settings and the throttle of moves change, and some timestamps are in the future.
+    pub(crate) is_restless: bool,
     pub(crate) delete_retention_ms: u64,
     backoff_ms: u64,
-    key_bytes: u64,
+    pub(crate) key_bytes: u64,
     least_bytes: u64,
-    sizes: HeadSizes,
+    pub(crate) sizes: HeadSizes,
 }
 
 impl Compaction {
@@ -53,6 +55,7 @@ impl Compaction {
             keys: one_of(&[5, 40, 200]) as u32,
             is_eager: one_of(&[0, 1]) == 1,
             deletes: one_of(&[0, 0, 1]) == 1,
+            is_restless: one_of(&[0, 1]) == 1,
             delete_retention_ms: one_of(&[0, 500, 3000]),
             backoff_ms: one_of(&[300, 1000]),
             key_bytes: one_of(&[512, 1 << 20]),

@@ -1,6 +1,9 @@
 //! Schedules that are written down step by step, for states that random faults hardly ever reach.
 
 mod compaction;
+mod compaction_lags;
+mod compaction_space;
+mod coordinators;
 mod disks;
 mod moves;
 mod scaling;

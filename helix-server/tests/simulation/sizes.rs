@@ -12,7 +12,7 @@ const MIB: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sizes {
-    segment_bytes: u64,
+    pub(crate) segment_bytes: u64,
     tail_bytes: u64,
     page_cache_bytes: Option<u64>,
     footer_cache_bytes: u64,

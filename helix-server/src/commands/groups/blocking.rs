@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::client::cluster::Cluster;
+use crate::client::committed;
 use crate::client::offsets::{Isolation, LATEST, Offsets};
 use crate::client::topics::{Topic, TopicPartition};
 use crate::client::transactions::OPEN_STATES;
@@ -75,4 +76,26 @@ impl BlockedPartitions {
         }
         table
     }
+}
+
+/// The transactions that hold offsets of a group. Its consumers can't start on these partitions.
+pub(super) async fn pending_offsets(cluster: &mut Cluster, topics: &[Topic], group: &str) -> Table {
+    let mut table = Table::new(&["topic", "partition", "transactional_id", "producer_id", "age_seconds"]);
+    // Brokers before Kafka 2.5 can't be asked, and let nobody wait.
+    let pending = committed::pending(cluster, group).await.unwrap_or_default();
+    if pending.is_empty() {
+        return table;
+    }
+    let (known, _) = cluster.transactions(&OPEN_STATES, topics).await;
+    for ((topic, index), producer_id) in pending {
+        let owner = known.iter().find(|one| Some(one.producer_id) == producer_id);
+        table.row([
+            Value::from(topic),
+            index.into(),
+            owner.map(|it| it.id.clone()).into(),
+            producer_id.into(),
+            owner.and_then(|it| it.age_ms(now_ms())).map(|age_ms| age_ms / 1000).into(),
+        ]);
+    }
+    table
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::blocking::BlockedPartitions;
+use super::blocking::{BlockedPartitions, pending_offsets};
 use super::members::GroupState;
 use super::{list, members};
 use crate::client::cluster::Cluster;
@@ -39,7 +39,13 @@ impl DescribeArgs {
         for group in groups {
             let records_ends = cluster.records_ends(&group.committed, &ends).await?;
             let offsets = offsets(&group.partitions, [&group.committed, &ends, &records_ends], &group.state);
-            described.push(Described { offsets, transactions: blocked.table(&group.partitions), group });
+            let pending = pending_offsets(cluster, &topics, &group.name).await;
+            described.push(Described {
+                offsets,
+                pending,
+                transactions: blocked.table(&group.partitions),
+                group,
+            });
         }
         match (&described[..], output.is_json()) {
             ([only], true) if self.groups.len() == 1 => output.json(&only.to_json())?,
@@ -84,7 +90,10 @@ impl Group {
     async fn read(cluster: &mut Cluster, name: String) -> Result<Self, ClientError> {
         let state = members::describe(cluster, &name).await?;
         let committed = committed::read(cluster, &name).await?;
-        if state.is_dead() && committed.is_empty() {
+        if state.is_dead()
+            && committed.is_empty()
+            && committed::pending(cluster, &name).await.unwrap_or_default().is_empty()
+        {
             let (groups, _) = list::all(cluster).await;
             return Err(unknown("group", &name, groups.keys().map(String::as_str)));
         }
@@ -99,6 +108,7 @@ struct Described {
     group: Group,
     offsets: Table,
     transactions: Table,
+    pending: Table,
 }
 
 impl Described {
@@ -109,6 +119,7 @@ impl Described {
             "members": self.group.state.members.len(),
             "offsets": self.offsets.to_json(),
             "open_transactions": self.transactions.to_json(),
+            "pending_offsets": self.pending.to_json(),
         })
     }
 }
@@ -118,14 +129,16 @@ impl fmt::Display for Described {
         let GroupState { state, members, .. } = &self.group.state;
         let name = self.group.name.replace(char::is_control, "?");
         write!(f, "{name}: {state}, members: {}\n{}", members.len(), self.offsets)?;
-        if self.transactions.is_empty() {
+        if self.transactions.is_empty() && self.pending.is_empty() {
             return Ok(());
         }
-        write!(
-            f,
-            "\nConsumers with read_committed wait for these open transactions:\n{}",
-            self.transactions
-        )?;
+        let tables = [
+            ("Consumers with read_committed wait for these open transactions", &self.transactions),
+            ("Consumers that start wait for the offsets in these open transactions", &self.pending),
+        ];
+        for (title, table) in tables.into_iter().filter(|(_, table)| !table.is_empty()) {
+            write!(f, "\n{title}:\n{table}")?;
+        }
         writeln!(f, "If one stays, `helix-server transactions list` says whether it hangs.")
     }
 }

@@ -5,6 +5,7 @@ mod create;
 mod delete;
 mod delete_records;
 mod describe;
+mod drop_damaged;
 mod internal;
 mod list;
 mod resize;
@@ -38,6 +39,8 @@ enum Action {
     Delete(delete::DeleteArgs),
     /// Delete the records before an offset
     DeleteRecords(delete_records::DeleteRecordsArgs),
+    /// Give up the records of a compacted partition that are damaged on all replicas, and keep the rest
+    DropDamaged(drop_damaged::DropDamagedArgs),
 }
 
 impl TopicsArgs {
@@ -50,6 +53,7 @@ impl TopicsArgs {
             Action::Create(args) => args.run(&mut cluster, &mut output).await,
             Action::Alter(args) => args.run(&mut cluster, &mut output).await,
             Action::Delete(args) => args.run(&mut cluster, &mut output).await,
+            Action::DropDamaged(args) => args.run(&mut cluster, &mut output).await,
             Action::DeleteRecords(args) => args.run(&mut cluster, &mut output).await,
         }
     }

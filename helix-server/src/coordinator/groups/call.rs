@@ -1,5 +1,7 @@
 //! The calls of the group coordinator, and their responses.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +38,8 @@ pub(crate) enum GroupCall {
     List(Reply<Vec<ListedGroup>>),
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
+    /// The lowest offsets in these topics of the groups whose members read them.
+    ActiveOffsets(Arc<BTreeSet<String>>, Reply<BTreeMap<OffsetKey, i64>>),
     Delete(String, Reply<Result<(), GroupError>>),
     /// Writes a marker. The response says whether the groups have it.
     EndTransaction(Marker, Reply<bool>),
@@ -62,6 +66,7 @@ impl GroupCall {
             | Self::DescribeConsumers(..)
             | Self::List(_)
             | Self::Survey(_)
+            | Self::ActiveOffsets(..)
             | Self::EndTransaction(..)
             | Self::TopicsDeleted(_) => None,
         }
@@ -133,6 +138,8 @@ pub(crate) enum GroupError {
     },
     #[error("the client has opened a newer connection")]
     OutdatedConnection,
+    #[error("the request may be a delayed one: send it again")]
+    MaybeLate,
     #[error("too large to store: {0}")]
     TooLarge(String),
     /// Nothing was stored. A retry may succeed.

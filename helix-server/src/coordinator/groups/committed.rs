@@ -8,6 +8,7 @@ use bytes::Bytes;
 use helix_raft::GroupId;
 
 use super::call::{GroupError, OffsetResults, Reply};
+use crate::coordinator::connections::Sender;
 use crate::partition::transactions::Permission;
 
 /// The partition that an offset belongs to.
@@ -108,7 +109,9 @@ pub(crate) struct CommitOffsets {
 pub(crate) struct InTransaction {
     pub(crate) permission: Permission,
     /// The client's connection, unless epochs tell a late request from a new one.
-    pub(crate) connection: Option<u64>,
+    pub(crate) sender: Option<Sender>,
+    /// The partition has seen no transaction of the producer, so no request of it is late.
+    pub(crate) is_first: bool,
 }
 
 /// OffsetFetch.
@@ -122,6 +125,8 @@ pub(crate) struct FetchOffsets {
     pub(crate) member: Option<(String, i32)>,
     /// The client waits for offsets that a transaction is about to change.
     pub(crate) requires_stable: bool,
+    /// "All partitions" includes those that have only a pending offset.
+    pub(crate) lists_pending: bool,
 }
 
 /// The response to [`FetchOffsets`]: partitions by topic, sorted.
@@ -132,8 +137,8 @@ pub(crate) type FetchedOffsets = BTreeMap<Arc<str>, Vec<(i32, FetchedOffset)>>;
 pub(crate) enum FetchedOffset {
     None,
     Committed(CommittedOffset),
-    /// A transaction has another one.
-    Unstable,
+    /// The transaction of this producer id has another one.
+    Unstable(i64),
 }
 
 impl FetchedOffset {

@@ -1,10 +1,13 @@
 //! DescribeGroups, ListGroups and DeleteGroups, and the groups' metrics.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::Groups;
 use super::call::{
     DescribedGroup, DescribedMember, GroupError, GroupMetrics, ListedGroup, OffsetMetrics, Reply,
 };
 use super::classic::membership::{Member, State};
+use super::committed::OffsetKey;
 use super::consumer::members::Members;
 use super::continuation::{Action, Effects};
 use super::offsets::{admit_tombstones, keep_one_write};
@@ -85,6 +88,26 @@ impl Groups {
             }
         });
         surveyed.collect()
+    }
+
+    pub(super) fn active_offsets(&self, topics: &BTreeSet<String>) -> BTreeMap<OffsetKey, i64> {
+        let mut lowest = BTreeMap::new();
+        for group in self.groups.values().filter(|group| !group.is_empty()) {
+            let offsets = Vec::from_iter(
+                group.offsets.iter().filter(|(key, it)| it.offset >= 0 && topics.contains(&*key.topic)),
+            );
+            if offsets.is_empty() {
+                continue;
+            }
+            let read = group.subscribed_topics(offsets.iter().map(|(key, _)| *key));
+            for (key, committed) in offsets {
+                if read.as_ref().is_none_or(|read| read.contains(&key.topic)) {
+                    let known = lowest.entry(key.clone()).or_insert(committed.offset);
+                    *known = committed.offset.min(*known);
+                }
+            }
+        }
+        lowest
     }
 
     pub(super) fn delete(&mut self, id: &str, reply: Reply<Result<(), GroupError>>, effects: &mut Effects) {

@@ -262,6 +262,7 @@ impl Groups {
             // Its members have gone.
             GroupCall::Matched(_) => {}
             GroupCall::List(reply) => reply.send(self.list()),
+            GroupCall::ActiveOffsets(topics, reply) => reply.send(self.active_offsets(&topics)),
             GroupCall::Survey(reply) => reply.send(self.survey()),
             GroupCall::Delete(group, reply) => self.delete(&group, reply, effects),
             GroupCall::EndTransaction(marker, reply) => Self::write_marker(marker, reply, effects),

@@ -15,6 +15,7 @@ use super::committed::{
 use super::continuation::{Action, Effects};
 use super::group::Group;
 use super::undecided::Change;
+use crate::coordinator::connections::Late;
 use crate::coordinator::machine::Now;
 use crate::partition::append_request::{AppendError, Role};
 use crate::wire::fields;
@@ -32,10 +33,8 @@ impl Groups {
         now: Now,
         effects: &mut Effects,
     ) {
-        if let Some(InTransaction { permission, connection: Some(connection) }) = request.transaction
-            && !self.connections.admit(permission.producer.id, connection)
-        {
-            return refuse(request, reply, &GroupError::OutdatedConnection);
+        if let Err(error) = self.check_sender(&request, now) {
+            return refuse(request, reply, &error);
         }
         // A client that is not a member can commit offsets to a group that does not exist yet.
         if request.generation >= 0 && !self.groups.contains_key(&request.group) {
@@ -52,6 +51,22 @@ impl Groups {
                 Err(error) => refuse(request, reply, &error),
             }
         });
+    }
+
+    fn check_sender(&self, request: &CommitOffsets, now: Now) -> Result<(), GroupError> {
+        let Some(InTransaction { permission, sender: Some(sender), is_first }) = request.transaction else {
+            return Ok(());
+        };
+        self.connections.forget_excess(now.instant);
+        match self.connections.admit(permission.producer.id, sender) {
+            Ok(()) => {}
+            Err(Late::Maybe) if is_first => {
+                self.connections.choose(permission.producer.id, sender.connection);
+            }
+            Err(Late::Maybe) => return Err(GroupError::MaybeLate),
+            Err(Late::Certainly) => return Err(GroupError::OutdatedConnection),
+        }
+        Ok(())
     }
 
     fn commit_in(
@@ -115,7 +130,9 @@ impl Groups {
             members.check_fetch(&id, epoch)?;
         }
         let fetched = |key: &OffsetKey| match group {
-            Some(group) if request.requires_stable && group.pending.contains(key) => FetchedOffset::Unstable,
+            Some(group) if request.requires_stable && group.pending.contains(key) => {
+                FetchedOffset::Unstable(group.pending.producer_of(key).unwrap_or(-1))
+            }
             Some(group) => {
                 group.offsets.get(key).cloned().map_or(FetchedOffset::None, FetchedOffset::Committed)
             }
@@ -123,7 +140,10 @@ impl Groups {
         };
         let Some(requested) = request.partitions else {
             let mut all = FetchedOffsets::new();
-            for key in group.into_iter().flat_map(|group| group.offsets.keys()) {
+            let pending = group.filter(|_| request.lists_pending).into_iter().flat_map(|group| {
+                group.pending.newest().map(|(key, _)| key).filter(|key| group.offsets.get(key).is_none())
+            });
+            for key in group.into_iter().flat_map(|group| group.offsets.keys()).chain(pending) {
                 all.entry(Arc::clone(&key.topic)).or_default().push((key.partition, fetched(key)));
             }
             return Ok(all);

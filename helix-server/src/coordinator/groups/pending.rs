@@ -27,6 +27,11 @@ impl PendingOffsets {
         self.writes.contains_key(key)
     }
 
+    /// The producer of the oldest transaction that has this offset.
+    pub(super) fn producer_of(&self, key: &OffsetKey) -> Option<i64> {
+        Some(self.writes.get(key)?.first()?.0)
+    }
+
     /// The newest of each partition.
     pub(super) fn newest(&self) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> {
         self.writes.iter().filter_map(|(key, writes)| Some((key, &writes.last()?.1)))

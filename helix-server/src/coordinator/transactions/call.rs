@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::state::{Member, Phase, Transaction};
+use crate::coordinator::connections::Sender;
 use crate::coordinator::machine::{CoordinatorError, Reply};
 use crate::partition::batch::{Marker, Producer};
 
@@ -14,8 +15,7 @@ pub(crate) enum TransactionCall {
     Request {
         id: Arc<str>,
         request: Request,
-        /// The client's connection, unless epochs tell a late request from a new one.
-        connection: Option<u64>,
+        origin: Origin,
         reply: Reply<Answer>,
     },
     /// Every partition has the marker.
@@ -26,16 +26,37 @@ pub(crate) enum TransactionCall {
     Count(Reply<(usize, usize)>),
 }
 
+/// What tells a late request from a new one.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Origin {
+    /// The producer's epoch does, or it is harmless.
+    Any,
+    Client(Sender),
+    /// The coordinator of this leader epoch has passed it on. It is late if a transaction has begun since.
+    Predecessor(i32),
+}
+
 /// A request that may change a transactional id.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
     Init(Init),
     Join(Join),
     End(End),
 }
 
+impl Request {
+    /// The producer whose transaction it changes.
+    pub(crate) const fn producer(&self) -> Option<Producer> {
+        match self {
+            Self::Init(_) => None,
+            Self::Join(request) => Some(request.producer),
+            Self::End(request) => Some(request.producer),
+        }
+    }
+}
+
 /// InitProducerId.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Init {
     /// The values of a producer that goes on after an error (KIP-360). `None` replaces any producer.
     pub(crate) producer: Option<Producer>,
@@ -56,7 +77,7 @@ pub(crate) struct Join {
 }
 
 /// EndTxn.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct End {
     pub(crate) producer: Producer,
     pub(crate) is_commit: bool,

@@ -22,12 +22,12 @@ use std::time::Duration;
 use helix_raft::planted;
 use tokio::time::Instant;
 
-use self::call::{Answer, Granted, Listed, Markers, Request, TransactionCall, TransactionError};
+use self::call::{Answer, Granted, Listed, Markers, Origin, Request, TransactionCall, TransactionError};
 use self::rules::Step;
 use self::space::Limits;
 use self::state::{Phase, RaisedBy, Transaction};
 use self::table::Table;
-use super::connections::Connections;
+use super::connections::{Connections, Late};
 use super::machine::{EffectsOf, LogRecord, Now, Reply, StateMachine, WriteError};
 use crate::budget::Permit;
 use crate::partition::append_request::Role;
@@ -58,7 +58,7 @@ pub(super) struct Retention {
 #[derive(Debug)]
 pub(crate) struct Waiting {
     request: Request,
-    connection: Option<u64>,
+    origin: Origin,
     reply: Reply<Answer>,
     until: Instant,
     /// The room for what its write adds.
@@ -175,18 +175,24 @@ impl Transactions {
         }
     }
 
-    fn decide(&mut self, id: &str, waiting: &Waiting, now: Now) -> Result<Step, TransactionError> {
-        // Numbers rise even if a power failure of all machines has taken the newest records.
-        let least_number = (u64::from(self.epoch.cast_unsigned()) + 1) << 32;
-        let step = rules::decide(self.table.get(id), &waiting.request, least_number, now.unix_ms)?;
-        let producer = match &waiting.request {
-            Request::Init(_) => return Ok(step),
-            Request::Join(request) => request.producer,
-            Request::End(request) => request.producer,
+    fn decide(&self, id: &str, waiting: &Waiting, now: Now) -> Result<Step, TransactionError> {
+        let state = self.table.get(id);
+        let step = rules::decide(state, &waiting.request, least_number(self.epoch), now.unix_ms)?;
+        let admitted = match (waiting.origin, waiting.request.producer()) {
+            (Origin::Client(sender), Some(producer)) => self.connections.admit(producer.id, sender),
+            (Origin::Predecessor(epoch), _)
+                if state.is_none_or(|it| it.number >= least_number(epoch.saturating_add(1))) =>
+            {
+                Err(Late::Certainly)
+            }
+            _ => Ok(()),
         };
-        let is_admitted =
-            waiting.connection.is_none_or(|connection| self.connections.admit(producer.id, connection));
-        if is_admitted { Ok(step) } else { Err(TransactionError::OutdatedConnection) }
+        match admitted {
+            Ok(()) => Ok(step),
+            Err(Late::Certainly) => Err(TransactionError::OutdatedConnection),
+            // Clients repeat the request on the same connection.
+            Err(Late::Maybe) => Err(TransactionError::Concurrent),
+        }
     }
 
     fn granted(&self, id: &str, is_written: bool) -> Answer {
@@ -314,9 +320,15 @@ impl Transactions {
     }
 }
 
+/// The lowest number of a transaction that begins in this leader epoch. So numbers rise even if a power failure of
+/// all machines has taken the newest records.
+fn least_number(epoch: i32) -> u64 {
+    (u64::from(epoch.cast_unsigned()) + 1) << 32
+}
+
 /// Lets the partitions that wait next share one record.
 fn add_waiting_joins(state: &mut Transaction, waiting: &VecDeque<Waiting>) {
-    for next in waiting.iter().take_while(|next| next.connection.is_none()) {
+    for next in waiting.iter().take_while(|next| matches!(next.origin, Origin::Any)) {
         match &next.request {
             Request::Join(join)
                 if join.adds && join.producer == state.producer && state.phase == Phase::Ongoing =>
@@ -340,6 +352,10 @@ impl StateMachine for Transactions {
 
     fn replay(&mut self, record: &LogRecord) -> Result<(), String> {
         let (id, state) = records::decode(record)?;
+        let [before, after] = [self.table.get(&id), state.as_ref()].map(|it| it.map(|it| it.producer.id));
+        if let Some(before) = before.filter(|before| Some(*before) != after) {
+            self.connections.remove(before);
+        }
         self.table.set(id.into(), state);
         Ok(())
     }
@@ -354,12 +370,12 @@ impl StateMachine for Transactions {
 
     fn handle(&mut self, call: TransactionCall, now: Now, effects: &mut Effects) {
         match call {
-            TransactionCall::Request { id, request, connection, reply } => {
+            TransactionCall::Request { id, request, origin, reply } => {
                 self.advance(&id, now, effects, |activity| match activity.waiting.len() {
                     MAX_WAITING.. => reply.send(Err(TransactionError::Concurrent)),
                     _ => activity.waiting.push_back(Waiting {
                         request,
-                        connection,
+                        origin,
                         reply,
                         until: now.instant + MAX_WAIT,
                         reserved: None,
@@ -384,10 +400,11 @@ impl StateMachine for Transactions {
     fn committed(&mut self, continuation: Continuation, now: Now, effects: &mut Effects) {
         match continuation {
             Continuation::State(id, answered) => {
-                if let Some(Waiting { request, connection, reply, .. }) = answered {
+                if let Some(Waiting { request, origin, reply, .. }) = answered {
                     let answer = self.granted(&id, true);
-                    if let (Request::Init(_), Ok(granted), Some(connection)) = (request, answer, connection) {
-                        self.connections.choose(granted.producer.id, connection);
+                    if let (Request::Init(_), Ok(granted), Origin::Client(sender)) = (request, answer, origin)
+                    {
+                        self.connections.choose(granted.producer.id, sender.connection);
                     }
                     reply.send(answer);
                 }

@@ -7,6 +7,7 @@ use super::state::{EXHAUSTED_EPOCH, Member};
 use super::*;
 use crate::config::BrokerConfig;
 use crate::config::state_limits::Limit;
+use crate::coordinator::connections::Sender;
 use crate::coordinator::machine::Write;
 use crate::coordinator::room::Room;
 use crate::partition::append_request::AppendError;
@@ -27,11 +28,11 @@ struct World {
     sends: Vec<Markers>,
     /// The markers that have arrived.
     markers: Vec<Marker>,
-    connection: Option<u64>,
+    origin: Origin,
 }
 
 fn machine(epoch: i32, limits: Limits) -> Transactions {
-    Transactions::new(RETENTION, limits, epoch, Connections::starting_at(10))
+    Transactions::new(RETENTION, limits, epoch, Connections::starting_at(10, None))
 }
 
 impl World {
@@ -46,7 +47,7 @@ impl World {
             writes,
             sends,
             markers,
-            connection: None,
+            origin: Origin::Any,
         };
         let producer = Producer { epoch, ..world.ask(init(None)).unwrap() };
         let state = Transaction { producer, ..world.state().clone() };
@@ -71,7 +72,7 @@ impl World {
         let call = TransactionCall::Request {
             id: id.into(),
             request,
-            connection: self.connection,
+            origin: self.origin,
             reply: Reply::new(reply),
         };
         self.step(|machine, now, effects| machine.handle(call, now, effects));
@@ -267,11 +268,26 @@ fn every_way_past_the_last_epoch_gives_a_new_id() {
 fn a_request_from_an_older_connection_does_not_end_the_next_transaction() {
     let (mut world, producer) = World::at(0);
     for (connection, is_admitted) in [(9, false), (12, true), (11, false)] {
-        world.connection = Some(connection);
+        world.origin = Origin::Client(Sender { connection, impatient_since: None });
         assert_eq!(world.ask(join(producer, 0, true)).is_ok(), is_admitted, "{connection}");
     }
     assert_eq!(world.ask(end(producer, true, false)), Err(TransactionError::OutdatedConnection));
     assert_eq!(world.state().phase, Phase::Ongoing);
+}
+
+#[test]
+fn a_former_coordinator_ends_only_a_transaction_of_its_own_time() {
+    let (mut world, producer) = World::at(0);
+    let former = Origin::Predecessor(world.machine.epoch);
+    world.ask(join(producer, 0, true)).unwrap();
+    world.fail_over();
+    for is_admitted in [true, false] {
+        world.origin = former;
+        assert_eq!(world.ask(end(producer, true, false)).is_ok(), is_admitted);
+        assert_eq!(world.state().phase == Phase::Ongoing, !is_admitted);
+        world.origin = Origin::Any;
+        world.ask(join(producer, 0, true)).unwrap();
+    }
 }
 
 #[test]

@@ -102,6 +102,24 @@ pub(crate) fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
     BatchHeader { checksum: header.compute_checksum(&[]), ..header }.encode()
 }
 
+/// A batch without records or producer that covers one offset.
+pub(crate) fn empty_at(base_offset: i64, leader_epoch: i32) -> [u8; BATCH_HEADER_BYTES] {
+    emptied(&BatchHeader {
+        base_offset,
+        length: 0,
+        leader_epoch,
+        checksum: 0,
+        attributes: 0,
+        last_offset_delta: 0,
+        base_timestamp_ms: -1,
+        max_timestamp_ms: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        record_count: 0,
+    })
+}
+
 /// A batch does not tell its level; these are Kafka's defaults.
 const fn at_usual_level(compression: Compression) -> StoredCompression {
     match compression {

@@ -99,6 +99,8 @@ fn state(
         ("running", "compacting")
     } else if status.activity == Activity::Waiting {
         ("waiting", "waiting for the passes of other partitions")
+    } else if status.activity == Activity::Unread {
+        ("unread", "an active consumer may not have read the dirty records yet")
     } else if end <= dirt.start {
         ("clean", "everything is compacted")
     } else if allowed < end && allowed >= view.stable_end() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use helix_raft::Index;
-use helix_wal::{GroupId, LogIndex, ReadError, Wal};
+use helix_wal::{GroupId, LogIndex, Offset, ReadError, Wal};
 
 use crate::entry::ToWal;
 use crate::partition::head::{Head, Piece, PieceId};
@@ -29,9 +29,18 @@ pub(crate) fn is_complete(wal: &Wal, piece: &Piece) -> bool {
     wal.bounds(piece.id.group()).is_some_and(|bounds| bounds.bytes == piece.bytes)
 }
 
-/// Whether all pages of a piece are readable. Reads all of them.
-pub(crate) fn is_sound(wal: &Wal, piece: &Piece) -> Result<bool, ReadError> {
-    Ok(is_complete(wal, piece) && wal.find_damage(piece.id.group(), LogIndex(1))?.is_empty())
+/// Whether the pages of a piece are readable from this offset on. Reads all of them.
+pub(crate) fn is_sound(wal: &Wal, piece: &Piece, offset: i64) -> Result<bool, ReadError> {
+    if !is_complete(wal, piece) {
+        return Ok(false);
+    }
+    let first = page_at(wal, piece.id.group(), offset).unwrap_or(LogIndex(1));
+    Ok(wal.find_damage(piece.id.group(), first)?.iter().all(|damaged| damaged.last < first))
+}
+
+/// The first page of a piece that ends above `offset`.
+pub(super) fn page_at(wal: &Wal, piece: GroupId, offset: i64) -> Result<LogIndex, ReadError> {
+    Ok(wal.index_at_offset(piece, Offset(offset as u64))?.unwrap_or(LogIndex(1)))
 }
 
 /// The number of pieces in the WAL that none of these replicas names.

@@ -3,7 +3,7 @@
 use helix_raft::{GroupId, Index};
 use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
-use super::head::{in_piece, with_head};
+use super::head::{in_piece, page_at, with_head};
 use crate::entry::ToWal;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use crate::partition::head::Head;
@@ -97,7 +97,8 @@ fn first_young_in_head(
     let mut start = 0;
     for piece in head.pieces_from(view.log_start()) {
         let page = in_piece(wal, view, piece, |piece| {
-            let Some(index) = wal.index_written_since(piece, oldest_ms)? else { return Ok(None) };
+            let first = page_at(wal, piece, view.log_start())?;
+            let Some(index) = wal.next_written_since(piece, first, oldest_ms)? else { return Ok(None) };
             Ok(wal.scan(piece, index, ReadLimit { max_bytes: 1, max_records: 1 })?.pop())
         })?;
         let Some(page) = page.map(|stored| stored.record) else {

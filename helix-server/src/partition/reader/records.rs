@@ -1,10 +1,11 @@
 //! Reads record batches from the WAL: those of the head first, then those of the log.
 
 use helix_raft::{GroupId, planted};
-use helix_wal::{ComingRead, Offset, ReadError, ReadLimit, Record, RecordKind, Wal};
+use helix_wal::{ComingRead, LogIndex, Offset, ReadError, ReadLimit, Record, RecordKind, StoredRecord, Wal};
 
 use super::head::{in_piece, with_head};
 use crate::entry::{EntryTag, ToWal};
+use crate::partition::batch::thin::empty_at;
 use crate::partition::head::{Head, Piece};
 use crate::partition::slices::{self, Slice};
 use crate::partition::view::PartitionView;
@@ -84,7 +85,7 @@ fn read_piece(
         return Ok(Stored::Removed);
     };
     let mut out = Slice::default();
-    for page in wal.read_some(piece, first, wanted.limit())? {
+    for page in read_up_to_damage(wal, piece, first, wanted.limit())? {
         if out.bytes == 0 && page.record.base_offset.0 > wanted.offset as u64 && planted("void-ends-fetch") {
             break;
         }
@@ -149,6 +150,32 @@ fn scan_group(wal: &Wal, group: helix_wal::GroupId, wanted: Wanted) -> Result<Ve
     Ok(wal.scan(group, first, wanted.limit())?.into_iter().map(|stored| stored.record).collect())
 }
 
+/// Fails only if the first entry is damaged, so that readers get all that is before damage.
+fn read_up_to_damage(
+    wal: &Wal,
+    group: helix_wal::GroupId,
+    first: LogIndex,
+    limit: ReadLimit,
+) -> Result<Vec<StoredRecord>, ReadError> {
+    match wal.read_some(group, first, limit) {
+        Err(ReadError::Damaged { index, .. }) if index > first => {
+            wal.read_some(group, first, ReadLimit { max_records: (index.0 - first.0) as usize, ..limit })
+        }
+        read => read,
+    }
+}
+
+/// An empty batch at the end of the head, if that has no record from `offset` on. Its last records were aborted or
+/// damaged, and clients get to the end of a partition only with a batch.
+pub(crate) fn end_of_head(view: &PartitionView, offset: i64) -> Option<Slice> {
+    let head = view.head();
+    if offset >= head.end || !head.pieces_from(offset).is_empty() || !view.may_show(&head) {
+        return None;
+    }
+    let batch = empty_at(head.end - 1, view.epochs().epoch_at(head.end - 1).unwrap_or(-1));
+    Some(Slice { chunks: vec![batch.to_vec().into()], bytes: batch.len(), cut: false })
+}
+
 pub(super) fn has_records(entry: &Record) -> bool {
     entry.kind == RecordKind::Entry { tag: EntryTag::Data.as_u8() }
 }
@@ -160,7 +187,7 @@ fn read_log(wal: &Wal, wanted: Wanted, at_least_one: bool) -> Result<Stored, Rea
     let Some(first) = wal.index_at_offset(group, Offset(offset as u64))? else {
         return Ok(Stored::Records(out));
     };
-    let entries = match wal.read_some(group, first, wanted.limit()) {
+    let entries = match read_up_to_damage(wal, group, first, wanted.limit()) {
         Err(ReadError::BelowStart { .. }) => return Ok(Stored::Removed),
         read => read?,
     };

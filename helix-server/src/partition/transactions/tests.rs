@@ -282,3 +282,11 @@ proptest! {
         assert_eq!(aborted(&follower, offset..end), aborted(&leader.0, offset..end));
     }
 }
+
+#[tokio::test]
+async fn a_forgotten_producer_continues_after_an_abort_without_a_batch() {
+    let mut leader = Leader::new();
+    leader.0.view().transactions().remove(&[A.id]);
+    let sent = [leader.marker(A, 5, false), leader.record(A, 7, Some(6))];
+    assert_eq!(leader.offsets(sent), [Ok(0), Ok(1)]);
+}

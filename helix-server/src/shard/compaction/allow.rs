@@ -1,11 +1,10 @@
-//! The leader's part: it appends a [`Compactable`] when more records of a partition may be compacted.
+//! The leader's part: it appends a [`Compactable`] when what may be compacted in a partition changes.
 
 use helix_raft::GroupId;
 use tracing::warn;
 
 use crate::levels::Level;
 use crate::partition::compactable::Compactable;
-use crate::partition::reader::limits;
 use crate::shard::core::Shard;
 use crate::shard::mailbox::{HeadMessage, ShardMessage};
 
@@ -21,21 +20,19 @@ impl Shard {
     }
 
     fn allow_compaction_of(&mut self, group: GroupId) {
-        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().is_compacted())
-        else {
-            return;
-        };
-        let (end, min_lag_ms) = (view.stable_end(), view.config().compaction.min_lag_ms);
-        let allowed = view.compactable().map_or(0, |allowed| allowed.end);
-        if min_lag_ms == 0 || allowed >= end {
-            return self.allow_up_to(group, end.max(allowed));
+        let Some(view) = self.context.partitions.get(group) else { return };
+        let (config, end) = (view.config(), view.stable_end());
+        let min_lag_ms = config.compaction.min_lag_ms;
+        let is_all_allowed = view.compactable().is_some_and(|it| it.end >= end)
+            && view.compaction_status().checked_lag_ms == min_lag_ms;
+        if !config.is_compacted() || is_all_allowed || min_lag_ms == 0 || end <= view.head().end {
+            return self.allow_up_to(group, end);
         }
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
-        let oldest_ms = self.context.env.unix_ms().saturating_sub(min_lag_ms);
-        self.context.env.spawn_blocking(move || match limits::first_young(&wal, group, allowed, oldest_ms) {
+        let (ages, shards) = (self.context.fills.parts().ages.clone(), self.context.shards.clone());
+        self.context.env.spawn_blocking(move || match ages.first_protected(&view) {
             Ok(young) => {
-                let end = young.unwrap_or(end).clamp(allowed, end);
-                shards.send(group, ShardMessage::Head(group, HeadMessage::Allow { end }));
+                view.compaction_status().checked_lag_ms = if young >= end { min_lag_ms } else { 0 };
+                shards.send(group, ShardMessage::Head(group, HeadMessage::Allow { end: young.min(end) }));
             }
             Err(error) => {
                 warn!(%group, %error, "cannot find the records that are old enough to be compacted");
@@ -43,16 +40,17 @@ impl Shard {
         });
     }
 
-    /// An idle partition gets no entry, unless its `delete.retention.ms` has changed.
+    /// An idle partition gets no entry, unless its settings have changed. They may withdraw what was allowed.
     pub(in crate::shard) fn allow_up_to(&mut self, group: GroupId, end: i64) {
         let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else { return };
-        let Some(view) = self.context.partitions.get(group).filter(|view| view.config().is_compacted())
-        else {
-            return;
+        let Some(view) = self.context.partitions.get(group) else { return };
+        let compactable = match view.config() {
+            config if config.is_compacted() => {
+                Compactable { end, delete_retention_ms: config.compaction.delete_retention_ms }
+            }
+            _ => Compactable { end: 0, delete_retention_ms: i64::MAX },
         };
-        let compactable =
-            Compactable { end, delete_retention_ms: view.config().compaction.delete_retention_ms };
-        if end > 0 && view.compactable() != Some(compactable) {
+        if view.compactable().map_or(compactable.end > 0, |before| before != compactable) {
             self.propose_maintenance(group, compactable.command(replica.track.next_offset()));
         }
     }

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use helix_wal::{ReadError, Wal};
+use helix_wal::ReadError;
 
+use super::parts::CompactionParts;
+use crate::config::compaction::TopicCompaction;
+use crate::partition::compaction_status::CompactionStatus;
 use crate::partition::head::Head;
 use crate::partition::reader::dirt::Dirt;
-use crate::partition::reader::{by_time, limits};
+use crate::partition::reader::limits;
 use crate::partition::view::PartitionView;
 
 /// What the decision depends on, besides the partition.
@@ -18,6 +21,8 @@ pub(super) struct Circumstances {
     pub(super) is_disk_short: bool,
     /// Another replica is copying this head, and would have to start again if tombstones went.
     pub(super) is_source: bool,
+    /// The lowest offset that an active consumer has yet to read.
+    pub(super) first_unread: Option<i64>,
 }
 
 /// A pass that is due.
@@ -33,11 +38,26 @@ pub(super) struct PassPlan {
     pub(super) expired_end: i64,
     /// The share of the log in what the pass covers, in millionths.
     pub(super) dirty_ppm: u64,
+    /// `max.compaction.lag.ms` has passed.
+    pub(super) is_overdue: bool,
+    /// The first piece may have deleted records, which have a deadline too.
+    pub(super) purges: bool,
+    rules: TopicCompaction,
+}
+
+impl PassPlan {
+    /// Whether the topic's settings have since come to keep more.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        let now = self.view.config();
+        !now.is_compacted()
+            || now.compaction.min_lag_ms > self.rules.min_lag_ms
+            || now.compaction.delete_retention_ms > self.rules.delete_retention_ms
+    }
 }
 
 /// The pass that a replica needs, if any.
 pub(super) fn plan(
-    wal: &Wal,
+    parts: &CompactionParts,
     view: &Arc<PartitionView>,
     now: Circumstances,
 ) -> Result<Option<PassPlan>, ReadError> {
@@ -45,10 +65,10 @@ pub(super) fn plan(
     let Some(allowed) = view.compactable().filter(|_| config.is_compacted() && view.may_show(&head)) else {
         return Ok(None);
     };
-    let Some(dirt) = Dirt::of(wal, view, &head) else { return Ok(None) };
+    let Some(dirt) = Dirt::of(&parts.wal, view, &head) else { return Ok(None) };
     let (rules, first_dirty) = (config.compaction, dirt.start);
-    let expired_end =
-        if now.is_source { 0 } else { head.progress.expired_end(now.now_ms, allowed.delete_retention_ms) };
+    let retention_ms = allowed.delete_retention_ms.max(rules.delete_retention_ms);
+    let expired_end = if now.is_source { 0 } else { head.progress.expired_end(now.now_ms, retention_ms) };
     let kept = view.compaction_status().kept_from(start);
     let (expired_end, first_tombstone) = match kept {
         Some((batch, first_tombstone)) => (expired_end.min(batch.offsets.start), first_tombstone),
@@ -57,31 +77,70 @@ pub(super) fn plan(
     // The last record of a head always stays.
     let has_expired = first_tombstone.is_some_and(|first| first < expired_end.min(head.end - 1));
     let is_unfinished = head.end > start && head.progress.clean_end() < head.end;
-    let is_overdue = || {
-        let written_ms = (rules.max_lag_ms < i64::MAX).then(|| by_time::written_ms(wal, view, first_dirty));
-        written_ms
-            .flatten()
-            .is_some_and(|written_ms| now.now_ms.saturating_sub(written_ms) > rules.max_lag_ms)
-    };
-    let is_urgent = allowed.end > first_dirty && (now.is_disk_short || is_overdue());
+    let is_overdue = allowed.end > first_dirty && parts.ages.is_overdue(view, first_dirty)?;
+    let CompactionStatus { purged_start, last_pass_ms, .. } = *view.compaction_status();
+    let purges = rules.max_lag_ms < i64::MAX && (purged_start + 1..head.end).contains(&start);
+    let must_purge = purges && last_pass_ms.is_none_or(|at_ms| now.now_ms - at_ms >= rules.max_lag_ms);
+    let is_urgent = now.is_disk_short || is_overdue;
     let is_due = |end| {
         let is_dirty = dirt.bytes(end) >= rules.min_dirty_bytes && dirt.ppm(end) >= rules.min_dirty_ppm;
-        is_urgent || has_expired || is_unfinished || is_dirty
+        (is_urgent && end > first_dirty) || has_expired || is_unfinished || is_dirty || must_purge
     };
     // Most partitions stop here, without a read.
     if !is_due(allowed.end) {
         return Ok(None);
     }
-    let mut end = allowed.end;
+    // The leader withdraws a permission only at its next check.
+    let protected = parts.ages.first_protected(view)?;
+    let mut end = allowed.end.min(protected);
     if !is_urgent && end > first_dirty {
-        // Followers catch up from the newest entries. A fill would cost them the whole head.
-        let newest = limits::first_within_newest(wal, view.group, head.bytes().min(now.least_log_bytes))?;
-        let oldest_ms = now.now_ms.saturating_sub(rules.segment_ms);
-        let kept = limits::first_young(wal, view.group, newest.max(first_dirty), oldest_ms)?;
-        end = kept.map_or(end, |kept| kept.min(end));
+        end = end.min(kept_for_followers(parts, view, first_dirty, head.bytes().min(now.least_log_bytes))?);
     }
+    if let Some(unread) = now.first_unread.filter(|unread| *unread < end && !now.is_disk_short) {
+        end = end.min(kept_for_consumers(parts, view, unread, is_overdue)?);
+    }
+    // A fill may have brought young records into the head.
+    let is_head_young = is_unfinished && allowed.end < head.end;
     let end = end.max(head.end);
     let view = Arc::clone(view);
-    let plan = PassPlan { view, head: Arc::clone(&head), start, end, expired_end, dirty_ppm: dirt.ppm(end) };
-    Ok((end > start && is_due(end)).then_some(plan))
+    let plan = PassPlan {
+        view,
+        head: Arc::clone(&head),
+        start,
+        end,
+        expired_end,
+        dirty_ppm: dirt.ppm(end),
+        rules,
+        purges,
+        is_overdue: is_overdue && end > first_dirty,
+    };
+    Ok((end > start && is_due(end) && !is_head_young).then_some(plan))
+}
+
+/// Where the newest entries begin, from which followers catch up. A fill would cost them the whole head.
+fn kept_for_followers(
+    parts: &CompactionParts,
+    view: &PartitionView,
+    first_dirty: i64,
+    bytes: u64,
+) -> Result<i64, ReadError> {
+    let age_ms = view.config().compaction.segment_ms;
+    let newest = limits::first_within_newest(&parts.wal, view.group, bytes)?.max(first_dirty);
+    Ok(parts.ages.stamped_within(view, newest, age_ms)?.max(parts.ages.arrived_within(view, age_ms)?))
+}
+
+/// Where the unread entries begin that could still be in Kafka's newest segment.
+fn kept_for_consumers(
+    parts: &CompactionParts,
+    view: &PartitionView,
+    unread: i64,
+    is_overdue: bool,
+) -> Result<i64, ReadError> {
+    let config = view.config();
+    // With the whole lag, further records would be overdue at the next check.
+    let lag_ms = config.compaction.max_lag_ms / if is_overdue { 2 } else { 1 };
+    let by_age = parts.ages.arrived_within(view, config.compaction.segment_ms.min(lag_ms))?;
+    let by_size = limits::first_within_newest(&parts.wal, view.group, config.segment_bytes as u64)?;
+    let entry = limits::first_kept(&parts.wal, view.group, unread.max(0))?;
+    Ok(entry.map_or(0, |(_, offset)| offset.0 as i64).max(by_age).max(by_size))
 }

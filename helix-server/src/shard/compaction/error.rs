@@ -3,11 +3,12 @@
 use helix_wal::{ImportError, ReadError};
 use thiserror::Error;
 
+use crate::ids::NodeId;
 use crate::partition::batch::BatchError;
 
 /// What was handed to the shard before stays valid.
 #[derive(Debug, Error)]
-pub(super) enum CompactionError {
+pub(crate) enum CompactionError {
     /// Retention, a snapshot or the end of the process has come first. Nothing is wrong.
     #[error("the log has changed meanwhile")]
     Overtaken,
@@ -19,4 +20,10 @@ pub(super) enum CompactionError {
     Batch(#[from] BatchError),
     #[error("no reachable replica has the records")]
     NoSource,
+    #[error("the disk has no room to sort the keys: free space, or raise log.cleaner.dedupe.buffer.size")]
+    TooManyKeys,
+    #[error(
+        "node {0} may have the records, and doesn't respond: start it, or drain it if it is lost for good"
+    )]
+    Silent(NodeId),
 }

@@ -1,34 +1,35 @@
 //! Copies the records of a head from other replicas, by offset. One task for each node does that for followers
 //! that are behind the start of the leader's log, and for replicas with damage that no repair of entries can undo.
 //!
-//! A replica keeps the sound beginning of its own head, and serves and votes with what it has until the end.
+//! A replica keeps the sound beginning of its own head, and serves and votes with what it has until the end,
+//! unless its disk is too small for both heads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use helix_raft::{GroupId, Message, planted};
-use helix_wal::Payload;
+use helix_wal::SpaceClass;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info, warn};
 
+use super::copied::{Copied, Goal, kept_end};
 use super::error::CompactionError;
 use super::parts::CompactionParts;
-use super::piece_writer::PieceWriter;
 use super::source;
+use crate::budget::Budget;
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
 use crate::entry::Command;
 use crate::ids::NodeId;
-use crate::partition::batch::BatchHeader;
 use crate::partition::compaction_status::Activity;
-use crate::partition::epochs::EpochCache;
-use crate::partition::head::{Head, HeadChange, Progress};
-use crate::partition::reader::head::{HEAD_INDEX, is_complete, is_sound};
-use crate::partition::slices;
+use crate::partition::head::{Head, HeadChange, Piece};
+use crate::partition::reader::head::HEAD_INDEX;
 use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::{HeadPart, RepairMessage, WantedRecords};
@@ -45,16 +46,12 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
 /// A fill gives up after starting again this often, so that the others get their turn.
 const MAX_RESTARTS: u32 = 3;
-
-/// The offsets that a head is to cover, and the leader epochs of its records.
-#[derive(Debug, Clone)]
-pub(crate) struct Goal {
-    pub(crate) start: i64,
-    pub(crate) end: i64,
-    pub(crate) epochs: Arc<EpochCache>,
-    /// The partition is moving here, so the throttle applies.
-    pub(crate) is_move: bool,
-}
+/// This many moves run side by side, and as many other fills, which never wait for a move.
+const MAX_RUNNING: usize = 8;
+/// More responses at once could overflow the queue of their sender.
+const MAX_REQUESTS: usize = 2;
+/// A replica that waits for the throttle or for space tells its source so this often.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Why a replica needs a fill.
 #[derive(Debug, Clone)]
@@ -68,6 +65,10 @@ pub(crate) enum Need {
 }
 
 impl Need {
+    const fn is_move(&self) -> bool {
+        matches!(self, Self::Install(_, Goal { is_move: true, .. }))
+    }
+
     /// A need replaces those of a lower rank.
     const fn rank(&self) -> u8 {
         match self {
@@ -82,6 +83,8 @@ struct Wanted {
     need: Need,
     due: Instant,
     pause: Duration,
+    /// The node that has sent the last part.
+    source: Option<NodeId>,
 }
 
 /// Takes requests for fills, and responds to those of other nodes.
@@ -96,6 +99,7 @@ struct Inner {
     /// Includes the fill that runs.
     wanted: Mutex<BTreeMap<GroupId, Wanted>>,
     added: Notify,
+    requests: Budget,
     calls: Calls<(Option<HeadPart>, Option<ReceivePermit>)>,
     /// When other replicas last requested records.
     requested: Mutex<BTreeMap<GroupId, Instant>>,
@@ -117,6 +121,7 @@ impl Fills {
             throttle,
             wanted,
             added: Notify::new(),
+            requests: Budget::new(MAX_REQUESTS),
             calls,
             requested,
         }))
@@ -129,11 +134,38 @@ impl Fills {
             Some(known) if known.need.rank() > need.rank() => {}
             Some(known) if known.need.rank() == need.rank() => known.need = need,
             _ => {
-                wanted.insert(group, Wanted { need, due: Instant::now(), pause: *RETRY_PAUSE.start() });
+                wanted.insert(
+                    group,
+                    Wanted { need, due: Instant::now(), pause: *RETRY_PAUSE.start(), source: None },
+                );
                 self.0.added.notify_one();
             }
         }
         self.show(group, true);
+    }
+
+    /// The damage of a head may be gone, so its repair makes no pause.
+    pub(crate) fn retry(&self, group: GroupId) {
+        if let Some(wanted) = self.0.wanted.lock().get_mut(&group) {
+            wanted.due = Instant::now();
+            self.0.added.notify_one();
+        }
+    }
+
+    pub(super) fn parts(&self) -> &CompactionParts {
+        &self.0.parts
+    }
+
+    pub(super) fn is_in_sync(&self, group: GroupId) -> bool {
+        self.0.leaders.get(group).is_some_and(|it| it.in_sync.contains(&self.0.cluster.own_disk()))
+    }
+
+    fn lacks_pieces(&self, group: GroupId) -> bool {
+        self.0
+            .parts
+            .partitions
+            .get(group)
+            .is_some_and(|view| view.head().pieces.iter().any(|piece| piece.bytes == 0))
     }
 
     fn show(&self, group: GroupId, is_filling: bool) {
@@ -158,6 +190,11 @@ impl Fills {
 
     /// Responds to a request of another node.
     pub(crate) fn respond(&self, to: NodeId, id: u64, wanted: WantedRecords, permit: Option<ReceivePermit>) {
+        if wanted.from == wanted.end {
+            // A reminder.
+            let group = self.0.parts.partitions.get(wanted.group).map(|view| view.group);
+            return self.0.requested.lock().extend(group.map(|group| (group, Instant::now())));
+        }
         let fills = self.clone();
         self.0.parts.env.spawn_blocking(move || {
             let (_permit, group) = (permit, wanted.group);
@@ -180,54 +217,94 @@ impl Fills {
         self.0.calls.respond(from, id, (part, permit));
     }
 
-    /// Runs the fills, one at a time, until the task is aborted.
+    /// Runs the fills until the task is aborted.
     pub(crate) async fn run(self) {
+        let (mut running, mut is_move) = (FuturesUnordered::new(), BTreeMap::new());
+        let mut remind_at = Instant::now();
         loop {
-            let next = self
-                .0
-                .wanted
-                .lock()
-                .iter()
-                .min_by_key(|(_, it)| it.due)
-                .map(|(group, it)| (*group, it.due, it.need.clone()));
-            let Some((group, due, need)) = next else {
-                self.0.added.notified().await;
-                continue;
-            };
-            if tokio::time::timeout_at(due, self.0.added.notified()).await.is_ok() {
-                continue;
-            }
-            let (rank, is_retried) = (need.rank(), matches!(need, Need::Head));
-            let outcome = self.fill(group, need).await;
-            if let Err(error) = &outcome {
-                warn!(%group, %error, "cannot copy the compacted records from other replicas; trying again later");
-                if let Some(view) = self.0.parts.partitions.get(group).filter(|_| is_retried) {
-                    let reason = format!("its compacted records are damaged, and can't be copied: {error}");
-                    view.compaction_status().begin(Activity::Failed(reason), self.0.parts.env.unix_ms());
+            let (due, next_at) = self.take_due(&mut is_move);
+            running.extend(due.into_iter().map(|(group, need)| self.attempt(group, need)));
+            tokio::select! {
+                biased;
+                Some(group) = running.next() => {
+                    is_move.remove(&group);
                 }
-            }
-            let mut wanted = self.0.wanted.lock();
-            match wanted.get_mut(&group) {
-                Some(known) if known.need.rank() > rank => {}
-                // Leaders and the repair of entries ask again by themselves.
-                Some(known) if outcome.is_err() && is_retried => {
-                    known.due = Instant::now() + known.pause;
-                    known.pause = (2 * known.pause).min(*RETRY_PAUSE.end());
-                }
-                _ => {
-                    wanted.remove(&group);
-                    self.show(group, false);
+                () = self.0.added.notified() => {}
+                () = sleep_until(next_at.unwrap_or(remind_at)), if next_at.is_some() => {}
+                () = sleep_until(remind_at), if !is_move.is_empty() => {
+                    self.remind_sources();
+                    remind_at = Instant::now() + REMINDER_INTERVAL;
                 }
             }
         }
+    }
+
+    /// Adds to the `running` fills, each with whether it is a move. Also returns when the next pause ends.
+    fn take_due(&self, running: &mut BTreeMap<GroupId, bool>) -> (Vec<(GroupId, Need)>, Option<Instant>) {
+        let (wanted, now) = (self.0.wanted.lock(), Instant::now());
+        let mut due = Vec::new();
+        for is_move in [false, true] {
+            while running.values().filter(|it| **it == is_move).count() < MAX_RUNNING {
+                let waiting = wanted.iter().filter(|(group, it)| {
+                    it.due <= now && it.need.is_move() == is_move && !running.contains_key(group)
+                });
+                let Some((group, next)) = waiting.min_by_key(|(_, it)| it.due) else { break };
+                running.insert(*group, is_move);
+                due.push((*group, next.need.clone()));
+            }
+        }
+        (due, wanted.values().map(|it| it.due).filter(|due| *due > now).min())
+    }
+
+    /// Has the sources keep their tombstones, with a request for no records.
+    fn remind_sources(&self) {
+        let sources =
+            Vec::from_iter(self.0.wanted.lock().iter().filter_map(|(group, it)| Some((*group, it.source?))));
+        for (group, source) in sources.into_iter().filter(|_| !planted("source-forgets-slow-fill")) {
+            let wanted = WantedRecords { group, from: 0, end: 0, last_epoch: -1 };
+            self.0.cluster.send_repair(source, &RepairMessage::AskRecords { id: 0, wanted });
+        }
+    }
+
+    async fn attempt(&self, group: GroupId, need: Need) -> GroupId {
+        let (rank, is_retried) = (need.rank(), matches!(need, Need::Head));
+        let outcome = self.fill(group, need).await;
+        if let Err(error) = &outcome {
+            warn!(%group, %error, "cannot copy the compacted records from other replicas; trying again later");
+            if let Some(view) = self.0.parts.partitions.get(group).filter(|_| is_retried) {
+                let reason = format!(
+                    "its compacted records are damaged, and can't be copied: {error}. If no other \
+                     replica has them, run `helix-server topics drop-damaged`"
+                );
+                view.compaction_status().begin(Activity::Failed(reason), self.0.parts.env.unix_ms());
+            }
+        }
+        let mut wanted = self.0.wanted.lock();
+        match wanted.get_mut(&group) {
+            Some(known) if known.need.rank() > rank => {}
+            // It may have given up pieces.
+            Some(known) if outcome.is_err() && !is_retried && self.lacks_pieces(group) => {
+                (known.need, known.source) = (Need::Head, None);
+            }
+            // Leaders and the repair of entries ask again by themselves.
+            Some(known) if outcome.is_err() && is_retried => {
+                (known.due, known.source) = (Instant::now() + known.pause, None);
+                known.pause = (2 * known.pause).min(*RETRY_PAUSE.end());
+            }
+            _ => {
+                wanted.remove(&group);
+                self.show(group, false);
+            }
+        }
+        group
     }
 
     async fn fill(&self, group: GroupId, need: Need) -> Result<(), CompactionError> {
         let parts = &self.0.parts;
         let Some(view) = parts.partitions.get(group) else { return Ok(()) };
         let head = view.head();
-        let own_goal = |end| Goal { start: view.log_start(), end, epochs: view.epochs(), is_move: false };
-        let (goal, cause, is_checked) = match need {
+        let own_goal = |end| Goal::own(&view, end);
+        let (mut goal, mut cause, is_checked) = match need {
             Need::Head => (own_goal(head.end), HeadCause::Repair, true),
             Need::Log => (own_goal(view.stable_end()), HeadCause::Repair, false),
             Need::Install(message, goal) => (goal, HeadCause::Install(message), false),
@@ -243,31 +320,51 @@ impl Fills {
         if matches!(cause, HeadCause::Repair) && planted("page-of-anybody") {
             copied.takes_any_part = true;
         }
-        let copied = self.copy(group, &goal, copied).await?;
-        let (Copied { from, mut progress, .. }, pieces) =
-            parts.step(copied, |it| it.writer.take_pieces()).await?;
-        progress.stamp = parts.env.random_u64();
-        let change = HeadChange { version: head.version, from, to: goal.end, pieces, progress };
+        let mut own = Own { view, version: head.version, may_go: matches!(cause, HeadCause::Install(_)) };
+        copied = self.copy(&mut own, &goal, copied).await?;
+        // After a long copy, the snapshot is outdated, or that of an earlier leader.
+        let newest = self.0.wanted.lock().get(&group).map(|it| it.need.clone());
+        if let Some(Need::Install(message, newer)) = newest
+            && own.may_go
+            && newer.continues(&goal)
+        {
+            (goal, cause) = (newer, HeadCause::Install(message));
+            copied = self.copy(&mut own, &goal, copied).await?;
+        }
+        let change = copied.finish(parts, own.version, goal.end).await?;
+        let (view, from) = (own.view, change.from);
         parts.hand_over(NewHead { view, change, cause }).await?;
         info!(%group, from, to = goal.end, "copied the compacted records from other replicas");
         Ok(())
     }
 
-    async fn copy(&self, group: GroupId, goal: &Goal, mut copied: Copied) -> Result<Copied, CompactionError> {
-        let parts = &self.0.parts;
+    async fn copy(&self, own: &mut Own, goal: &Goal, mut copied: Copied) -> Result<Copied, CompactionError> {
+        let (parts, group) = (&self.0.parts, own.view.group);
         let last_epoch = goal.epochs.epoch_at(goal.end - 1).ok_or(CompactionError::NoSource)?;
         let mut nodes = self.0.cluster.nodes_leader_first(&self.0.leaders, group);
-        let (mut restarts, mut last_bytes) = (0, 0);
+        let source = self.0.wanted.lock().get(&group).and_then(|it| it.source);
+        nodes.sort_by_key(|node| Some(*node) != source);
+        let mut restarts = 0;
         while copied.next < goal.end {
-            let wanted = WantedRecords { group, from: copied.next, end: goal.end, last_epoch };
-            if goal.is_move {
-                self.0.throttle.fetched(last_bytes).await;
+            if !parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &own.view)) {
+                return Err(CompactionError::Overtaken);
             }
+            // An install replaces a repair, and may need less space.
+            if !own.may_go
+                && self.0.wanted.lock().get(&group).is_some_and(|it| matches!(it.need, Need::Install(..)))
+            {
+                return Err(CompactionError::Overtaken);
+            }
+            own.make_room(parts, &copied).await?;
+            let wanted = WantedRecords { group, from: copied.next, end: goal.end, last_epoch };
+            let turn = if goal.is_move { self.0.throttle.fetch_turn().await } else { None };
             let (part, _permit) = self.request(&mut nodes, wanted).await.ok_or(CompactionError::NoSource)?;
-            last_bytes = part.batches.len();
+            if let Some(turn) = turn {
+                turn.charge(part.batches.len());
+            }
+            self.0.wanted.lock().entry(group).and_modify(|it| it.source = Some(nodes[0]));
             if copied.may_continue_with(&part, goal) {
-                let (end, piece_bytes, now_ms) = (goal.end, parts.sizes.piece_bytes, parts.env.unix_ms());
-                (copied, ()) = parts.step(copied, move |it| it.add(part, end, piece_bytes, now_ms)).await?;
+                copied = copied.with(parts, part, goal.end).await?;
             } else if restarts < MAX_RESTARTS {
                 restarts += 1;
                 copied = Copied::after(parts, &Head::default(), 0, goal);
@@ -278,6 +375,17 @@ impl Fills {
         Ok(copied)
     }
 
+    /// `None` without a response.
+    pub(super) async fn ask(
+        &self,
+        node: NodeId,
+        wanted: WantedRecords,
+    ) -> Option<(Option<HeadPart>, Option<ReceivePermit>)> {
+        let _turn = self.0.requests.acquire(1).await;
+        let send = |id| self.0.cluster.send_repair(node, &RepairMessage::AskRecords { id, wanted });
+        self.0.calls.call(node, Instant::now() + RESPONSE_TIMEOUT, send).await
+    }
+
     /// Asks one node after the other. The one that responds is the first afterwards.
     async fn request(
         &self,
@@ -286,11 +394,7 @@ impl Fills {
     ) -> Option<(HeadPart, Option<ReceivePermit>)> {
         for _ in 0..ROUNDS {
             for _ in 0..nodes.len() {
-                let node = nodes[0];
-                let send = |id| self.0.cluster.send_repair(node, &RepairMessage::AskRecords { id, wanted });
-                if let Some((Some(part), permit)) =
-                    self.0.calls.call(node, Instant::now() + RESPONSE_TIMEOUT, send).await
-                {
+                if let Some((Some(part), permit)) = self.ask(nodes[0], wanted).await {
                     return Some((part, permit));
                 }
                 nodes.rotate_left(1);
@@ -301,91 +405,31 @@ impl Fills {
     }
 }
 
-/// The offset up to which a replica keeps its own head; 0 for none of it. `is_checked` reads all pages.
-fn kept_end(
-    wal: &helix_wal::Wal,
-    view: &PartitionView,
-    head: &Head,
-    goal: &Goal,
-    is_checked: bool,
-) -> Result<i64, CompactionError> {
-    // After an unclean recovery, the leader may have other records at these offsets.
-    let last = view.high_watermark() - 1;
-    let is_same_history =
-        goal.epochs.epoch_at(last).is_some_and(|epoch| view.epochs().epoch_at(last) == Some(epoch));
-    if !is_same_history || head.end > goal.end || head.end <= goal.start {
-        return Ok(0);
-    }
-    let mut end = 0;
-    for piece in head.pieces_from(goal.start) {
-        if !(if is_checked { is_sound(wal, piece)? } else { is_complete(wal, piece) }) {
-            return Ok(end);
-        }
-        end = piece.end;
-    }
-    Ok(head.end)
+/// The replica that is being filled.
+struct Own {
+    view: Arc<PartitionView>,
+    /// Of its head.
+    version: u64,
+    /// The leader's head is newer, so this one is not the last copy of anything.
+    may_go: bool,
 }
 
-/// What a fill has so far: its own head below `from`, and copies from there up to `next`.
-struct Copied {
-    from: i64,
-    next: i64,
-    /// That of the last part.
-    stamp: Option<u64>,
-    progress: Progress,
-    writer: PieceWriter,
-    /// Only with a planted bug.
-    takes_any_part: bool,
-}
-
-impl Copied {
-    fn after(parts: &CompactionParts, own: &Head, from: i64, goal: &Goal) -> Self {
-        let (progress, writer) = (own.progress.below(from), PieceWriter::new(parts));
-        Self {
-            from,
-            next: from.max(goal.start),
-            stamp: None,
-            progress,
-            writer,
-            takes_any_part: planted("head-of-two-sources"),
+impl Own {
+    /// Gives up the pieces that have been copied again, if producers would be refused otherwise.
+    async fn make_room(&mut self, parts: &CompactionParts, copied: &Copied) -> Result<(), CompactionError> {
+        if !self.may_go || parts.wal.check_space(2 * parts.sizes.piece_bytes, SpaceClass::Normal).is_ok() {
+            return Ok(());
         }
-    }
-
-    /// The source must not have removed a tombstone whose older value is here already: the key would be back.
-    fn may_continue_with(&self, part: &HeadPart, goal: &Goal) -> bool {
-        self.next == goal.start
-            || part.gone <= self.next
-            || self.stamp == Some(part.stamp)
-            || self.takes_any_part
-    }
-
-    fn add(
-        &mut self,
-        part: HeadPart,
-        end: i64,
-        piece_bytes: u64,
-        now_ms: i64,
-    ) -> Result<(), CompactionError> {
-        self.progress.gone = self.progress.gone.max(part.gone);
-        self.progress.through = self.progress.through.max(part.through);
-        self.stamp = Some(part.stamp);
-        let (is_rest_empty, before) = (part.batches.is_empty(), self.next);
-        for batch in slices::batches(&Payload::from_chunks(vec![part.batches])) {
-            let header = BatchHeader::parse(&batch)?;
-            if header.record_count > 0 && header.base_offset < end && header.next_offset() > self.next {
-                self.writer.add(
-                    &batch,
-                    if header.max_timestamp_ms >= 0 { header.max_timestamp_ms } else { now_ms },
-                )?;
-            }
-            self.next = self.next.max(header.next_offset());
-        }
-        if is_rest_empty {
-            self.next = end;
-        }
-        if self.writer.bytes() >= piece_bytes {
-            self.writer.end_piece()?;
-        }
-        if self.next > before { Ok(()) } else { Err(CompactionError::NoSource) }
+        let head = self.view.head();
+        let replaced = &head.pieces[head.piece_at(copied.from)..head.piece_at(copied.next)];
+        let Some(to) = replaced.iter().rfind(|piece| piece.bytes > 0).map(|piece| piece.end) else {
+            return Ok(());
+        };
+        let (version, from, progress) = (self.version, copied.from, head.progress.clone());
+        let change = HeadChange { version, from, to, pieces: vec![Piece::lost(to)], progress };
+        parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
+        self.version += 1;
+        parts.wait_for_space().await;
+        Ok(())
     }
 }

@@ -4,10 +4,14 @@
 //! `pass` over it. A replica that lacks a head, or has a damaged one, gets a `fill` from a `source`. Both write
 //! pieces (`piece_writer`) and hand them to the shard, which alone changes heads (`shard/head.rs`).
 
+pub(crate) mod ages;
 mod allow;
+pub(super) mod copied;
 mod due;
 mod error;
 pub(crate) mod fill;
+pub(crate) mod holds;
+mod mend;
 pub(crate) mod parts;
 mod pass;
 mod piece_writer;

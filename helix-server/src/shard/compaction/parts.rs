@@ -1,9 +1,11 @@
 //! What passes and fills need from the rest of the node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use helix_wal::Wal;
+use helix_wal::{SpaceClass, Wal};
 
+use super::ages::Ages;
 use super::error::CompactionError;
 use crate::config::compaction::HeadSizes;
 use crate::config::live::LiveConfig;
@@ -16,6 +18,11 @@ use crate::shard::mailbox::{HeadCause, NewHead};
 
 /// A step ends with the batch that takes it beyond this many unpacked bytes.
 pub(super) const STEP_UNPACKED_BYTES: u64 = 64 << 20;
+
+/// On a full disk, work waits for the space of the pieces that it has replaced, this often ...
+const SPACE_CHECKS: u32 = 30;
+/// ... for this long.
+const SPACE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Work that is done in steps, so that it can pause and stop.
 pub(super) trait Steps: Send + 'static {
@@ -37,6 +44,7 @@ pub(crate) struct CompactionParts {
     pub(crate) shards: Shards,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) sizes: HeadSizes,
+    pub(crate) ages: Ages,
 }
 
 impl CompactionParts {
@@ -48,6 +56,15 @@ impl CompactionParts {
     ) -> Result<(S, T), CompactionError> {
         let stepped = self.env.spawn_blocking(move || step(&mut state).map(|result| (state, result)));
         stepped.await.map_err(|_| CompactionError::Overtaken)?
+    }
+
+    pub(super) async fn wait_for_space(&self) {
+        for _ in 0..SPACE_CHECKS {
+            if self.wal.check_space(2 * self.sizes.piece_bytes, SpaceClass::Critical).is_ok() {
+                return;
+            }
+            tokio::time::sleep(SPACE_PAUSE).await;
+        }
     }
 
     /// Has the shard change a head. If it refuses, the new pieces are deleted.

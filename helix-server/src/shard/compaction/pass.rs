@@ -3,23 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_wal::SpaceClass;
 use tokio::time::Instant;
 
 use super::due::PassPlan;
 use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
-use super::select::Selection;
+use super::select::{Selection, Survivors};
 use super::sweep::{Sweep, Swept};
 use crate::partition::head::{HeadChange, LOOK_AGAIN};
+use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, NewHead};
 
 /// After a step, the pass leaves cores and disk to clients for as long as the step took, but no longer than this.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
-/// On a full disk, the pass waits for the space of the pieces that it has replaced, this often ...
-const SPACE_CHECKS: u32 = 30;
-/// ... for this long.
-const SPACE_PAUSE: Duration = Duration::from_secs(1);
+const MAX_SHARES: u64 = 256;
 
 /// An `is_urgent` pass makes no pauses.
 pub(super) async fn run(
@@ -27,8 +24,7 @@ pub(super) async fn run(
     plan: PassPlan,
     is_urgent: bool,
 ) -> Result<(), CompactionError> {
-    let selection = Selection::new(parts, plan.clone());
-    let (_, survivors) = until_result(parts, selection, is_urgent).await?;
+    let survivors = select(parts, &plan, is_urgent).await?;
     let mut progress = plan.head.progress.clone();
     progress.through = progress.through.max(plan.end);
     progress.gone = progress.gone.max(survivors.gone);
@@ -39,6 +35,10 @@ pub(super) async fn run(
     for version in plan.head.version.. {
         let (next, Swept { range, pieces, is_last }) = until_result(parts, sweep, is_urgent).await?;
         sweep = next;
+        if plan.is_withdrawn() {
+            delete_pieces(&parts.wal, pieces.iter().map(|piece| piece.id));
+            return Err(CompactionError::Overtaken);
+        }
         if loses_tombstones {
             progress.stamp = parts.env.random_u64();
         }
@@ -52,14 +52,32 @@ pub(super) async fn run(
         if is_last {
             break;
         }
-        wait_for_space(parts).await;
+        parts.wait_for_space().await;
     }
     let mut status = plan.view.compaction_status();
     status.kept = sweep.kept().map(|batch| (batch.clone(), first_tombstone));
+    if plan.purges {
+        status.purged_start = plan.start;
+    }
     status.last_pass_ms = Some(parts.env.unix_ms());
     status.freed_bytes += bytes_before.saturating_sub(plan.view.head().bytes());
     status.keyless_records += keyless_records;
     Ok(())
+}
+
+/// If the keys don't fit on the disk, it takes them in ever more shares, and reads the partition for each.
+async fn select(
+    parts: &CompactionParts,
+    plan: &PassPlan,
+    is_urgent: bool,
+) -> Result<Survivors, CompactionError> {
+    let mut shares = 1;
+    loop {
+        match until_result(parts, Selection::new(parts, plan.clone(), shares), is_urgent).await {
+            Err(CompactionError::TooManyKeys) if shares < MAX_SHARES => shares *= 2,
+            outcome => return outcome.map(|(_, survivors)| survivors),
+        }
+    }
 }
 
 async fn until_result<S: Steps>(
@@ -90,14 +108,5 @@ async fn pause(parts: &CompactionParts, begun: Instant, moved_bytes: u64) {
         if pause.is_zero() {
             return;
         }
-    }
-}
-
-async fn wait_for_space(parts: &CompactionParts) {
-    for _ in 0..SPACE_CHECKS {
-        if parts.wal.check_space(2 * parts.sizes.piece_bytes, SpaceClass::Critical).is_ok() {
-            return;
-        }
-        tokio::time::sleep(SPACE_PAUSE).await;
     }
 }

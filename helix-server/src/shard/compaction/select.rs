@@ -3,8 +3,10 @@
 //! Sorting all records by the hash of their key brings the newest of each key to light; sorting those by offset
 //! gives the order in which the second half meets them.
 
+use std::ops::Range;
+
 use helix_raft::planted;
-use helix_wal::Wal;
+use helix_wal::{ImportError, Wal};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::due::PassPlan;
@@ -52,6 +54,8 @@ pub(super) struct Selection {
     step_bytes: usize,
     /// 128 bits with a secret key, so that neither chance nor a client makes two keys collide.
     hasher: SipHasher13,
+    /// The keys are divided by their hash. This reading of the partition takes the first of these shares.
+    shares: Range<u64>,
     /// The next offset to read.
     position: i64,
     /// The hash of each key, then its offset, doubled, plus 1 for a tombstone.
@@ -68,19 +72,22 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(parts: &CompactionParts, plan: PassPlan) -> Self {
+    pub(super) fn new(parts: &CompactionParts, plan: PassPlan, shares: u64) -> Self {
         let capacity =
             (parts.config.get().memory().key_bytes / RECORD_BYTES).min((plan.end - plan.start) as usize);
+        let mut counts = vec![Count::default(); plan.head.pieces.len() + 1];
+        counts[plan.head.piece_at(plan.start)].records = plan.purges.into();
         Self {
             wal: parts.wal.clone(),
             step_bytes: parts.sizes.step_bytes(),
             hasher: SipHasher13::new_with_keys(parts.env.random_u64(), parts.env.random_u64()),
+            shares: 0..shares,
             position: plan.start,
-            keys: Sorter::new(&parts.wal, capacity),
+            keys: Sorter::new(&parts.wal, capacity).sparing(),
             newest: None,
             kept: None,
             survivors: Sorter::new(&parts.wal, capacity),
-            counts: vec![Count::default(); plan.head.pieces.len() + 1],
+            counts,
             first_tombstone: None,
             gone: 0,
             read_bytes: 0,
@@ -109,7 +116,7 @@ impl Selection {
                 return Ok(());
             }
             self.read_bytes += batch.len() as u64;
-            self.log_bytes += if is_log { batch.len() as u64 } else { 0 };
+            self.log_bytes += if is_log && self.is_first_share() { batch.len() as u64 } else { 0 };
             self.note_batch(piece, &header, &batch, &allowance)?;
         }
         self.position = next;
@@ -123,6 +130,9 @@ impl Selection {
         batch: &[u8],
         allowance: &Allowance,
     ) -> Result<(), CompactionError> {
+        if header.is_control() && !self.is_first_share() {
+            return Ok(());
+        }
         if header.is_control() {
             self.counts[piece].records += 1;
             return if self.is_last(header.base_offset) {
@@ -146,6 +156,7 @@ impl Selection {
         match checked {
             Ok(()) if may_wait => waiting.iter().try_for_each(|record| self.note(piece, record)),
             Ok(()) => for_each_key(batch, allowance, &hasher, |record| self.note(piece, &record)),
+            Err(_) if !self.is_first_share() => Ok(()),
             Err(error) => self.keep_whole(piece, KeptBatch::new(header, &error)),
         }
     }
@@ -165,12 +176,14 @@ impl Selection {
         if record.offset < self.plan.start {
             return Ok(());
         }
-        self.counts[piece].records += 1;
-        match record.key {
-            Some(key) => {
-                let (high, low) = key.finish128().as_u64();
-                Ok(self.keys.push([high, low, record.offset as u64 * 2 + u64::from(record.is_tombstone)])?)
-            }
+        self.counts[piece].records += u64::from(self.is_first_share());
+        match record.key.map(|key| key.finish128().as_u64()) {
+            Some((_, low)) if low % self.shares.end != self.shares.start => Ok(()),
+            Some((high, low)) => self
+                .keys
+                .push([high, low, record.offset as u64 * 2 + u64::from(record.is_tombstone)])
+                .map_err(of_keys),
+            None if !self.is_first_share() => Ok(()),
             None if self.is_last(record.offset) => self.judge(record.offset, false),
             // As in Kafka. It is from before the topic was compacted.
             None => {
@@ -178,6 +191,11 @@ impl Selection {
                 Ok(())
             }
         }
+    }
+
+    /// The first share also has everything without a key.
+    const fn is_first_share(&self) -> bool {
+        self.shares.start == 0
     }
 
     /// The last record always stays: clients wait for the end of a partition, and only a record gets them there.
@@ -208,9 +226,14 @@ impl Steps for Selection {
             self.read_keys()?;
             return Ok(None);
         }
-        let mut newest = self.newest.take().map_or_else(|| self.keys.finish(), Ok)?;
+        let mut newest = self.newest.take().map_or_else(|| self.keys.finish().map_err(of_keys), Ok)?;
         for _ in 0..self.step_bytes.div_ceil(RECORD_BYTES) {
             let Some([.., record]) = newest.next()? else {
+                self.shares.start += 1;
+                if !self.shares.is_empty() {
+                    self.position = self.plan.start;
+                    return Ok(None);
+                }
                 let Self { first_tombstone, gone, log_bytes, keyless_records, .. } = *self;
                 let (offsets, counts) = (self.survivors.finish()?, std::mem::take(&mut self.counts));
                 return Ok(Some(Survivors {
@@ -232,4 +255,8 @@ impl Steps for Selection {
     fn moved_bytes(&self) -> u64 {
         self.read_bytes
     }
+}
+
+fn of_keys(error: ImportError) -> CompactionError {
+    if matches!(error, ImportError::DiskFull) { CompactionError::TooManyKeys } else { error.into() }
 }

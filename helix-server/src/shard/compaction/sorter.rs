@@ -3,8 +3,9 @@
 //! An item is a few numbers. Of items that agree in their first two, only the largest stays.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 
+use bytes::{Buf, BufMut};
 use helix_wal::{ImportError, Scratch, Wal};
 
 /// The items in a block of the file, unless memory is tiny.
@@ -18,12 +19,40 @@ fn is_same<const N: usize>(one: &[u64; N], other: &[u64; N]) -> bool {
     one[..N.min(2)] == other[..N.min(2)]
 }
 
+/// Each first number is stored as the difference to the one before it, seven bits in a byte. So an offset mostly
+/// takes one byte.
+fn encode<const N: usize>(items: &[[u64; N]]) -> Vec<u8> {
+    let (mut block, mut before) = (Vec::new(), 0);
+    for item in items {
+        let mut difference = item[0] - std::mem::replace(&mut before, item[0]);
+        while difference >= 0x80 {
+            block.push(difference as u8 | 0x80);
+            difference >>= 7;
+        }
+        block.push(difference as u8);
+        item[1..].iter().for_each(|number| block.put_u64_le(*number));
+    }
+    block
+}
+
+/// The block's checksum has been verified.
+fn decode<const N: usize>(mut block: &[u8]) -> Vec<[u64; N]> {
+    let (mut items, mut first) = (Vec::new(), 0);
+    while let Some(last) = block.iter().position(|byte| *byte < 0x80) {
+        first += block[..=last].iter().rfold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7F));
+        block.advance(last + 1);
+        items.push(std::array::from_fn(|place| if place == 0 { first } else { block.get_u64_le() }));
+    }
+    items
+}
+
 /// Sorted items: some in memory, and the others in the file.
 #[derive(Default)]
 struct Run<const N: usize> {
     loaded: std::vec::IntoIter<[u64; N]>,
     position: u64,
-    unloaded: usize,
+    /// The sizes of its blocks from there on.
+    unloaded_bytes: VecDeque<usize>,
 }
 
 /// Takes items in any order. All calls may block on the disk.
@@ -32,6 +61,7 @@ pub(super) struct Sorter<const N: usize> {
     items: Vec<[u64; N]>,
     capacity: usize,
     block_items: usize,
+    is_sparing: bool,
     file: Option<Scratch>,
     runs: Vec<Run<N>>,
 }
@@ -43,7 +73,20 @@ impl<const N: usize> Sorter<N> {
         let block_items = (capacity / WANTED_BLOCKS)
             .clamp(*BLOCK_ITEMS.start(), *BLOCK_ITEMS.end())
             .min(capacity / MIN_BLOCKS);
-        Self { wal: wal.clone(), items: Vec::new(), capacity, block_items, file: None, runs: Vec::new() }
+        Self {
+            wal: wal.clone(),
+            items: Vec::new(),
+            is_sparing: false,
+            capacity,
+            block_items,
+            file: None,
+            runs: Vec::new(),
+        }
+    }
+
+    /// Its file then takes at most half of the free space, and leaves the rest to the log.
+    pub(super) fn sparing(self) -> Self {
+        Self { is_sparing: true, ..self }
     }
 
     pub(super) fn push(&mut self, item: [u64; N]) -> Result<(), ImportError> {
@@ -92,17 +135,19 @@ impl<const N: usize> Sorter<N> {
             None => self.file.insert(self.wal.scratch()?),
         };
         let mut run = Run { position: file.end(), ..Run::default() };
-        let mut block = Vec::new();
-        while let Some(item) = next()? {
-            block.extend(item.iter().flat_map(|number| number.to_le_bytes()));
-            run.unloaded += 1;
-            if run.unloaded % self.block_items == 0 {
-                file.append(&block)?;
-                block.clear();
+        loop {
+            let items = std::iter::from_fn(|| next().transpose())
+                .take(self.block_items)
+                .collect::<Result<Vec<_>, _>>()?;
+            if items.is_empty() {
+                break;
             }
-        }
-        if !block.is_empty() {
+            if self.is_sparing && file.end() > self.wal.disk_space()?.free_bytes {
+                return Err(ImportError::DiskFull);
+            }
+            let block = encode(&items);
             file.append(&block)?;
+            run.unloaded_bytes.push_back(block.len());
         }
         self.runs.push(run);
         Ok(())
@@ -110,7 +155,7 @@ impl<const N: usize> Sorter<N> {
 
     fn merge(&mut self) -> Result<Sorted<N>, ImportError> {
         let (file, runs) = (self.file.take(), std::mem::take(&mut self.runs));
-        let mut sorted = Sorted { file, runs, block_items: self.block_items, firsts: BinaryHeap::new() };
+        let mut sorted = Sorted { file, runs, firsts: BinaryHeap::new() };
         (0..sorted.runs.len()).try_for_each(|number| sorted.advance(number))?;
         Ok(sorted)
     }
@@ -131,7 +176,6 @@ impl<const N: usize> Sorter<N> {
 pub(super) struct Sorted<const N: usize> {
     file: Option<Scratch>,
     runs: Vec<Run<N>>,
-    block_items: usize,
     /// The next item of each run, with the run's number.
     firsts: BinaryHeap<Reverse<([u64; N], usize)>>,
 }
@@ -139,13 +183,10 @@ pub(super) struct Sorted<const N: usize> {
 impl<const N: usize> Sorted<N> {
     fn advance(&mut self, number: usize) -> Result<(), ImportError> {
         let run = &mut self.runs[number];
-        if let Some(file) = self.file.as_ref().filter(|_| run.loaded.len() == 0 && run.unloaded > 0) {
-            let count = run.unloaded.min(self.block_items);
-            let block = file.read(&mut run.position, count * size_of::<[u64; N]>())?;
-            let items = block.as_chunks::<8>().0.as_chunks::<N>().0;
-            run.loaded =
-                items.iter().map(|item| item.map(u64::from_le_bytes)).collect::<Vec<_>>().into_iter();
-            run.unloaded -= count;
+        if let Some(file) = self.file.as_ref().filter(|_| run.loaded.len() == 0)
+            && let Some(bytes) = run.unloaded_bytes.pop_front()
+        {
+            run.loaded = decode(&file.read(&mut run.position, bytes)?).into_iter();
         }
         self.firsts.extend(run.loaded.next().map(|item| Reverse((item, number))));
         Ok(())

@@ -13,6 +13,7 @@ use tracing::{debug, warn};
 use super::due::{self, Circumstances, PassPlan};
 use super::error::CompactionError;
 use super::fill::Fills;
+use super::holds::{FindUnread, Holds, Unread};
 use super::parts::CompactionParts;
 use super::pass;
 use crate::partition::compaction_status::Activity;
@@ -27,18 +28,28 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 /// A shorter `log.cleaner.backoff.ms` takes effect within this time.
 const MAX_SLEEP: Duration = Duration::from_secs(2);
 
+/// The nodes are asked about consumers again after this time.
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
+
 /// Compacts the replicas of this node.
 pub(crate) struct Worker {
     parts: CompactionParts,
     fills: Fills,
     repairs: Repairs,
-    /// When the last pass of a partition failed, and how long the next one waits.
-    failures: BTreeMap<GroupId, (Instant, Duration)>,
+    find_unread: FindUnread,
+    holds: Holds,
+    /// When the last pass of a partition failed, how long the next one waits, and its [`state_of`].
+    failures: BTreeMap<GroupId, (Instant, Duration, (u64, i64))>,
 }
 
 impl Worker {
-    pub(crate) fn new(parts: CompactionParts, fills: Fills, repairs: Repairs) -> Self {
-        Self { parts, fills, repairs, failures: BTreeMap::new() }
+    pub(crate) fn new(
+        parts: CompactionParts,
+        fills: Fills,
+        repairs: Repairs,
+        find_unread: FindUnread,
+    ) -> Self {
+        Self { parts, fills, repairs, find_unread, holds: Holds::default(), failures: BTreeMap::new() }
     }
 
     /// Runs until the task is aborted.
@@ -51,24 +62,54 @@ impl Worker {
                 tokio::time::sleep(left.min(MAX_SLEEP)).await;
             }
             begun = Instant::now();
-            self.failures.retain(|group, _| self.parts.partitions.get(*group).is_some());
-            let mut due = self.due(self.parts.partitions.all()).await;
-            due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
-            for earlier in due {
-                // The passes before it may have taken long.
-                if let Some(plan) = self.due(vec![earlier.view]).await.pop() {
-                    self.compact(plan).await;
-                }
+            self.check().await;
+        }
+    }
+
+    async fn check(&mut self) {
+        // A change of the head or of the log start may have removed the reason.
+        self.failures.retain(|group, (.., state)| {
+            self.parts.partitions.get(*group).is_some_and(|view| state_of(&view) == *state)
+        });
+        let views = self.parts.partitions.all();
+        views.iter().filter(|view| view.config().compacts).for_each(|view| self.note_copied(view));
+        let mut due = self.due(views, None).await;
+        due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
+        let groups = Vec::from_iter(due.iter().map(|plan| plan.view.group));
+        let (mut held, mut asked_at) = (BTreeMap::new(), None::<Instant>);
+        for (number, earlier) in due.into_iter().enumerate() {
+            // The passes before it may have taken long.
+            if asked_at.is_none_or(|at| at.elapsed() > MAX_ANSWER_AGE) {
+                held = self.find_held(&groups[number..]).await;
+                asked_at = Some(Instant::now());
+            }
+            if let Some(plan) = self.due(vec![earlier.view], held.get(&groups[number]).copied()).await.pop() {
+                self.compact(plan).await;
             }
         }
+    }
+
+    fn note_copied(&self, view: &PartitionView) {
+        let is_in_sync = self.fills.is_in_sync(view.group);
+        let mut status = view.compaction_status();
+        status.copied_end = is_in_sync.then(|| status.copied_end.unwrap_or(view.log_end()));
+    }
+
+    async fn find_held(&mut self, groups: &[GroupId]) -> BTreeMap<GroupId, i64> {
+        let unread = match self.find_unread.get() {
+            Some(find) => find(groups.to_vec()).await,
+            None => Unread::default(),
+        };
+        self.holds.update(groups, &unread, Instant::now())
     }
 
     fn is_disk_short(&self) -> bool {
         self.parts.wal.check_space(SHORT_PIECES * self.parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
     }
 
-    async fn due(&self, mut views: Vec<Arc<PartitionView>>) -> Vec<PassPlan> {
-        let has_failed = |group| self.failures.get(&group).is_some_and(|(at, pause)| at.elapsed() < *pause);
+    async fn due(&self, mut views: Vec<Arc<PartitionView>>, first_unread: Option<i64>) -> Vec<PassPlan> {
+        let has_failed =
+            |group| self.failures.get(&group).is_some_and(|(at, pause, _)| at.elapsed() < *pause);
         views.retain(|view| {
             view.compactable().is_some() && !has_failed(view.group) && !self.fills.is_wanted(view.group)
         });
@@ -81,13 +122,17 @@ impl Worker {
             least_log_bytes: self.parts.config.get().compaction_least_bytes,
             is_disk_short: self.is_disk_short(),
             is_source: false,
+            first_unread,
         };
-        let (wal, fills, repairs) = (self.parts.wal.clone(), self.fills.clone(), self.repairs.clone());
+        let (parts, fills, repairs) = (self.parts.clone(), self.fills.clone(), self.repairs.clone());
         let plan = move |view: Arc<PartitionView>| {
             let plan =
-                due::plan(&wal, &view, Circumstances { is_source: fills.is_source(view.group), ..now });
+                due::plan(&parts, &view, Circumstances { is_source: fills.is_source(view.group), ..now });
             let activity = match &plan {
+                Ok(None) if first_unread.is_some() => Activity::Unread,
                 Ok(None) => Activity::Idle,
+                // The consumers are asked next.
+                Ok(Some(_)) if view.compaction_status().activity == Activity::Unread => Activity::Unread,
                 Ok(Some(_)) => Activity::Waiting,
                 Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
             };
@@ -103,7 +148,7 @@ impl Worker {
 
     async fn compact(&mut self, plan: PassPlan) {
         let (group, end, begun) = (plan.view.group, plan.end, Instant::now());
-        let view = Arc::clone(&plan.view);
+        let (view, is_overdue) = (Arc::clone(&plan.view), plan.is_overdue);
         view.compaction_status().begin(Activity::Running, self.parts.env.unix_ms());
         let outcome = pass::run(&self.parts, plan, self.is_disk_short()).await;
         // The replica may have been released or reset during the pass.
@@ -115,6 +160,10 @@ impl Worker {
             Err(error) => Activity::Failed(format!("the last pass failed: {error}")),
         };
         view.compaction_status().begin(activity, self.parts.env.unix_ms());
+        if is_overdue && outcome.is_ok() {
+            // Old timestamps force one pass, not one at each check.
+            view.compaction_status().copied_end = Some(0);
+        }
         let before = self.failures.remove(&group);
         match outcome {
             Ok(()) => debug!(%group, end, took = ?begun.elapsed(), "compacted a partition"),
@@ -123,12 +172,16 @@ impl Worker {
                 if let CompactionError::Read(error) = &error {
                     self.repairs.report_failed_read(error);
                 }
-                let pause = before.map_or(self.parts.config.get().cleaner_backoff(), |(_, pause)| {
+                let pause = before.map_or(self.parts.config.get().cleaner_backoff(), |(_, pause, _)| {
                     MAX_RETRY_PAUSE.min(2 * pause)
                 });
                 warn!(%group, %error, retry_in = ?pause, "cannot compact a partition");
-                self.failures.insert(group, (Instant::now(), pause));
+                self.failures.insert(group, (Instant::now(), pause, state_of(&view)));
             }
         }
     }
+}
+
+fn state_of(view: &PartitionView) -> (u64, i64) {
+    (view.head().version, view.log_start())
 }

@@ -13,6 +13,7 @@ use helix_server::controller::commands::{
 };
 use helix_server::controller::image::ClusterImage;
 use helix_server::controller::machine::MetadataMachine;
+use helix_server::durable::arrival_times::ArrivalTimes;
 use helix_server::durable::founded::Founding;
 use helix_server::durable::state::{BootId, MountedFileSystem, NodeState, WriteMode};
 use helix_server::durable::suspect::Recovering;
@@ -55,6 +56,7 @@ const SLOT_DESCRIPTION_BYTES: usize = 20;
 
 fn run(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
+    arrivals(rest);
     match kind % KINDS {
         STATE => state(rest),
         STATE_BODY => state(&state_file(rest)),
@@ -65,6 +67,14 @@ fn run(input: &[u8]) {
         EPOCHS => epochs(rest),
         COMMANDS => commands(rest),
         _ => image(rest),
+    }
+}
+
+fn arrivals(body: &[u8]) {
+    let file = [&crc32fast::hash(body).to_le_bytes()[..], body].concat();
+    if let Some(mut times) = within(max_allocated(body), || ArrivalTimes::decode(&file)) {
+        times.note(helix_wal::Lsn(1 << 40), 1 << 40);
+        assert_eq!(ArrivalTimes::decode(&times.encode()), Some(times));
     }
 }
 

@@ -355,3 +355,31 @@ async fn a_young_transaction_is_not_aborted_in_one_partition() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn health_says_why_an_internal_topic_cannot_be_created() {
+    let cluster = Cluster::start(&["transaction.state.log.replication.factor=3"]).await;
+    let Ran { out, errors, .. } = cluster.run("cluster health");
+    assert!((out + &errors).contains("transaction.state.log.replication.factor is 3, and the cluster has 1"));
+}
+
+#[tokio::test]
+async fn the_topic_of_transactions_has_a_minimum_of_its_own() {
+    let mut nodes = Node::cluster(
+        &["a", "b", "c"],
+        &[SETTINGS[0], SETTINGS[1], "min.insync.replicas=3", "transaction.state.log.min.isr=2"],
+    );
+    let cluster = Cluster { node: nodes.remove(0) };
+    Writer::new(&cluster.node, TOPIC, "id", LONG_MS).await;
+    cluster.run("groups reset-offsets a --topic orders --to 0 --execute").ok();
+    nodes.pop().unwrap().end().await;
+    until("a warning about groups alone", async || {
+        let Ran { out, errors, .. } = cluster.run("cluster health");
+        let text = out + &errors;
+        (text.contains("3 of its partitions")
+            && text.contains("groups can't write")
+            && !text.contains("Transactions can't"))
+        .then_some(())
+    })
+    .await;
+}

@@ -1,16 +1,21 @@
 //! Compacted topics on a whole node.
 
+use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use helix_server::levels::Level;
 use helix_server::partition::batch::BatchHeader;
 use kafka_protocol::records::RecordBatchDecoder;
 use rand::{RngCore, SeedableRng};
+use serde_json::json;
 
 use super::*;
+use crate::program::Cluster;
 use crate::support::node::free_address;
 use crate::support::process::program;
 use crate::support::records::{expanding, packed};
+use crate::support::writer::{FEW_COORDINATORS, Writer};
 
 /// Everything is compacted as soon as it is written.
 const EAGER: [&str; 5] = [
@@ -226,4 +231,122 @@ async fn batches_that_take_several_steps_or_have_many_records_are_thinned() {
     let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE).await;
     until_table(&mut connection, "0[1] 5[1] 10[1] 18013x 18014y").await;
     node.end().await;
+}
+
+async fn until_state(node: &Node, state: &str) {
+    until(state, async || {
+        let output = program(&["topics", "describe", TOPIC, "--json", "-b", &node.kafka]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap().contains(&format!("\"{state}\"")).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn what_an_open_connection_has_yet_to_read_stays_until_segment_ms() {
+    let cluster = Cluster::start(&["log.cleanup.policy=compact", EAGER[0], EAGER[1], ANY_TIME]).await;
+    let mut connection = cluster.node.connect_to(TOPIC).await;
+    for (all, compacted, closes) in [("0a 1a", "1a", true), ("1a 2a 3a", "3a", false)] {
+        let mut slow = cluster.node.connect().await;
+        table(&mut slow).await;
+        put(&mut connection, 1000, "aa").await;
+        until_state(&cluster.node, "unread").await;
+        assert_eq!(table(&mut connection).await, all);
+        if closes {
+            drop(slow);
+        } else {
+            cluster.run(&format!("topics alter {TOPIC} --config segment.ms=1")).ok();
+        }
+        until_table(&mut connection, compacted).await;
+    }
+}
+
+#[tokio::test]
+async fn a_minimum_lag_above_the_maximum_is_refused_unless_it_is_there_already() {
+    let cluster =
+        Cluster::start(&["log.cleaner.min.compaction.lag.ms=9", "log.cleaner.max.compaction.lag.ms=5"]).await;
+    cluster.run("topics create a").ok();
+    cluster.run("topics alter a --config segment.ms=100").ok();
+    for line in [
+        "topics create b --config max.compaction.lag.ms=8",
+        "topics alter a --config min.compaction.lag.ms=6",
+        "configs set --broker 1 log.cleaner.min.compaction.lag.ms=6",
+    ] {
+        assert!(cluster.run(line).error().contains("is above max.compaction.lag.ms"), "{line}");
+    }
+    cluster.run("topics alter a --config min.compaction.lag.ms=5").ok();
+}
+
+#[tokio::test]
+async fn a_reader_gets_past_an_aborted_batch_that_was_before_an_open_transaction() {
+    let cluster = Cluster::start(&[EAGER[0], FEW_COORDINATORS, "log.retention.ms=-1"]).await;
+    let mut first = Writer::new(&cluster.node, TOPIC, "first", 600_000).await;
+    first.write("aborted", 1).await.unwrap();
+    Writer::new(&cluster.node, TOPIC, "second", 600_000).await.write("open", 1).await.unwrap();
+    first.end(false).await.unwrap();
+    cluster.run(&format!("topics alter {TOPIC} --config cleanup.policy=compact")).ok();
+    until("the pass", async || {
+        let found =
+            Fetch { offset: Some(0), ..Fetch::default() }.partition(&mut cluster.node.connect().await).await;
+        (BatchHeader::parse(&found.records?).ok()?.base_offset == 1).then_some(())
+    })
+    .await;
+    assert_eq!(cluster.run(&format!("consume {TOPIC}")).ok(), "");
+}
+
+/// A node whose only copy of the record "1b" is damaged.
+async fn damaged(directory: &Path, is_in_head: bool) -> (Cluster, TcpStream) {
+    let (node, mut connection) = start(Level::NEWEST, directory, &AT_ONCE).await;
+    let cluster = Cluster { node };
+    for key in ["a", "b", "c"] {
+        // Each fills a page.
+        let value = Some(format!("value of {key}").repeat(20_000).into());
+        put_batch(&mut connection, batch(&[Record { value, ..record(0, 1000, Some(key)) }])).await;
+        if is_in_head || key == "a" {
+            until_state(&cluster.node, "clean").await;
+        }
+        if !is_in_head {
+            cluster.run(&format!("topics alter {TOPIC} --config min.compaction.lag.ms=3600000")).ok();
+        }
+    }
+    cluster.node.end().await;
+    for path in std::fs::read_dir(directory.join("wal")).unwrap().map(|it| it.unwrap().path()) {
+        let mut bytes = Vec::new();
+        let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+        (&file).take(1 << 20).read_to_end(&mut bytes).unwrap();
+        if let Some(at) = bytes.windows(10).position(|found| found == b"value of b") {
+            file.write_all_at(b"X", at as u64).unwrap();
+        }
+    }
+    let (node, mut connection) = start(Level::NEWEST, directory, &AT_ONCE).await;
+    until_table(&mut connection, "0a").await;
+    (Cluster { node }, connection)
+}
+
+#[tokio::test]
+async fn compaction_goes_on_once_damaged_records_are_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let (cluster, mut connection) = damaged(directory.path(), true).await;
+    assert_eq!(delete_records(&mut connection, 2).await, (0, 2));
+    put(&mut connection, 1000, "dd").await;
+    until_table(&mut connection, "2c 4d").await;
+    cluster.node.end().await;
+}
+
+#[tokio::test]
+async fn an_operator_drops_only_the_damaged_records() {
+    for is_in_head in [true, false] {
+        let directory = tempfile::tempdir().unwrap();
+        let (cluster, mut connection) = damaged(directory.path(), is_in_head).await;
+        let run = |flag| cluster.run(&format!("topics drop-damaged {TOPIC} --json {flag}")).json();
+        let found =
+            |records| json!([{ "partition": 0, "first_offset": 1, "last_offset": 1, "records": records }]);
+        assert_eq!(
+            [run("--dry-run"), run(""), run("")],
+            [found("would be dropped"), found("dropped"), json!([])]
+        );
+        cluster.run(&format!("topics alter {TOPIC} --config min.compaction.lag.ms=0")).ok();
+        put(&mut connection, 1000, "dd").await;
+        until_table(&mut connection, "0a 2c 4d").await;
+        cluster.node.end().await;
+    }
 }

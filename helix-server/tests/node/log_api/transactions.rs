@@ -23,6 +23,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
+use crate::program::Cluster;
 use crate::support::node::{Node, call, free_address, response, until};
 use crate::support::process::program;
 use crate::support::requests::{api_versions, encoded, framed};
@@ -54,8 +55,7 @@ impl Client {
                 .unwrap();
         }
         client.offset().await;
-        // The coordinator of the group may be younger than the connection.
-        client.connection = node.connect().await;
+
         let request = client.sender.init(false, 600_000);
         let response = client
             .ask((ApiKey::InitProducerId, 4), &request, |it: &InitProducerIdResponse| it.error_code)
@@ -278,4 +278,43 @@ async fn transactions_wait_for_their_feature_level_and_say_so() {
         assert!(found.error_message.unwrap().contains("need feature level 7"));
         node.end().await;
     }
+}
+
+#[tokio::test]
+async fn a_late_batch_does_not_join_the_next_transaction() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(Level::NEWEST, directory.path());
+    let mut client = Client::new(&node, false).await;
+    client.write().await.unwrap();
+    let mut old = std::mem::replace(&mut client.connection, node.connect().await);
+    client.end(false).await.unwrap();
+    assert_eq!(client.write().await, Ok(2));
+    let late = client.sender.produce(TOPIC, client.sequence, vec![(Bytes::new(), Bytes::new()); 2]);
+    old.write_all(&framed(PRODUCE.0, PRODUCE.1, &encoded(&late, PRODUCE.1))).await.unwrap();
+    assert_eq!((response(&mut old).await, client.write().await), (None, Ok(3)));
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_plain_batch_ignores_the_transactional_id() {
+    let node = Node::alone(&[]);
+    let mut client = Client::new(&node, false).await;
+    let mut request = client.sender.produce(TOPIC, 0, vec![(Bytes::new(), Bytes::new())]).with_acks(1);
+    request.topic_data[0].partition_data[0].records = Some(super::batch(&[super::record(0, 1000, None)]));
+    let code = |it: &ProduceResponse| it.responses[0].partition_responses[0].error_code;
+    assert_eq!(client.ask(PRODUCE, &request, code).await.err(), None);
+}
+
+#[tokio::test]
+async fn a_group_is_described_with_the_transaction_that_holds_its_offsets() {
+    let cluster = Cluster::start(&["offsets.topic.num.partitions=1"]).await;
+    let mut client = Client::new(&cluster.node, false).await;
+    cluster.run("groups reset-offsets other --topic main --to 0 --execute").ok();
+    client.commit_offset(1).await;
+    let holder = |group| {
+        cluster.run(&format!("groups describe {group} --json")).json()["pending_offsets"][0]["transactional_id"].clone()
+    };
+    assert_eq!((holder("id").as_str(), holder("other").as_str()), (Some("id"), None));
+    client.end(true).await.unwrap();
+    until("the marker", async || holder("id").is_null().then_some(())).await;
 }

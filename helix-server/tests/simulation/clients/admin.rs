@@ -9,9 +9,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use rand::Rng;
 
@@ -23,6 +25,8 @@ use crate::witness::Path;
 const CREATE_VERSION: i16 = 6;
 const DELETE_VERSION: i16 = 6;
 const ELECT_VERSION: i16 = 2;
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
 
 /// Creates a topic, and returns once it certainly exists.
 pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, topic: &str, partitions: i32, replicas: i16) {
@@ -181,5 +185,33 @@ pub(crate) async fn delete_records(
         }
         // The pause until the next deletion.
         tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+    }
+}
+
+/// Sets configurations of a topic, or of all brokers. Returns once a node has confirmed that.
+pub(crate) async fn configure(
+    nodes: &Nodes,
+    topic: Option<&'static str>,
+    configs: &[(&'static str, &'static str)],
+) {
+    let config = |&(name, value): &(&'static str, &'static str)| {
+        AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE })
+        .with_resource_name(topic.unwrap_or_default().into())
+        .with_configs(configs.iter().map(config).collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    loop {
+        if let Some(node) = nodes.connect_to_any()
+            && let Some(response) = node
+                .ask::<IncrementalAlterConfigsResponse>(ApiKey::IncrementalAlterConfigs, 1, &request)
+                .await
+            && response.responses[0].error_code == 0
+        {
+            return;
+        }
+        // Real clients wait before they try again.
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -28,7 +28,11 @@ use crate::witness::Path;
 
 pub(crate) const TABLE: &str = "table";
 /// A day before the simulation begins, so that no record is young on a clock that is behind.
-const TIMESTAMP_MS: i64 = 1_800_000_000_000 - 86_400_000;
+pub(crate) const PAST_MS: i64 = 1_800_000_000_000 - 86_400_000;
+/// Half an hour after it begins. Topics accept up to one.
+pub(crate) const FUTURE_MS: i64 = 1_800_000_000_000 + 1_800_000;
+const NEVER: &str = "9223372036854775807";
+const FAST: &str = "100000000";
 /// A reader gives up after this many fetches without a record.
 const MAX_EMPTY_FETCHES: u32 = 5;
 
@@ -50,9 +54,13 @@ pub(crate) fn partition() -> Partition {
     Partition { topic: TABLE.to_owned(), number: 0 }
 }
 
+const fn policy(plan: Compaction) -> &'static str {
+    if plan.deletes { "compact,delete" } else { "compact" }
+}
+
 /// Creates the topic, and has the witness keep its records.
 pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction) {
-    let mut configs = vec![("cleanup.policy", if plan.deletes { "compact,delete" } else { "compact" })];
+    let mut configs = vec![("cleanup.policy", policy(plan))];
     if plan.is_eager {
         configs.extend([("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
     }
@@ -68,20 +76,67 @@ impl Keyed {
 
     /// Writes until `stop` is true. Then every replica must show the table, compacted if the plan is eager.
     pub(crate) async fn write(self, stop: watch::Receiver<bool>) {
-        while !self.write_batch().await || !stop.get() {
-            self.pause(60).await;
-        }
+        let writing = async {
+            while !self.write_batch().await || !stop.get() {
+                self.pause(60).await;
+            }
+        };
+        futures_util::future::join(writing, self.change_settings(&stop)).await;
         for place in 0..self.node_count {
             while !self.ledger.has_lost(&partition()) && !self.is_done(place).await {
                 tracing::debug!(place, "a replica of the table is not compacted yet");
+                // A change may have arrived late.
+                self.restore_settings().await;
                 self.pause(500).await;
             }
         }
     }
 
+    async fn change_settings(&self, stop: &watch::Receiver<bool>) {
+        let one_of =
+            |values: &[&'static str]| values[self.nodes.random(|it| it.random_range(0..values.len()))];
+        while self.plan.is_restless && !stop.get() {
+            let policy = one_of(&[policy(self.plan), policy(self.plan), policy(self.plan), "delete"]);
+            self.configure(
+                policy,
+                one_of(&["0", "0", "1500"]),
+                one_of(&["1500", NEVER]),
+                one_of(&["10000", "200000", FAST]),
+            )
+            .await;
+            self.pause(4000).await;
+        }
+        self.restore_settings().await;
+    }
+
+    async fn restore_settings(&self) {
+        if self.plan.is_restless {
+            self.configure(policy(self.plan), "0", NEVER, FAST).await;
+        }
+    }
+
+    async fn configure(
+        &self,
+        policy: &'static str,
+        min_lag_ms: &'static str,
+        max_lag_ms: &'static str,
+        move_rate: &'static str,
+    ) {
+        let configs = [
+            ("cleanup.policy", policy),
+            ("min.compaction.lag.ms", min_lag_ms),
+            ("max.compaction.lag.ms", max_lag_ms),
+        ];
+        admin::configure(&self.nodes, Some(TABLE), &configs).await;
+        admin::configure(&self.nodes, None, &[("helix.move.bytes.per.second", move_rate)]).await;
+    }
+
     async fn write_batch(&self) -> bool {
         let Some(leader) = self.nodes.connect_to_leader(TABLE, 0).await else { return false };
-        let batch = self.nodes.random(|random| batch(changes(random, self.plan.keys)));
+        let batch = self.nodes.random(|random| {
+            let is_future = self.plan.is_restless && random.random_ratio(1, 10);
+            batch(changes(random, self.plan.keys), if is_future { FUTURE_MS } else { PAST_MS })
+        });
         let is_written = producer::write(&leader, &partition(), batch).await == Some(0);
         if self.plan.deletes && self.nodes.random(|random| random.random_ratio(1, 40)) {
             let end = self.committed().last_key_value().map_or(0, |(offset, _)| *offset);
@@ -224,7 +279,7 @@ fn changes(random: &mut SmallRng, keys: u32) -> Vec<Change> {
     (0..count).map(change).collect()
 }
 
-pub(crate) fn batch(changes: Vec<Change>) -> Bytes {
+pub(crate) fn batch(changes: Vec<Change>, timestamp: i64) -> Bytes {
     let record = |(offset, (key, value)): (i64, Change)| Record {
         transactional: false,
         control: false,
@@ -236,7 +291,7 @@ pub(crate) fn batch(changes: Vec<Change>) -> Bytes {
         offset,
         // The encoder batches only records with consecutive sequences, and writes only the first.
         sequence: NO_SEQUENCE + offset as i32,
-        timestamp: TIMESTAMP_MS,
+        timestamp,
         key,
         value,
         headers: Default::default(),

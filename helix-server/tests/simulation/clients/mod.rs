@@ -20,5 +20,5 @@ pub(crate) mod producer;
 pub(crate) mod reader;
 mod stream;
 #[path = "../../support/transactional.rs"]
-mod transactional;
+pub(crate) mod transactional;
 pub(crate) mod transactor;

@@ -7,19 +7,25 @@ use crate::clients::keyed::{self, Keyed, TABLE};
 use crate::witness::Path;
 
 /// The value that gets damaged.
-const MARKED: &str = "a value that is nowhere else";
+pub(super) const MARKED: &str = "a value that is nowhere else";
 
-async fn table(world: &World) -> Keyed {
+pub(super) async fn table(world: &World) -> Keyed {
     let (ledger, plan) = (Ledger::new(Arc::clone(&world.witness)), Plan::new(0, 0).compaction.at_once());
     keyed::create(&world.nodes, &ledger, plan).await;
     Keyed { nodes: world.nodes.clone(), ledger, plan, node_count: world.machines.len() }
 }
 
 /// Writes one batch, and gives the replicas the time for two passes.
-async fn put(world: &World, changes: &[(&str, Option<&str>)]) {
+pub(super) async fn put(world: &World, changes: &[(&str, Option<&str>)]) {
+    put_at(world, changes, keyed::PAST_MS).await;
+}
+
+pub(super) async fn put_at(world: &World, changes: &[(&str, Option<&str>)], timestamp_ms: i64) {
     let bytes = |text: &str| Bytes::from(text.to_owned());
-    let batch =
-        keyed::batch(changes.iter().map(|(key, value)| (Some(bytes(key)), value.map(bytes))).collect());
+    let batch = keyed::batch(
+        changes.iter().map(|(key, value)| (Some(bytes(key)), value.map(bytes))).collect(),
+        timestamp_ms,
+    );
     loop {
         let leader = world.nodes.connect_to_leader(TABLE, 0).await;
         if let Some(leader) = leader
@@ -74,4 +80,14 @@ fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
         world.machines[2].damage_bytes(MARKED.as_bytes());
         assert_eq!(keys_after_fill(&world, &table, 2).await, ["a", "b", "c"]);
     });
+}
+
+/// The offsets that a replica shows now. Some responses are lost, so it may be asked again.
+pub(super) async fn offsets(table: &Keyed, place: Place) -> Vec<i64> {
+    for _ in 0..20 {
+        if let Some(read) = table.restore(place, 0).await {
+            return read.into_keys().collect();
+        }
+    }
+    panic!("node {} shows no table", place + 1);
 }

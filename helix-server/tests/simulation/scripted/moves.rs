@@ -1,11 +1,9 @@
 //! Moves that meet old metadata, and blank disks.
 
 use helix_server::ids::NodeId;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
 use super::{SETTLED, block_on, calm_cluster_of, leader, takes_records};
-use crate::clients::mover;
+use crate::clients::{admin, mover};
 use crate::machine::Machine;
 use crate::plan::TOPIC;
 use crate::witness::Path;
@@ -28,15 +26,7 @@ pub(super) async fn move_to<const N: usize>(world: &World, nodes: [i32; N]) {
 }
 
 pub(super) async fn throttle(world: &World, bytes_per_s: &'static str) {
-    const BROKER: i8 = 4;
-    let name = "helix.move.bytes.per.second";
-    let config = AlterableConfig::default().with_name(name.into()).with_value(Some(bytes_per_s.into()));
-    let resource = AlterConfigsResource::default().with_resource_type(BROKER).with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let node = world.nodes.connect_to_any().expect("a running node");
-    let response: Option<IncrementalAlterConfigsResponse> =
-        node.ask(ApiKey::IncrementalAlterConfigs, 1, &request).await;
-    assert_eq!(response.map(|response| response.responses[0].error_code), Some(0));
+    admin::configure(&world.nodes, None, &[("helix.move.bytes.per.second", bytes_per_s)]).await;
 }
 
 /// Starts a node with a blank disk, and returns as soon as that has taken the place of the old one.

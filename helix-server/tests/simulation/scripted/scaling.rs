@@ -213,8 +213,10 @@ fn the_report_names_damage_and_the_deletion_that_gets_past_it() {
         const MARKED: &str = "a value that is nowhere else";
         const REPORT_TAG: i32 = 0x4858;
         let world = cluster(calm_plan(3, 0), [3]).await;
-        let (node, batch) =
-            (world.nodes.connect(2).unwrap(), keyed::batch(vec![(None, Some(MARKED.into()))]));
+        let (node, batch) = (
+            world.nodes.connect(2).unwrap(),
+            keyed::batch(vec![(None, Some(MARKED.into()))], keyed::PAST_MS),
+        );
         assert_eq!(producer::write(&node, &partition(), batch).await, Some(0));
         assert!(takes_records(&node).await);
         settle().await;

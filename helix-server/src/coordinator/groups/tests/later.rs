@@ -111,8 +111,13 @@ fn a_group_of_a_later_release_is_refused() {
         assert_eq!(world.leave("member", None), Some(GroupError::UnknownMemberId));
         let answer = world.commit_offset("", -1, offset("topic", 6));
         assert_eq!(answer.now(), [(key("topic"), Some(refused.clone()))]);
-        let request =
-            FetchOffsets { member: None, requires_stable: false, group: GROUP.to_owned(), partitions: None };
+        let request = FetchOffsets {
+            member: None,
+            requires_stable: false,
+            lists_pending: false,
+            group: GROUP.to_owned(),
+            partitions: None,
+        };
         let fetched = world.call(|reply| GroupCall::FetchOffsets(request, reply)).now();
         assert_eq!(fetched, Err(refused.clone()), "the consumer must not start anywhere");
         assert_eq!(world.delete_offset("topic"), Err(refused.clone()));

@@ -80,7 +80,7 @@ fn machine(config: GroupsConfig, gone: Arc<AtomicU64>, cluster: Arc<Mutex<Cluste
         Box::new(new_uuid),
         Box::new(is_deleted),
         Box::new(move |_| cluster.lock().clone()),
-        Connections::starting_at(0),
+        Connections::starting_at(0, None),
     )
 }
 
@@ -294,8 +294,13 @@ impl World {
     /// The committed offset of partition 0 of a topic.
     fn committed(&mut self, topic: &str) -> Option<i64> {
         let partitions = Some(BTreeMap::from([(topic.into(), BTreeSet::from([0]))]));
-        let request =
-            FetchOffsets { member: None, requires_stable: false, group: GROUP.to_owned(), partitions };
+        let request = FetchOffsets {
+            member: None,
+            requires_stable: false,
+            lists_pending: false,
+            group: GROUP.to_owned(),
+            partitions,
+        };
         let found = self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().expect("never refused");
         found[topic][0].1.committed().map(|committed| committed.offset)
     }

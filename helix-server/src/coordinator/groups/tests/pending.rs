@@ -17,7 +17,7 @@ impl World {
             instance: None,
             retention_ms: None,
             offsets: vec![offset("topic", value)],
-            transaction: Some(InTransaction { permission, connection: None }),
+            transaction: Some(InTransaction { permission, sender: None, is_first: false }),
         };
         let answer = self.call(|reply| GroupCall::CommitOffsets(request, reply));
         for write in std::mem::take(&mut self.writes) {
@@ -45,10 +45,15 @@ impl World {
 
     fn is_stable(&mut self) -> bool {
         let partitions = Some(BTreeMap::from([("topic".into(), BTreeSet::from([0]))]));
-        let request =
-            FetchOffsets { member: None, group: GROUP.to_owned(), partitions, requires_stable: true };
-        self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().unwrap()["topic"][0].1
-            != FetchedOffset::Unstable
+        let request = FetchOffsets {
+            member: None,
+            group: GROUP.to_owned(),
+            partitions,
+            requires_stable: true,
+            lists_pending: false,
+        };
+        let fetched = self.call(|reply| GroupCall::FetchOffsets(request, reply)).now().unwrap();
+        !matches!(fetched["topic"][0].1, FetchedOffset::Unstable(_))
     }
 }
 

@@ -1,0 +1,114 @@
+//! `topics drop-damaged`.
+
+use clap::Args;
+use kafka_protocol::messages::DeleteRecordsRequest;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+
+use super::internal::Internal;
+use crate::client::cluster::{Cluster, topic_name};
+use crate::commands::confirm::Confirmation;
+use crate::commands::failure::Failure;
+use crate::commands::output::Output;
+use crate::commands::progress::StatusLine;
+use crate::commands::table::Table;
+use crate::ops::compaction_report::{MEND_TAG, MendRequest, Mended};
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct DropDamagedArgs {
+    /// The topic
+    topic: String,
+    /// Only this partition; can be repeated
+    #[arg(long, value_name = "N")]
+    partition: Vec<i32>,
+    /// Only show the damaged offsets
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    internal: Internal,
+}
+
+impl DropDamagedArgs {
+    pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        self.internal.check(&cluster.topics(std::slice::from_ref(&self.topic)).await?)?;
+        let new_table = || Table::new(&["partition", "first_offset", "last_offset", "records"]);
+        let (mut table, mut is_due) = (new_table(), true);
+        if self.confirmation.is_needed() && !self.dry_run {
+            let mut preview = new_table();
+            self.mend_all(cluster, true, &mut preview).await?;
+            is_due = !preview.is_empty();
+            if is_due {
+                self.confirmation.ask(&format!("These offsets of {} are damaged:\n{preview}", self.topic))?;
+            }
+        }
+        let outcome = if is_due { self.mend_all(cluster, self.dry_run, &mut table).await } else { Ok(()) };
+        // What was dropped before an error is shown too.
+        if !table.is_empty() || (outcome.is_ok() && output.is_json()) {
+            output.table(&table)?;
+        } else if outcome.is_ok() {
+            output.text("The leaders have no damaged records.\n")?;
+        }
+        outcome
+    }
+
+    async fn mend_all(
+        &self,
+        cluster: &mut Cluster,
+        is_dry_run: bool,
+        table: &mut Table,
+    ) -> Result<(), Failure> {
+        let (partitions, mut status) =
+            (cluster.partitions(&self.topic, &self.partition).await?, StatusLine::new());
+        let verb = if is_dry_run { "would be " } else { "" };
+        for (leader, partitions) in cluster.leaders(&partitions).await? {
+            for (_, index) in partitions {
+                let mut left = 0..i64::MAX;
+                while !left.is_empty() {
+                    status.show(&format!("reading partition {index} from offset {}", left.start));
+                    let mended = self
+                        .mend(cluster, leader, index, MendRequest { from: left.start, is_dry_run })
+                        .await?;
+                    for (offsets, node) in mended.damaged {
+                        let records = node.map_or(format!("{verb}dropped"), |node| {
+                            format!("{verb}copied from node {node}")
+                        });
+                        table.row([
+                            index.into(),
+                            offsets.start.into(),
+                            (offsets.end - 1).into(),
+                            records.into(),
+                        ]);
+                    }
+                    left = mended.left.start..left.end.min(mended.left.end);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn mend(
+        &self,
+        cluster: &mut Cluster,
+        leader: i32,
+        index: i32,
+        mend: MendRequest,
+    ) -> Result<Mended, Failure> {
+        // A broker that doesn't know the tag deletes what is before offset 0: nothing.
+        let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(0);
+        let topic =
+            DeleteRecordsTopic::default().with_name(topic_name(&self.topic)).with_partitions(vec![partition]);
+        let json = serde_json::to_vec(&mend).expect("numbers can be written as JSON");
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![topic])
+            .with_unknown_tagged_field(MEND_TAG, json.into());
+        let response = cluster.node(leader, &request, 2..=2).await?;
+        let answer =
+            response.unknown_tagged_fields.get(&MEND_TAG).and_then(|json| serde_json::from_slice(json).ok());
+        answer
+            .unwrap_or_else(|| {
+                Err(format!("node {leader} doesn't know this command: it needs a newer release of Helix"))
+            })
+            .map_err(|reason: String| Failure::new(format!("partition {index} of {}: {reason}", self.topic)))
+    }
+}

@@ -1,0 +1,157 @@
+//! Writes the records around damage into new pieces, for an operator who gives up what no replica can read.
+//!
+//! Only the leader does that. Other replicas with damage then get a fill from it.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_wal::{Offset, Payload, ReadError, Wal};
+use tracing::warn;
+
+use super::copied::{Copied, Goal};
+use super::error::CompactionError;
+use super::fill::Fills;
+use super::source;
+use crate::entry::ToWal;
+use crate::ids::NodeId;
+use crate::ops::compaction_report::{MendRequest, Mended};
+use crate::partition::batch::BatchHeader;
+use crate::partition::head::Head;
+use crate::partition::reader::head::is_complete;
+use crate::partition::slices;
+use crate::partition::view::PartitionView;
+use crate::peers::codec::repair::{HeadPart, WantedRecords};
+use crate::shard::mailbox::{HeadCause, NewHead};
+
+const SECOND_CHANCE: Duration = Duration::from_secs(2);
+
+/// A partition that this node leads.
+struct Mending<'a> {
+    fills: &'a Fills,
+    view: Arc<PartitionView>,
+    head: Arc<Head>,
+    /// The nodes of the other replicas, each with whether its replica is in service.
+    others: &'a [(NodeId, bool)],
+    damaged: Vec<(Range<i64>, Option<i32>)>,
+}
+
+impl Fills {
+    /// Searches one piece, or as much of the log, and mends it.
+    pub(crate) async fn mend(
+        &self,
+        view: Arc<PartitionView>,
+        others: &[(NodeId, bool)],
+        request: MendRequest,
+    ) -> Result<Mended, CompactionError> {
+        let (head, end, mut next) = (view.head(), view.stable_end(), request.from.max(view.log_start()));
+        let number = head.piece_at(next);
+        let piece_end = head.pieces.get(number).map(|piece| piece.end);
+        let start =
+            if piece_end.is_some() { head.pieces[..number].last().map_or(0, |it| it.end) } else { head.end };
+        let mut mending = Mending { fills: self, view, head, others, damaged: Vec::new() };
+        let mut read_bytes = 0;
+        next = next.max(start);
+        while next < piece_end.unwrap_or(end)
+            && (piece_end.is_some() || read_bytes < self.parts().sizes.piece_bytes)
+        {
+            let part;
+            (part, next) = mending.read(next..piece_end.unwrap_or(end)).await?;
+            read_bytes += part.batches.len() as u64;
+        }
+        if let Some((last, _)) = mending.damaged.last().filter(|_| !request.is_dry_run) {
+            mending.rewrite(start..piece_end.unwrap_or(last.end)).await?;
+        }
+        Ok(Mended { left: next..end, damaged: mending.damaged })
+    }
+}
+
+impl Mending<'_> {
+    async fn rewrite(&mut self, offsets: Range<i64>) -> Result<(), CompactionError> {
+        let (parts, group) = (self.fills.parts(), self.view.group);
+        let mut copied = Copied::after(parts, &self.head, offsets.start, &Goal::own(&self.view, offsets.end));
+        (copied.progress.gone, copied.progress.through) =
+            (self.head.progress.gone, self.head.progress.through);
+        self.damaged.clear();
+        while copied.next < offsets.end {
+            let (part, next) = self.read(copied.next..offsets.end).await?;
+            copied = copied.with(parts, part, next).await?;
+        }
+        let change = copied.finish(parts, self.head.version, offsets.end).await?;
+        parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
+        let wal = parts.wal.clone();
+        parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
+        self.fills.retry(group);
+        for (offsets, _) in self.damaged.iter().filter(|(_, node)| node.is_none()) {
+            warn!(%group, ?offsets, "an operator has dropped damaged records");
+        }
+        Ok(())
+    }
+
+    /// The first records at these offsets, and where to continue.
+    async fn read(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
+        let (parts, wanted) = (self.fills.parts(), self.wanted(&offsets)?);
+        let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
+        let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
+            Err(ReadError::Damaged { .. }) => Ok(Err(damage_end(&parts.wal, &view, &head, wanted.from)?)),
+            read => Ok(Ok(read?.ok_or(CompactionError::Overtaken)?)),
+        });
+        match read.await?.1 {
+            Ok(part) => with_end(part, offsets.end),
+            Err(end) if end > offsets.start => self.read_elsewhere(offsets.start..end.min(offsets.end)).await,
+            Err(_) => Err(CompactionError::Overtaken),
+        }
+    }
+
+    async fn read_elsewhere(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
+        let mut silent = None;
+        for &(node, is_in_service) in self.others {
+            let mut answer = self.fills.ask(node, self.wanted(&offsets)?).await;
+            if matches!(answer, Some((None, _))) {
+                // A replica also refuses for a moment after its start, or during a pass.
+                tokio::time::sleep(if self.damaged.is_empty() { SECOND_CHANCE } else { Duration::ZERO })
+                    .await;
+                answer = self.fills.ask(node, self.wanted(&offsets)?).await;
+            }
+            match answer {
+                Some((Some(part), _)) => {
+                    let (part, end) = with_end(part, offsets.end)?;
+                    self.damaged.push((offsets.start..end, Some(node.get())));
+                    return Ok((part, end));
+                }
+                Some((None, _)) if is_in_service => {}
+                _ => silent = Some(node),
+            }
+        }
+        self.damaged.push((offsets.clone(), None));
+        let nothing = HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() };
+        silent.map_or(Ok((nothing, offsets.end)), |node| Err(CompactionError::Silent(node)))
+    }
+
+    fn wanted(&self, offsets: &Range<i64>) -> Result<WantedRecords, CompactionError> {
+        let last_epoch = self.view.epochs().epoch_at(offsets.end - 1).ok_or(CompactionError::Overtaken)?;
+        Ok(WantedRecords { group: self.view.group, from: offsets.start, end: offsets.end, last_epoch })
+    }
+}
+
+fn with_end(part: HeadPart, end: i64) -> Result<(HeadPart, i64), CompactionError> {
+    let last = slices::batches(&Payload::from_chunks(vec![part.batches.clone()])).last();
+    let last = last.map(|batch| BatchHeader::parse(&batch)).transpose()?;
+    Ok((part, last.map_or(end, |last| last.next_offset().min(end))))
+}
+
+/// Where the page or entry after the damaged one at `offset` begins.
+fn damage_end(wal: &Wal, view: &PartitionView, head: &Head, offset: i64) -> Result<i64, ReadError> {
+    let next_in = |group| match wal.index_at_offset(group, Offset(offset as u64))? {
+        Some(index) => Ok(wal.base_offset_at(group, index.next())?.map(|base| base.0 as i64)),
+        None => Ok(None),
+    };
+    let Some(piece) = head.pieces_from(offset).first() else {
+        let end = view.high_watermark();
+        return Ok(next_in(view.group.to_wal())?.unwrap_or(end));
+    };
+    match is_complete(wal, piece).then(|| next_in(piece.id.group())) {
+        None | Some(Err(ReadError::Damaged { .. })) => Ok(piece.end),
+        Some(next) => Ok(next?.unwrap_or(piece.end)),
+    }
+}
