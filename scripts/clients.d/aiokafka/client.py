@@ -1,6 +1,7 @@
 """aiokafka: asyncio. Its event loop runs in a thread of its own; the checks wait for what is done there."""
 
 import asyncio
+import concurrent.futures
 import sys
 import threading
 from pathlib import Path
@@ -17,6 +18,8 @@ import harness
 from harness import DEADLINE_S, WINDOW, Record, wait_until
 
 POLL_MS = 200
+# Before that of Member.leave, which can't see where the event loop waits.
+STOP_DEADLINE_S = DEADLINE_S - 5
 
 
 class Tokens(AbstractTokenProvider):
@@ -42,6 +45,18 @@ def raise_errors(results):
 async def send(producer: AIOKafkaProducer, topic: str, records: list[Record]) -> None:
     await asyncio.gather(*[await producer.send(topic, one.value, one.key, one.partition, one.timestamp, one.headers)
                            for one in records])
+
+
+def awaits(coroutine: object) -> list[str]:
+    """Where a coroutine waits, the innermost function first."""
+    frame = getattr(coroutine, "cr_frame", None)
+    return [*awaits(coroutine.cr_await), f"{frame.f_code.co_name}:{frame.f_lineno}"] if frame else []
+
+
+def task_awaits(task: asyncio.Task) -> list[str]:
+    """The same for a task, and the tasks that it waits for. asyncio has no public way to those."""
+    awaited = task._fut_waiter
+    return (task_awaits(awaited) if isinstance(awaited, asyncio.Task) else []) + awaits(task.get_coro())
 
 
 class Transactional:
@@ -91,7 +106,14 @@ class Aiokafka(harness.Client):
         self.admin = self.made(AIOKafkaAdminClient, bootstrap_servers=bootstrap)
 
     def call(self, coroutine, deadline_s=DEADLINE_S):
-        return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result(deadline_s)
+        future = asyncio.run_coroutine_threadsafe(coroutine, self.loop)
+        if not concurrent.futures.wait([future], deadline_s).done:
+            raise TimeoutError(f"waited {deadline_s} s in {self.waits(coroutine)}")
+        return future.result()
+
+    def waits(self, coroutine: object) -> str:
+        tasks = [task for task in asyncio.all_tasks(self.loop) if task.get_coro() is coroutine]
+        return " < ".join(task_awaits(tasks[0])) if tasks else "the event loop"
 
     def made(self, kind, **settings):
         async def start():
@@ -217,8 +239,9 @@ class Aiokafka(harness.Client):
         return consumer
 
     def member(self, topic, group, **settings):
-        consumer = self.group_consumer(topic, group, **settings)
-        return harness.Member(lambda: self.poll(consumer), consumer.assignment, lambda: self.call(consumer.stop()))
+        # stop() looks for no coordinator, so it repeats its last automatic commit for ever if the coordinator has moved.
+        consumer = self.group_consumer(topic, group, enable_auto_commit=False, **settings)
+        return harness.Member(lambda: self.poll(consumer), consumer.assignment, lambda: self.call(consumer.stop(), STOP_DEADLINE_S))
 
     def poll_until(self, consumer: AIOKafkaConsumer, count: int) -> list[Record]:
         records: list[Record] = []

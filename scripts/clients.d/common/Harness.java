@@ -1,3 +1,4 @@
+import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
 import java.time.Duration;
@@ -582,6 +583,17 @@ public final class Harness {
         }
     }
 
+    private void keepCommitting() throws Exception {
+        String topic = topic("commits", SHARED_PARTITIONS);
+        try (Transactional producer = producer(System.getenv("HELIX_CLIENTS_ID"))) {
+            for (int number = 0; new File(System.getenv("HELIX_CLIENTS_WHILE")).exists(); number++) {
+                write(producer, topic, number);
+                producer.commit();
+                System.out.println("committed " + (number + 1) * PER_BATCH);
+            }
+        }
+    }
+
     private void fenced() throws Exception {
         String topic = topic("fenced", SHARED_PARTITIONS);
         try (Member committed = reader(topic, "read_committed"); Transactional first = producer(topic)) {
@@ -716,6 +728,9 @@ public final class Harness {
         }
         if (arguments[0].equals("consumer-protocol")) {
             harness.consumerProtocol();
+        }
+        if (arguments[0].equals("keep-committing")) {
+            harness.check(arguments[0], harness::keepCommitting);
         }
         if (arguments[0].equals("login")) {
             harness.check("login-" + System.getenv("HELIX_CLIENTS_MECHANISM"), harness::login);

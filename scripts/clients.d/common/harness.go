@@ -579,6 +579,9 @@ func Run(name, version string, make func(bootstrap []string) (Client, error)) {
 	if command == "consumer-protocol" {
 		checks.consumerProtocol()
 	}
+	if command == "keep-committing" {
+		checks.checkTransactional(command, transactionChecks.keepCommitting)
+	}
 	if command == "login" {
 		checks.check("login-"+os.Getenv("HELIX_CLIENTS_MECHANISM"), checks.login)
 	}

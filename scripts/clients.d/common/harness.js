@@ -4,7 +4,7 @@
 'use strict'
 
 const { execFile } = require('node:child_process')
-const { readFileSync } = require('node:fs')
+const { existsSync, readFileSync } = require('node:fs')
 const { isDeepStrictEqual, promisify } = require('node:util')
 
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
@@ -542,6 +542,17 @@ class Checks {
     }
   }
 
+  async keepCommitting() {
+    const topic = await this.topic('commits', SHARED_PARTITIONS)
+    const producer = await this.producer(process.env.HELIX_CLIENTS_ID)
+    for (let number = 0; existsSync(process.env.HELIX_CLIENTS_WHILE); number++) {
+      await write(producer, topic, number)
+      await producer.commit()
+      console.log(`committed ${(number + 1) * PER_BATCH}`)
+    }
+    await this.closeAll()
+  }
+
   async leaderKill() {
     const control = process.env.HELIX_CLIENTS_CONTROL
     if (!control) throw new Cannot('no cluster whose nodes may be killed')
@@ -606,6 +617,7 @@ async function run(name, version, makeClient) {
   if (command === 'check') await checks.all()
   if (command === 'transactions') await checks.transactions()
   if (command === 'consumer-protocol') await checks.consumerProtocol()
+  if (command === 'keep-committing') await checks.check(command, () => checks.keepCommitting())
   if (command === 'login') await checks.check(`login-${process.env.HELIX_CLIENTS_MECHANISM}`, () => checks.login())
   if (command === 'slowed') await checks.check('slowed-group', () => checks.slowedGroup())
   for (const [writer, codecs] of written.map((argument) => argument.split('='))) {

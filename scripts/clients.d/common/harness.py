@@ -12,7 +12,7 @@ import threading
 import time
 import traceback
 from collections import namedtuple
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Protocol
@@ -91,9 +91,13 @@ def verify_shared(records, codecs):
 
 
 class Member:
-    """A group member in a thread of its own, the only one to touch its consumer: poll() gives records, assigned() partitions."""
+    """A group member in a thread of its own, the only one to touch its consumer: poll() gives records, assigned() partitions.
 
-    def __init__(self, poll, assigned, close):
+    The client may add to revocations what the member gives up.
+    """
+
+    def __init__(self, poll, assigned, close, revocations: Sequence[list[int]] = ()):
+        self.revocations = revocations
         self.records, self.owned, self.error = [], set(), None
         self._poll, self._assigned, self._close, self._leave = poll, assigned, close, threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -108,10 +112,15 @@ class Member:
         except Exception as error:
             self.error = error
 
+    def _stack(self) -> str:
+        frame = sys._current_frames().get(self._thread.ident)
+        return " < ".join(f"{one.f_code.co_name}:{line}" for one, line in traceback.walk_stack(frame)) if frame else "nothing"
+
     def leave(self):
         self._leave.set()
         self._thread.join(DEADLINE_S)
-        expect(not self._thread.is_alive(), f"waited {DEADLINE_S} s for a member to leave its group")
+        if self._thread.is_alive():
+            raise AssertionError(f"waited {DEADLINE_S} s for a member to leave its group; it waits in {self._stack()}")
         if self.error:
             raise self.error
 
@@ -209,7 +218,7 @@ class Client:
     # produce_while(topic, going, acknowledged)       numbers 0, 1, ... into partition 0 while going(); appends to acknowledged
     # read(topic) -> [Record]                         all of it, without a group
     # read_from_time(topic, timestamp) -> Record      the first of partition 0 at or after the time, found by seeking
-    # member(topic, group, **settings) -> Member      the only setting is isolation_level
+    # member(topic, group, **settings) -> Member      isolation_level; for static-migration, group_instance_id
     # take(topic, group, count) -> [Record]           as a group's only member: at least count, commits exactly those
     # transactional(transactional_id, timeout_ms) -> Transactional
     # stable_offsets(topic) -> [int]                  where each partition ends under read_committed
@@ -223,8 +232,8 @@ class Group:
         self.members: list[Member] = []
         self.everyone: list[Member] = []
 
-    def join(self, client: Client) -> None:
-        self.members.append(client.member(self.topic, self.topic))
+    def join(self, client: Client, **settings: str) -> None:
+        self.members.append(client.member(self.topic, self.topic, **settings))
         self.everyone.append(self.members[-1])
 
     def oldest_leaves(self) -> None:
@@ -450,6 +459,31 @@ class Checks:
             group.oldest_leaves()
             stage("classic")
 
+    def static_migration(self) -> None:
+        with closing(Group(self.client, self.topic("static", GROUP_PARTITIONS))) as group:
+            group.join(self.client, group_instance_id="one")
+            group.join(self.client, group_instance_id="two")
+            group.wave()
+
+            def restart_oldest(instance: str, client: Client, kind: str) -> None:
+                before, other = [member.owned for member in group.members], group.members[1]
+                revocations = len(other.revocations)
+                group.oldest_leaves()
+                group.join(client, group_instance_id=instance)
+                group.wave()
+                wait_until(f"the type {kind}", lambda: self.client.group_type(group.topic) == kind)
+                # By then every member has taken part in a rebalance, if there is one.
+                wait_until("a stable group", lambda: self.client.describe_group(group.topic) == ("Stable", 2))
+                step = f"after the restart of {instance} in a {kind} group"
+                expect_equal(other.revocations[revocations:], [], f"what the other member gave up {step}")
+                expect_equal([group.members[1].owned, other.owned], before, f"the partitions {step}")
+
+            switched = self.client.with_consumer_protocol()
+            restart_oldest("one", switched, "consumer")
+            restart_oldest("two", switched, "consumer")
+            restart_oldest("one", self.client, "consumer")
+            restart_oldest("two", self.client, "classic")
+
     def transactions(self) -> None:
         self.check("transaction", self.transaction)
         self.check("abort", self.abort)
@@ -550,6 +584,15 @@ class Checks:
         else:
             expect_refusal("the zombie's records", self.client.fenced_error, lambda: zombie.send(target, batch(1)))
             expect_refusal("the zombie's offsets", self.client.fenced_error, zombie.send_offsets)
+
+    def keep_committing(self) -> None:
+        topic, number = self.topic("commits", SHARED_PARTITIONS), 0
+        with self.producer(os.environ["HELIX_CLIENTS_ID"]) as producer:
+            while Path(os.environ["HELIX_CLIENTS_WHILE"]).exists():
+                write(producer, topic, number)
+                producer.commit()
+                number += 1
+                self.say("committed", number * PER_BATCH)
 
     def leader_kill(self):
         control = os.environ.get("HELIX_CLIENTS_CONTROL")
@@ -674,6 +717,10 @@ def run(name, version, make_client):
         checks.transactions()
     if command == "consumer-protocol":
         checks.consumer_protocol()
+    if command == "keep-committing":
+        checks.check(command, checks.keep_committing)
+    if command == "static-migration":
+        checks.check(command, checks.static_migration)
     if command == "compact":
         checks.check("compact", lambda: write_compacted(client, run_name))
     if command == "login":

@@ -496,6 +496,9 @@ pub fn run<C: Client>(name: &str, version: &str, make: impl FnOnce(Vec<String>) 
     if command == "consumer-protocol" {
         consumer_protocol::check_all(&mut checks);
     }
+    if command == "keep-committing" {
+        checks.check(command, transactions::keep_committing);
+    }
     if command == "login" {
         let mechanism = std::env::var("HELIX_CLIENTS_MECHANISM")?;
         checks.check(&format!("login-{mechanism}"), |checks| checks.login(&mechanism));

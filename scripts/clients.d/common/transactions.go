@@ -101,16 +101,18 @@ type transactionChecks struct {
 	TransactionalClient
 }
 
+func (checks *checks) checkTransactional(name string, body func(transactionChecks)) {
+	checks.check(name, func() {
+		client, able := checks.client.(TransactionalClient)
+		if !able {
+			panic(Cannot("the client has no transactional producer"))
+		}
+		body(transactionChecks{checks, client})
+	})
+}
+
 func (checks *checks) transactions() {
-	check := func(name string, body func(transactionChecks)) {
-		checks.check(name, func() {
-			client, able := checks.client.(TransactionalClient)
-			if !able {
-				panic(Cannot("the client has no transactional producer"))
-			}
-			body(transactionChecks{checks, client})
-		})
-	}
+	check := checks.checkTransactional
 	check("transaction", transactionChecks.transaction)
 	check("abort", transactionChecks.abort)
 	check("fenced", transactionChecks.fenced)
@@ -165,6 +167,20 @@ func (checks transactionChecks) abort() {
 	defer leave(uncommitted)
 	expectRead(committed, 0, 2)
 	expectRead(uncommitted, 0, 1, 2)
+}
+
+func (checks transactionChecks) keepCommitting() {
+	topic := checks.topic("commits", sharedPartitions)
+	producer := checks.producer(os.Getenv("HELIX_CLIENTS_ID"), longTimeout)
+	defer producer.Close()
+	for number := 0; ; number++ {
+		if _, err := os.Stat(os.Getenv("HELIX_CLIENTS_WHILE")); err != nil {
+			return
+		}
+		write(producer, topic, number)
+		must(producer.Commit())
+		fmt.Println("committed", (number+1)*perBatch)
+	}
 }
 
 func (checks transactionChecks) fenced() {

@@ -1,6 +1,7 @@
 //! The checks of transactions.
 
 use std::collections::HashMap;
+use std::path::Path;
 use std::time::Duration;
 
 use super::{Checks, Member, Message, Result, SHARED_PARTITIONS};
@@ -82,6 +83,19 @@ fn abort(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {
     let uncommitted = reader(checks, &topic, "read_uncommitted")?;
     expect_read_and_leave(committed, [0, 2])?;
     expect_read_and_leave(uncommitted, [0, 1, 2])
+}
+
+pub(super) fn keep_committing(checks: &Checks<'_>) -> Result {
+    let client = checks.client.transactions()?;
+    let topic = checks.topic("commits", SHARED_PARTITIONS)?;
+    let producer = client.producer(&std::env::var("HELIX_CLIENTS_ID")?, LONG_TIMEOUT)?;
+    let going = std::env::var("HELIX_CLIENTS_WHILE")?;
+    for number in (0..).take_while(|_| Path::new(&going).exists()) {
+        write(&*producer, &topic, number)?;
+        producer.commit()?;
+        println!("committed {}", (number + 1) * PER_BATCH);
+    }
+    Ok(())
 }
 
 fn fenced(checks: &Checks<'_>, client: &dyn TransactionalClient) -> Result {

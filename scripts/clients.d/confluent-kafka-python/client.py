@@ -193,8 +193,10 @@ class ConfluentKafka(harness.Client):
 
     def member(self, topic, group, **settings):
         consumer = self.consumer(group_id=group, **settings)
-        consumer.subscribe([topic])
-        return harness.Member(lambda: self.poll(consumer), lambda: [one.partition for one in consumer.assignment()], consumer.close)
+        revocations: list[list[int]] = []
+        consumer.subscribe([topic], on_revoke=lambda _, partitions: revocations.append([one.partition for one in partitions]))
+        return harness.Member(lambda: self.poll(consumer), lambda: [one.partition for one in consumer.assignment()],
+                              consumer.close, revocations)
 
     def join_and_read(self, topic: str, group: str, count: int) -> tuple[Consumer, list[Record]]:
         consumer, records = self.consumer(group_id=group, enable_auto_commit=False), []
