@@ -47,11 +47,26 @@ def poll_until(consumer: KafkaConsumer, count: int) -> list[Record]:
     return records
 
 
+def keep_unsent_requests(producer: KafkaProducer) -> None:
+    """Its sender drops a request if connecting to the coordinator raises an error, but keeps it if that times out."""
+    network = producer._sender._client
+    await_ready = network.await_ready
+
+    def is_ready(node: object, timeout_ms: int) -> bool:
+        try:
+            return await_ready(node, timeout_ms=timeout_ms)
+        except kafka.errors.KafkaConnectionError:
+            return False
+
+    network.await_ready = is_ready
+
+
 class Transactional:
     def __init__(self, client: "KafkaPython", transactional_id: str, timeout_ms: int) -> None:
         self.client, self.consumer = client, None
         self.producer = KafkaProducer(bootstrap_servers=client.bootstrap, **harness.login(TOKENS),
                                       transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+        keep_unsent_requests(self.producer)
         self.producer.init_transactions()
 
     def begin(self) -> None:

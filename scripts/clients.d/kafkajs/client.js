@@ -33,8 +33,11 @@ class Transactional {
     this.transaction = await this.producer.transaction()
   }
 
-  send(topic, messages) {
-    return this.transaction.send({ topic, messages })
+  // One partition at a time: a retry skips the nodes that have answered, even if one now leads the refused partition.
+  async send(topic, messages) {
+    for (const partition of new Set(messages.map((one) => one.partition))) {
+      await this.transaction.send({ topic, messages: messages.filter((one) => one.partition === partition) })
+    }
   }
 
   commit() {
