@@ -33,11 +33,11 @@ class Transactional {
     this.transaction = await this.producer.transaction()
   }
 
-  // One partition at a time: a retry skips the nodes that have answered, even if one now leads the refused partition.
-  async send(topic, messages) {
-    for (const partition of new Set(messages.map((one) => one.partition))) {
-      await this.transaction.send({ topic, messages: messages.filter((one) => one.partition === partition) })
-    }
+  // One call for each partition: a retry skips the nodes that have answered, even if one now leads the refused partition.
+  // All at once, so that a new coordinator's first request is often EndTxn, which this client never repeats.
+  send(topic, messages) {
+    const sendTo = (partition) => this.transaction.send({ topic, messages: messages.filter((one) => one.partition === partition) })
+    return Promise.all([...new Set(messages.map((one) => one.partition))].map(sendTo))
   }
 
   commit() {
