@@ -92,7 +92,7 @@ impl World {
         world.wait_ms(3000);
         let (one, two) = (one.joined(), two.joined());
         world.sync_with(&one, partitions);
-        world.sync_with(&two, &[]);
+        world.sync(&two, &[]).now().unwrap();
         (world, two)
     }
 
