@@ -64,6 +64,17 @@ impl<P: Payload> Group<P> {
 
     fn on_old_term(&mut self, cx: &Context, message: &Message<P>) {
         match message.body {
+            // A pre-vote updates no term, and the candidate must learn that too few voters are verified.
+            MessageBody::PreVoteResponse { granted: false, recovering: true }
+                if !self.election.is_unclean() =>
+            {
+                self.on_ballot(
+                    cx,
+                    Role::PreCandidate,
+                    message.from,
+                    Ballot { granted: false, recovering: true },
+                );
+            }
             MessageBody::Vote { .. } => {
                 let recovering = self.recovering;
                 self.send(cx, message.from, MessageBody::VoteResponse { granted: false, recovering });
