@@ -39,6 +39,8 @@ pub(super) enum Late {
 #[derive(Debug, Clone, Copy)]
 enum Known {
     Doubted(u64),
+    /// It has got the epoch. Some clients keep it for their batches, and open another one for the coordinator.
+    Chosen(u64),
     /// The youngest, and the one that it has replaced.
     Speaks(u64, Option<u64>),
 }
@@ -89,6 +91,7 @@ impl Connections {
                 (known, Err(Late::Certainly))
             }
             Some(Known::Speaks(youngest, _)) => (Known::Speaks(new, Some(youngest)), Ok(())),
+            Some(Known::Chosen(_)) => (Known::Speaks(new, None), Ok(())),
             Some(Known::Doubted(doubted)) if new == doubted => (Known::Speaks(new, None), Ok(())),
             _ if state.is_timely(sender) => (Known::Speaks(new, None), Ok(())),
             _ => (Known::Doubted(new), Err(Late::Maybe)),
@@ -99,7 +102,7 @@ impl Connections {
 
     /// No request of the producer can be late yet, as after a new epoch.
     pub(super) fn choose(&self, producer_id: i64, connection: u64) {
-        self.0.lock().recent.insert(producer_id, Known::Speaks(connection, None));
+        self.0.lock().recent.insert(producer_id, Known::Chosen(connection));
     }
 
     /// Whether the connection is the one that speaks for the producer.
@@ -123,8 +126,9 @@ impl Connections {
         if state.recent.len() >= KEPT_PRODUCERS {
             let (forgotten, at) =
                 std::mem::replace(&mut state.earlier, (std::mem::take(&mut state.recent), Some(now)));
-            let numbers =
-                forgotten.into_values().map(|(Known::Doubted(number) | Known::Speaks(number, _))| number);
+            let numbers = forgotten
+                .into_values()
+                .map(|(Known::Doubted(number) | Known::Chosen(number) | Known::Speaks(number, _))| number);
             (state.oldest, state.forgotten_at) =
                 (numbers.fold(state.oldest, u64::max), state.forgotten_at.max(at));
         }

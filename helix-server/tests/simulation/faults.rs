@@ -439,7 +439,10 @@ impl Faults {
     }
 
     fn return_disk(&mut self, world: &mut World, place: Place) {
-        if self.all_sound_but(world, place) && world.machines[place].return_disk() {
+        if self.all_sound_but(world, place)
+            && !world.is_needed_founder(place)
+            && world.machines[place].return_disk()
+        {
             tracing::info!(node = place + 1, "the earlier disk is back");
             self.lost_disk = Some(place);
             self.in_ms(2000, Later::Start(place));

@@ -61,7 +61,8 @@ impl Groups {
         match self.connections.admit(permission.producer.id, sender) {
             Ok(()) => {}
             Err(Late::Maybe) if is_first => {
-                self.connections.choose(permission.producer.id, sender.connection);
+                // This counts as its second request.
+                let _admitted = self.connections.admit(permission.producer.id, sender);
             }
             Err(Late::Maybe) => return Err(GroupError::MaybeLate),
             Err(Late::Certainly) => return Err(GroupError::OutdatedConnection),

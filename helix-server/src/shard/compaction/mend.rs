@@ -92,6 +92,12 @@ impl Mending<'_> {
     async fn read(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
         let (parts, wanted) = (self.fills.parts(), self.wanted(&offsets)?);
         let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
+        // Another replica may have most of a piece that is lost here, behind damage of its own.
+        if !self.others.is_empty()
+            && head.pieces_from(offsets.start).first().is_some_and(|it| !is_complete(&parts.wal, it))
+        {
+            return Err(CompactionError::LostPiece);
+        }
         let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
             Err(ReadError::Damaged { .. }) => Ok(Err(damage_end(&parts.wal, &view, &head, wanted.from)?)),
             read => Ok(Ok(read?.ok_or(CompactionError::Overtaken)?)),

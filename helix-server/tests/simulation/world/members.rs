@@ -135,3 +135,21 @@ impl World {
         Ok(())
     }
 }
+
+impl World {
+    /// Whether a partition still relies on this machine's disk, because it was created with another that is gone.
+    pub(crate) fn is_needed_founder(&self, place: Place) -> bool {
+        let (Ok(image), Some(disk)) = (self.image(), self.machines[place].disk()) else { return false };
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        partitions.any(|one| {
+            one.founders.len() > 2
+                && one.founders.contains(&disk)
+                && one.founders.iter().any(|founder| image.broker_of_replica(*founder).is_none())
+                && !self.witness.has_members(
+                    one.group,
+                    &one.founders,
+                    &Membership::of_voters(one.target_replicas()),
+                )
+        })
+    }
+}
