@@ -191,8 +191,8 @@ pub(crate) fn release_spare(shared: &WalShared) -> io::Result<Option<u64>> {
     Ok(Some(spare.bytes))
 }
 
-/// Removes all unused files. Returns a number from which on no segment is a reused file, until the next one is
-/// retired; `None` while a segment is being prepared.
+/// Removes all unused files. Returns a number from which on no segment is a reused file, until the next one
+/// is retired; `None` while a segment is being prepared.
 pub(crate) fn release_all(shared: &WalShared) -> io::Result<Option<SegmentId>> {
     while release_spare(shared)?.is_some() {}
     let Some((prepared, first_fresh)) = shared.pool.take_all_prepared(|| shared.allocate_segment_id()) else {

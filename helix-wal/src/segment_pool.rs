@@ -152,7 +152,8 @@ impl SegmentPool {
         self.change(|files| if files.prepared.len() > needed { files.prepared.pop_back() } else { None })
     }
 
-    /// Takes all prepared segments if the pool has no other file, with a number below those of all later ones.
+    /// Takes all prepared segments if the pool has no other file, with a number below those of all later
+    /// ones.
     pub(crate) fn take_all_prepared(
         &self,
         allocate: impl FnOnce() -> SegmentId,

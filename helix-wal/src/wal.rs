@@ -338,14 +338,14 @@ impl Wal {
         reclaim::reclaim(self.shared(), &self.handle.reclaimer, committed, &|| self.sync_now(), limits)
     }
 
-    /// Has the next reclaims remove from all files the dead entries of these groups and of deleted ones. They copy
-    /// whatever is live in the same segments. Waits for a reclaim that is running.
+    /// Has the next reclaims remove from all files the dead entries of these groups and of deleted ones. They
+    /// copy whatever is live in the same segments. Waits for a reclaim that is running.
     pub fn begin_erasure(&self, groups: &[GroupId]) {
         self.handle.reclaimer.lock().erasure.begin(groups);
     }
 
-    /// Whether that needs further reclaims. It waits for space, and for segments with entries that are damaged or not
-    /// committed.
+    /// Whether that needs further reclaims. It waits for space, and for segments with entries that are
+    /// damaged or not committed.
     #[must_use]
     pub fn is_erasing(&self) -> bool {
         self.handle.reclaimer.lock().erasure.is_running()

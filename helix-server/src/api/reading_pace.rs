@@ -23,7 +23,8 @@ const RETRIES_FROM: i16 = 3;
 #[derive(Debug)]
 pub(crate) struct ReadingPace {
     pub(super) consumer: Arc<ConsumerId>,
-    /// The last two times at which requests began to arrive after a pause; `None` for a client that is known to retry.
+    /// The last two times at which requests began to arrive after a pause; `None` for a client that is known
+    /// to retry.
     heard: Mutex<Option<[Instant; 2]>>,
     slow_until: Mutex<Option<Instant>>,
 }

@@ -313,7 +313,8 @@ fn log_if_ignored(name: &str, value: &str) {
     }
 }
 
-/// Checks that the lags of a topic with these configurations don't contradict each other, if one is `is_changed`.
+/// Checks that the lags of a topic with these configurations don't contradict each other, if one is
+/// `is_changed`.
 pub(crate) fn check_lags(
     own: &BTreeMap<String, String>,
     broker: &BrokerConfig,

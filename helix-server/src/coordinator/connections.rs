@@ -22,7 +22,8 @@ const KEPT_PRODUCERS: usize = 10_000;
 pub(crate) struct Sender {
     /// Connections are numbered in the order in which this node has accepted them.
     pub(crate) connection: u64,
-    /// Only for a client that may give up at any error, as kafkajs does: when it was heard before this request.
+    /// Only for a client that may give up at any error, as kafkajs does: when it was heard before this
+    /// request.
     pub(crate) impatient_since: Option<Instant>,
 }
 
@@ -39,7 +40,8 @@ pub(super) enum Late {
 #[derive(Debug, Clone, Copy)]
 enum Known {
     Doubted(u64),
-    /// It has got the epoch. Some clients keep it for their batches, and open another one for the coordinator.
+    /// It has got the epoch. Some clients keep it for their batches, and open another one for the
+    /// coordinator.
     Chosen(u64),
     /// The youngest, and the one that it has replaced.
     Speaks(u64, Option<u64>),
@@ -53,7 +55,8 @@ pub(crate) struct Connections(Arc<Mutex<State>>);
 struct State {
     /// An unknown producer may have moved on since it opened an older connection.
     oldest: u64,
-    /// When this node last had requests that it has no memory of. Later ones were not meant for that coordinator.
+    /// When this node last had requests that it has no memory of. Later ones were not meant for that
+    /// coordinator.
     forgotten_at: Option<Instant>,
     recent: HashMap<i64, Known>,
     /// Those that are forgotten next, and when the last of them was heard.

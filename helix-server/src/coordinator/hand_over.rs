@@ -51,7 +51,8 @@ impl TransactionCoordinators {
         }
     }
 
-    /// The leader epoch in which this node has just been the coordinator, if the sender spoke for the producer then.
+    /// The leader epoch in which this node has just been the coordinator, if the sender spoke for the
+    /// producer then.
     fn last_epoch_with(&self, id: &str, request: &Request, sender: Sender) -> Option<i32> {
         let last =
             self.last_tenure(id).filter(|it| it.ended.is_none_or(|at| at.elapsed() < HAND_OVER_TIME))?;

@@ -46,7 +46,8 @@ pub(crate) enum NodeCall {
     WrittenAt(Vec<Place>),
     /// For what the console shows of the node.
     Report(ReportCall),
-    /// From the former coordinator of this transactional id, with its leader epoch. The response is as for `Join`.
+    /// From the former coordinator of this transactional id, with its leader epoch. The response is as for
+    /// `Join`.
     PassOn(String, Request, i32),
     /// For what consumers have yet to read of these partitions.
     Unread(BTreeSet<GroupId>),

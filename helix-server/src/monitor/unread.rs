@@ -44,7 +44,7 @@ pub(crate) async fn find(services: Weak<Services>, groups: Vec<GroupId>) -> Unre
 /// The same of the connections and the coordinators of this node.
 pub(crate) async fn find_here(services: &Services, groups: &BTreeSet<GroupId>) -> UnreadOnNode {
     let (broker, image) = (&services.broker, services.broker.image());
-    // Coordinators have to load their logs, so these wait for nobody.
+    // Consumers don't hold up internal topics: a longer log makes a coordinator load slowly.
     let topics = image
         .topics()
         .filter(|topic| !is_internal(topic) && topic.partitions.iter().any(|it| groups.contains(&it.group)));

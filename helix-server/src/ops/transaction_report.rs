@@ -62,7 +62,8 @@ pub(crate) fn shell_word(text: &str) -> String {
     word + "'"
 }
 
-/// In OffsetFetch, asks for the producer id that holds each unstable offset. A partition of the response has it.
+/// In OffsetFetch, asks for the producer id that holds each unstable offset. A partition of the response has
+/// it.
 pub(crate) const HOLDER_TAG: i32 = 0x4858;
 #[cfg(test)]
 mod tests {

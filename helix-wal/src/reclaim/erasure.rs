@@ -53,8 +53,8 @@ impl Erasure {
         }
     }
 
-    /// Returns the segments to rewrite. No rewrite may be running: its copies could have entries that have died
-    /// since it began.
+    /// Returns the segments to rewrite. No rewrite may be running: its copies could have entries that have
+    /// died since it began.
     pub(super) fn advance(&mut self, shared: &WalShared) -> io::Result<Vec<SegmentId>> {
         if matches!(self.stage, Stage::Begun)
             && let Some(first_fresh) = release_all(shared)?
@@ -104,7 +104,8 @@ impl Erasure {
     }
 
     fn has_dead_entries(&self, index: &EntryIndex, segment: SegmentId, directory: &Directory) -> bool {
-        // A footer may omit the entries that a state in the same segment has superseded. Copies have none of those.
+        // A footer may omit the entries that a state in the same segment has superseded. Copies have none of
+        // those.
         let may_omit = || {
             directory
                 .states

@@ -81,7 +81,7 @@ impl BlockedPartitions {
 /// The transactions that hold offsets of a group. Its consumers can't start on these partitions.
 pub(super) async fn pending_offsets(cluster: &mut Cluster, topics: &[Topic], group: &str) -> Table {
     let mut table = Table::new(&["topic", "partition", "transactional_id", "producer_id", "age_seconds"]);
-    // Brokers before Kafka 2.5 can't be asked, and let nobody wait.
+    // Brokers before Kafka 2.5 lack this request. Their consumers don't wait.
     let pending = committed::pending(cluster, group).await.unwrap_or_default();
     if pending.is_empty() {
         return table;

@@ -94,7 +94,7 @@ impl DropDamagedArgs {
         index: i32,
         mend: MendRequest,
     ) -> Result<Mended, Failure> {
-        // A broker that doesn't know the tag deletes what is before offset 0: nothing.
+        // With offset 0, a broker that ignores the tag deletes no records.
         let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(0);
         let topic =
             DeleteRecordsTopic::default().with_name(topic_name(&self.topic)).with_partitions(vec![partition]);

@@ -320,8 +320,8 @@ impl Transactions {
     }
 }
 
-/// The lowest number of a transaction that begins in this leader epoch. So numbers rise even if a power failure of
-/// all machines has taken the newest records.
+/// The lowest number of a transaction that begins in this leader epoch. So numbers rise even if a power
+/// failure of all machines has taken the newest records.
 fn least_number(epoch: i32) -> u64 {
     (u64::from(epoch.cast_unsigned()) + 1) << 32
 }

@@ -165,8 +165,8 @@ fn read_up_to_damage(
     }
 }
 
-/// An empty batch at the end of the head, if that has no record from `offset` on. Its last records were aborted or
-/// damaged, and clients get to the end of a partition only with a batch.
+/// An empty batch at the end of the head, if that has no record from `offset` on. Its last records were
+/// aborted or damaged, and clients get to the end of a partition only with a batch.
 pub(crate) fn end_of_head(view: &PartitionView, offset: i64) -> Option<Slice> {
     let head = view.head();
     if offset >= head.end || !head.pieces_from(offset).is_empty() || !view.may_show(&head) {

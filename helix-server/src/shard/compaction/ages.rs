@@ -104,8 +104,8 @@ impl Ages {
         }
     }
 
-    /// Whether `max.compaction.lag.ms` has passed for this record. The timestamp counts only if the replica may
-    /// have got it late, so that an upgrade or a move doesn't start the time again.
+    /// Whether `max.compaction.lag.ms` has passed for this record. The timestamp counts only if the replica
+    /// may have got it late, so that an upgrade or a move doesn't start the time again.
     pub(super) fn is_overdue(&self, view: &PartitionView, offset: i64) -> Result<bool, ReadError> {
         let lag_ms = view.config().compaction.max_lag_ms;
         let is_copied = lag_ms < i64::MAX && view.compaction_status().copied_end > Some(offset);

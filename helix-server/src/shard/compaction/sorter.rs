@@ -19,8 +19,8 @@ fn is_same<const N: usize>(one: &[u64; N], other: &[u64; N]) -> bool {
     one[..N.min(2)] == other[..N.min(2)]
 }
 
-/// Each first number is stored as the difference to the one before it, seven bits in a byte. So an offset mostly
-/// takes one byte.
+/// Each first number is stored as the difference to the one before it, seven bits in a byte. So an offset
+/// mostly takes one byte.
 fn encode<const N: usize>(items: &[[u64; N]]) -> Vec<u8> {
     let (mut block, mut before) = (Vec::new(), 0);
     for item in items {

@@ -137,7 +137,8 @@ impl World {
 }
 
 impl World {
-    /// Whether a partition still relies on this machine's disk, because it was created with another that is gone.
+    /// Whether a partition still relies on this machine's disk, because it was created with another that is
+    /// gone.
     pub(crate) fn is_needed_founder(&self, place: Place) -> bool {
         let (Ok(image), Some(disk)) = (self.image(), self.machines[place].disk()) else { return false };
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);

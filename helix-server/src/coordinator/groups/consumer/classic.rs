@@ -80,7 +80,8 @@ impl Members {
         // topics once the group has turned back.
         let leads = was_mixed && self.are_all_classic() && cluster.settings.migration.downgrades();
         self.next_leader = leads.then(|| (id.clone(), epoch));
-        // As after the restart of a static leader, it is told so only if it can skip the assignment (KIP-814).
+        // As after the restart of a static leader, it is told so only if it can skip the assignment
+        // (KIP-814).
         let skip_assignment = leads && request.can_skip_assignment;
         Ok(Joined {
             generation: self.all[id.as_str()].assignment.epoch,
