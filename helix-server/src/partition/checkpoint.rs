@@ -153,6 +153,7 @@ impl Partition {
         self.producers = super::Producers::new(producers);
         self.epochs = epochs;
         self.applied = applied;
+        self.view.set_applied_index(applied.0);
         self.view.set_epochs(self.epochs.clone());
         self.view.set_compactable(compactable);
         self.view.reset(log_start, next_offset);

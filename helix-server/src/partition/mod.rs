@@ -84,6 +84,7 @@ impl Partition {
             checkpoint.epochs.clone(),
         ));
         view.set_compactable(checkpoint.compactable);
+        view.set_applied_index(checkpoint.applied.0);
         *view.transactions() =
             Transactions::new(checkpoint.transactions, 0).restored_at(checkpoint.next_offset);
         Self {
