@@ -26,6 +26,4 @@ pub(crate) enum CompactionError {
         "node {0} may have the records, and doesn't respond: start it, or drain it if it is lost for good"
     )]
     Silent(NodeId),
-    #[error("the leader has lost a whole file of it: make another replica the leader, and try again")]
-    LostPiece,
 }

@@ -92,12 +92,7 @@ impl Mending<'_> {
     async fn read(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
         let (parts, wanted) = (self.fills.parts(), self.wanted(&offsets)?);
         let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
-        // Another replica may have most of a piece that is lost here, behind damage of its own.
-        if !self.others.is_empty()
-            && head.pieces_from(offsets.start).first().is_some_and(|it| !is_complete(&parts.wal, it))
-        {
-            return Err(CompactionError::LostPiece);
-        }
+
         let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
             Err(ReadError::Damaged { .. }) => Ok(Err(damage_end(&parts.wal, &view, &head, wanted.from)?)),
             read => Ok(Ok(read?.ok_or(CompactionError::Overtaken)?)),
@@ -129,15 +124,45 @@ impl Mending<'_> {
                 _ => silent = Some(node),
             }
         }
-        self.damaged.push((offsets.clone(), None));
-        let nothing = HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() };
-        silent.map_or(Ok((nothing, offsets.end)), |node| Err(CompactionError::Silent(node)))
+        if let Some(node) = silent {
+            return Err(CompactionError::Silent(node));
+        }
+        let end =
+            readable_from(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end)).await?;
+        self.damaged.push((offsets.start..end, None));
+        Ok((HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() }, end))
+    }
+
+    async fn is_readable_elsewhere(&self, offsets: Range<i64>) -> Result<bool, CompactionError> {
+        for &(node, _) in self.others {
+            let (part, _) =
+                self.fills.ask(node, self.wanted(&offsets)?).await.ok_or(CompactionError::Silent(node))?;
+            if part.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn wanted(&self, offsets: &Range<i64>) -> Result<WantedRecords, CompactionError> {
         let last_epoch = self.view.epochs().epoch_at(offsets.end - 1).ok_or(CompactionError::Overtaken)?;
         Ok(WantedRecords { group: self.view.group, from: offsets.start, end: offsets.end, last_epoch })
     }
+}
+
+/// Where the damage at the start of these offsets ends. Other replicas have other pages, and tell only whether
+/// they can read an offset.
+async fn readable_from<E, F: Future<Output = Result<bool, E>>>(
+    offsets: Range<i64>,
+    is_readable: impl Fn(i64) -> F,
+) -> Result<i64, E> {
+    let Range { start: mut damaged, end: mut readable } = offsets;
+    while readable - damaged > 1 {
+        // Long steps could pass sound records between two damaged stretches.
+        let probe = damaged + (1 + (damaged - offsets.start) / 2).min((readable - damaged) / 2);
+        *(if is_readable(probe).await? { &mut readable } else { &mut damaged }) = probe;
+    }
+    Ok(readable)
 }
 
 fn with_end(part: HeadPart, end: i64) -> Result<(HeadPart, i64), CompactionError> {
@@ -159,5 +184,14 @@ fn damage_end(wal: &Wal, view: &PartitionView, head: &Head, offset: i64) -> Resu
     match is_complete(wal, piece).then(|| next_in(piece.id.group())) {
         None | Some(Err(ReadError::Damaged { .. })) => Ok(piece.end),
         Some(next) => Ok(next?.unwrap_or(piece.end)),
+    }
+}
+
+#[tokio::test]
+async fn only_the_offsets_that_no_replica_can_read_are_dropped() {
+    for end in [11, 12, 260, 99_999, 100_000] {
+        let is_readable =
+            |offset| std::future::ready(Ok::<_, ()>(offset >= end && !(510..70_000).contains(&offset)));
+        assert_eq!(readable_from(10..100_000, is_readable).await, Ok(end));
     }
 }
