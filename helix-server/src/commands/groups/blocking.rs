@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::client::cluster::Cluster;
 use crate::client::committed;
+use crate::client::error::ClientError;
 use crate::client::offsets::{Isolation, LATEST, Offsets};
 use crate::client::topics::{Topic, TopicPartition};
 use crate::client::transactions::OPEN_STATES;
@@ -79,10 +80,18 @@ impl BlockedPartitions {
 }
 
 /// The transactions that hold offsets of a group. Its consumers can't start on these partitions.
-pub(super) async fn pending_offsets(cluster: &mut Cluster, topics: &[Topic], group: &str) -> Table {
+pub(super) async fn pending_offsets(
+    cluster: &mut Cluster,
+    topics: &[Topic],
+    group: &str,
+    errors: &mut Vec<ClientError>,
+) -> Table {
     let mut table = Table::new(&["topic", "partition", "transactional_id", "producer_id", "age_seconds"]);
-    // Brokers before Kafka 2.5 lack this request. Their consumers don't wait.
-    let pending = committed::pending(cluster, group).await.unwrap_or_default();
+    let pending = committed::pending(cluster, group).await.unwrap_or_else(|error| {
+        // Brokers before Kafka 2.5 lack this request. Their consumers don't wait.
+        errors.extend(Some(error).filter(|error| !matches!(error, ClientError::Usage(_))));
+        Vec::new()
+    });
     if pending.is_empty() {
         return table;
     }

@@ -39,7 +39,7 @@ impl DescribeArgs {
         for group in groups {
             let records_ends = cluster.records_ends(&group.committed, &ends).await?;
             let offsets = offsets(&group.partitions, [&group.committed, &ends, &records_ends], &group.state);
-            let pending = pending_offsets(cluster, &topics, &group.name).await;
+            let pending = pending_offsets(cluster, &topics, &group.name, &mut errors).await;
             described.push(Described {
                 offsets,
                 pending,
