@@ -49,7 +49,9 @@ pub(crate) async fn find_here(services: &Services, groups: &BTreeSet<GroupId>) -
         .topics()
         .filter(|topic| !is_internal(topic) && topic.partitions.iter().any(|it| groups.contains(&it.group)));
     let topics = Vec::from_iter(topics);
-    let names = Arc::new(BTreeSet::from_iter(topics.iter().map(|topic| topic.name.clone())));
+    let names = Arc::new(BTreeMap::from_iter(
+        topics.iter().map(|topic| (topic.name.as_str().into(), topic.partitions.len())),
+    ));
     let call = |reply| GroupCall::ActiveOffsets(Arc::clone(&names), reply);
     let answers = services.groups.call_serving(Instant::now() + COORDINATOR_TIMEOUT, call).await;
     let committed = answers.iter().flatten().filter_map(|(key, offset)| {

@@ -1,6 +1,6 @@
 //! The calls of the group coordinator, and their responses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(crate) enum GroupCall {
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
     /// The lowest offsets in these topics of the groups whose members read them.
-    ActiveOffsets(Arc<BTreeSet<String>>, Reply<BTreeMap<OffsetKey, i64>>),
+    ActiveOffsets(Arc<BTreeMap<Arc<str>, usize>>, Reply<BTreeMap<OffsetKey, i64>>),
     Delete(String, Reply<Result<(), GroupError>>),
     /// Writes a marker. The response says whether the groups have it.
     EndTransaction(Marker, Reply<bool>),

@@ -1,6 +1,7 @@
 //! DescribeGroups, ListGroups and DeleteGroups, and the groups' metrics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Groups;
 use super::call::{
@@ -90,20 +91,19 @@ impl Groups {
         surveyed.collect()
     }
 
-    pub(super) fn active_offsets(&self, topics: &BTreeSet<String>) -> BTreeMap<OffsetKey, i64> {
+    /// `topics` come with their numbers of partitions. Members that have not committed may need everything.
+    pub(super) fn active_offsets(&self, topics: &BTreeMap<Arc<str>, usize>) -> BTreeMap<OffsetKey, i64> {
         let mut lowest = BTreeMap::new();
         for group in self.groups.values().filter(|group| !group.is_empty()) {
-            let offsets = Vec::from_iter(
-                group.offsets.iter().filter(|(key, it)| it.offset >= 0 && topics.contains(&*key.topic)),
-            );
-            if offsets.is_empty() {
-                continue;
+            let mut read = BTreeMap::new();
+            if group.for_each_topic(|topic| read.extend(topics.get_key_value(topic))).is_none() {
+                read.extend(group.offsets.iter().filter_map(|(key, _)| topics.get_key_value(&key.topic)));
             }
-            let read = group.subscribed_topics(offsets.iter().map(|(key, _)| *key));
-            for (key, committed) in offsets {
-                if read.as_ref().is_none_or(|read| read.contains(&key.topic)) {
-                    let known = lowest.entry(key.clone()).or_insert(committed.offset);
-                    *known = committed.offset.min(*known);
+            for (topic, partitions) in read {
+                for partition in (0..).take(*partitions) {
+                    let key = OffsetKey { topic: Arc::clone(topic), partition };
+                    let offset = group.offsets.get(&key).map_or(0, |it| it.offset.max(0));
+                    lowest.entry(key).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
                 }
             }
         }

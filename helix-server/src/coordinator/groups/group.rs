@@ -99,7 +99,11 @@ impl Group {
     ) -> Option<BTreeSet<Arc<str>>> {
         let mut unread: HashSet<Arc<str>> = among.into_iter().map(|key| Arc::clone(&key.topic)).collect();
         let mut read = BTreeSet::new();
-        let visit = |topic: &str| read.extend(unread.take(topic));
+        self.for_each_topic(|topic| read.extend(unread.take(topic))).map(|()| read)
+    }
+
+    /// Visits the topics that the members read; `None` if those are unknown.
+    pub(super) fn for_each_topic(&self, visit: impl FnMut(&str)) -> Option<()> {
         let visit_all = || match &self.consumers.members {
             Some(members) => {
                 members.subscribed_topics().for_each(visit);
@@ -107,8 +111,7 @@ impl Group {
             }
             None => self.classic.for_each_topic(visit),
         };
-        let is_known = if self.bytes() < LARGE_BYTES { visit_all() } else { long_work::run(visit_all) };
-        is_known.map(|()| read)
+        if self.bytes() < LARGE_BYTES { visit_all() } else { long_work::run(visit_all) }
     }
 
     /// Deadlines wait while the protocol changes.

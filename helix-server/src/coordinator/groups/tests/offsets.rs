@@ -78,7 +78,9 @@ fn offsets_are_deleted_with_their_topic() {
 
 #[test]
 fn only_the_offsets_that_members_read_hold_up_compaction() {
-    for (has_members, expected) in [(true, vec![(key("topic"), 5)]), (false, vec![])] {
+    for (has_members, expected) in
+        [(true, vec![(key("topic"), 5), (OffsetKey { partition: 1, ..key("topic") }, 0)]), (false, vec![])]
+    {
         let mut world = World::new();
         let (member, generation) =
             if has_members { (world.stable(1)[0].member.clone(), 1) } else { (String::new(), -1) };
@@ -86,7 +88,7 @@ fn only_the_offsets_that_members_read_hold_up_compaction() {
             world.commit_offset(&member, generation, offset(topic, 5));
         }
         world.commit();
-        let topics = Arc::new(["topic".to_owned(), "other".to_owned()].into());
+        let topics = Arc::new([("topic".into(), 2), ("other".into(), 1)].into());
         assert_eq!(
             Vec::from_iter(world.call(|reply| GroupCall::ActiveOffsets(topics, reply)).now()),
             expected
