@@ -61,6 +61,8 @@ struct State {
     recent: HashMap<i64, Known>,
     /// Those that are forgotten next, and when the last of them was heard.
     earlier: (HashMap<i64, Known>, Option<Instant>),
+    /// The leader epoch of this node's previous coordinator, and what that knew.
+    previous: (i32, HashMap<i64, Known>),
 }
 
 impl State {
@@ -81,7 +83,22 @@ impl Connections {
             forgotten_at,
             recent: HashMap::new(),
             earlier: Default::default(),
+            previous: Default::default(),
         })))
+    }
+
+    /// For the next leadership of this node, after this one in `epoch`.
+    pub(super) fn next(&self, epoch: i32, oldest: u64, ended: Option<Instant>) -> Self {
+        let next = Self::starting_at(oldest, ended);
+        next.0.lock().previous = (epoch, self.0.lock().recent.clone());
+        next
+    }
+
+    /// The epoch of this node's previous coordinator, if the connection spoke for the producer at its end.
+    pub(super) fn spoke_in(&self, producer_id: i64, connection: u64) -> Option<i32> {
+        let (epoch, known) = &self.0.lock().previous;
+        matches!(known.get(&producer_id), Some(Known::Speaks(youngest, _)) if *youngest == connection)
+            .then_some(*epoch)
     }
 
     /// Lets the connection speak for the producer. Older ones then may not any more.

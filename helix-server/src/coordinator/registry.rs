@@ -330,7 +330,8 @@ impl<M: StateMachine> Coordinators<M> {
         let connections = match tenures.remove(&partition) {
             // A handover has failed, so no other node has had requests.
             Some(last) if last.epoch == epoch => last.connections,
-            last => Connections::starting_at(self.broker.next_connection(), last.and_then(|last| last.ended)),
+            Some(last) => last.connections.next(last.epoch, self.broker.next_connection(), last.ended),
+            None => Connections::starting_at(self.broker.next_connection(), None),
         };
         tenures.insert(partition, Tenure { epoch, connections: connections.clone(), ended: None });
         connections

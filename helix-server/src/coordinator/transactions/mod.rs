@@ -178,13 +178,18 @@ impl Transactions {
     fn decide(&self, id: &str, waiting: &Waiting, now: Now) -> Result<Step, TransactionError> {
         let state = self.table.get(id);
         let step = rules::decide(state, &waiting.request, least_number(self.epoch), now.unix_ms)?;
+        let began_by = |epoch: i32| state.is_some_and(|it| it.number < least_number(epoch.saturating_add(1)));
         let admitted = match (waiting.origin, waiting.request.producer()) {
-            (Origin::Client(sender), Some(producer)) => self.connections.admit(producer.id, sender),
-            (Origin::Predecessor(epoch), _)
-                if state.is_none_or(|it| it.number >= least_number(epoch.saturating_add(1))) =>
-            {
-                Err(Late::Certainly)
-            }
+            (Origin::Client(sender), Some(producer)) => match self.connections.admit(producer.id, sender) {
+                // The coordinator has left and returned, and no transaction has begun meanwhile.
+                Err(Late::Maybe)
+                    if self.connections.spoke_in(producer.id, sender.connection).is_some_and(began_by) =>
+                {
+                    self.connections.admit(producer.id, sender)
+                }
+                admitted => admitted,
+            },
+            (Origin::Predecessor(epoch), _) if !began_by(epoch) => Err(Late::Certainly),
             _ => Ok(()),
         };
         match admitted {

@@ -276,6 +276,26 @@ fn a_request_from_an_older_connection_does_not_end_the_next_transaction() {
 }
 
 #[test]
+fn a_coordinator_that_returns_trusts_its_connection_unless_a_transaction_has_begun_elsewhere() {
+    for has_moved_on in [false, true] {
+        let (mut world, producer) = World::at(0);
+        let client = Origin::Client(Sender { connection: 12, impatient_since: None });
+        world.origin = client;
+        world.ask(join(producer, 0, true)).unwrap();
+        let connections = world.machine.connections.next(world.machine.epoch, 20, None);
+        world.fail_over();
+        if has_moved_on {
+            world.origin = Origin::Any;
+            world.ask(end(producer, true, false)).unwrap();
+            world.ask(join(producer, 0, true)).unwrap();
+        }
+        world.fail_over();
+        (world.machine.connections, world.origin) = (connections, client);
+        assert_eq!(world.ask(end(producer, true, false)).is_err(), has_moved_on);
+    }
+}
+
+#[test]
 fn a_former_coordinator_ends_only_a_transaction_of_its_own_time() {
     let (mut world, producer) = World::at(0);
     let former = Origin::Predecessor(world.machine.epoch);
