@@ -9,6 +9,7 @@ pub mod start;
 pub mod state;
 pub mod state_file;
 pub mod suspect;
+pub(crate) mod to_erase;
 pub mod vote_slot;
 pub mod vote_writer;
 pub mod votes;

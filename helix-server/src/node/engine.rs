@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::erasure::Erasures;
 use super::events::Running;
 use super::{NodeError, joining, reclaim, suspect_log_keeper};
 use crate::api::Services;
@@ -179,7 +180,7 @@ pub(super) fn start(
         controller,
         shards,
         reconciler,
-        reclaimer: start_reclaimer(parts, wal, metadata_applied.clone()),
+        reclaimer: start_reclaimer(parts, wal, &disk.directory, metadata_applied.clone()),
         suspect_log_keeper,
         repairer: parts.env.spawn(repairer),
         repairs,
@@ -260,6 +261,7 @@ fn start_shards(
 fn start_reclaimer(
     parts: &Parts,
     wal: &helix_wal::Wal,
+    directory: &Arc<dyn helix_wal::disk::Disk>,
     metadata_applied: watch::Receiver<Index>,
 ) -> JoinHandle<()> {
     let (env, partitions, fatal) = (parts.env.clone(), Arc::clone(&parts.partitions), parts.fatal.clone());
@@ -269,7 +271,7 @@ fn start_reclaimer(
         env,
         interval,
         segment_bytes,
-        wal.clone(),
+        (wal.clone(), Erasures::load(Arc::clone(directory))),
         partitions,
         metadata_applied,
         fatal,

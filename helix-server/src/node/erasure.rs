@@ -3,21 +3,26 @@
 //! An erasure copies the records of all topics that share a segment with removed ones. So partitions wait for
 //! each other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use helix_raft::GroupId;
 use helix_wal::Wal;
+use helix_wal::disk::Disk;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::durable::to_erase;
 use crate::entry::ToWal;
+use crate::env::Env;
 use crate::partition::table::PartitionTable;
 
 /// The pause between two erasures, unless `segment.ms` is shorter.
 const MAX_PERIOD: Duration = Duration::from_secs(86_400);
-/// An erasure that takes this long is probably stuck. Others no longer wait for it.
-const STUCK_AFTER: Duration = Duration::from_secs(600);
+/// Others don't wait for an erasure that has copied nothing for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(45);
+const WARN_AFTER: Duration = Duration::from_secs(600);
 
 /// A partition with a deadline.
 struct Watched {
@@ -25,16 +30,51 @@ struct Watched {
     has_removed: bool,
 }
 
+struct Running {
+    groups: BTreeSet<GroupId>,
+    since: Instant,
+    warn_at: Instant,
+    /// The bytes that the WAL has rewritten, and when that last changed.
+    progress: (u64, Instant),
+}
+
 /// Decides when an erasure begins, and for which partitions.
-#[derive(Default)]
 pub(super) struct Erasures {
+    directory: Arc<dyn Disk>,
+    stored: BTreeSet<GroupId>,
     watched: BTreeMap<GroupId, Watched>,
     /// By period, the erasures that are more recent than it.
     recent: BTreeMap<Duration, Instant>,
-    running_since: Option<Instant>,
+    running: Option<Running>,
 }
 
 impl Erasures {
+    pub(super) fn load(directory: Arc<dyn Disk>) -> Self {
+        let stored = to_erase::load(&*directory).unwrap_or_else(|error| {
+            warn!(%error, "can't read which topics have a deadline: deleted ones may stay on the disk");
+            BTreeSet::new()
+        });
+        let watched = stored
+            .iter()
+            .map(|group| (*group, Watched { period: Duration::ZERO, has_removed: true }))
+            .collect();
+        Self { directory, stored, watched, recent: BTreeMap::new(), running: None }
+    }
+
+    /// Leaves the next process what it has to erase. After a failure, the next call tries again.
+    pub(super) async fn store(&mut self, env: &Env) {
+        let groups = BTreeSet::from_iter(
+            self.watched.keys().chain(self.running.iter().flat_map(|it| &it.groups)).copied(),
+        );
+        let directory = Arc::clone(&self.directory);
+        if groups != self.stored
+            && let Ok(Ok(stored)) =
+                env.spawn_blocking(move || to_erase::store(&*directory, &groups).map(|()| groups)).await
+        {
+            self.stored = stored;
+        }
+    }
+
     /// Must not be called during a reclaim.
     pub(super) fn begin_due(&mut self, wal: &Wal, partitions: &PartitionTable) {
         self.watch(wal, partitions);
@@ -48,8 +88,16 @@ impl Erasures {
             return;
         }
         wal.begin_erasure(&Vec::from_iter(due.iter().map(|(group, _)| group.to_wal())));
-        self.running_since = Some(Instant::now());
-        for (_, watched) in due {
+        let (since, progress) = (Instant::now(), (wal.stats().rewritten_bytes, Instant::now()));
+        let running = self.running.get_or_insert(Running {
+            groups: BTreeSet::new(),
+            since,
+            warn_at: since + WARN_AFTER,
+            progress,
+        });
+        running.progress = progress;
+        for (group, watched) in due {
+            running.groups.insert(*group);
             watched.has_removed = false;
             self.recent.insert(watched.period, Instant::now());
         }
@@ -57,18 +105,24 @@ impl Erasures {
     }
 
     fn must_wait(&mut self, wal: &Wal) -> bool {
-        let Some(took) = self.running_since.map(|since| since.elapsed()) else { return false };
+        let Some(running) = &mut self.running else { return false };
         if !wal.is_erasing() {
-            info!(?took, "erased the records that topics with max.compaction.lag.ms have removed");
-            self.running_since = None;
-        } else if took >= STUCK_AFTER {
+            info!(took = ?running.since.elapsed(), "erased the records that topics with max.compaction.lag.ms have removed");
+            self.running = None;
+            return false;
+        }
+        let (now, rewritten_bytes) = (Instant::now(), wal.stats().rewritten_bytes);
+        if now >= running.warn_at {
             warn!(
                 "removed records of topics with max.compaction.lag.ms are still being erased; if this repeats, look for a \
                  full disk, damaged records and partitions without a leader"
             );
-            self.running_since = Some(Instant::now());
+            running.warn_at = now + WARN_AFTER;
         }
-        self.running_since.is_some() && took < STUCK_AFTER
+        if rewritten_bytes != running.progress.0 {
+            running.progress = (rewritten_bytes, now);
+        }
+        now < running.progress.1 + STALLED_AFTER
     }
 
     fn watch(&mut self, wal: &Wal, partitions: &PartitionTable) {

@@ -88,14 +88,14 @@ pub(super) async fn run(
     env: Env,
     interval: Duration,
     segment_bytes: u64,
-    wal: Wal,
+    (wal, mut erasures): (Wal, Erasures),
     partitions: Arc<PartitionTable>,
     metadata_applied: watch::Receiver<Index>,
     fatal: Fatal,
 ) {
     let mut clock = tokio::time::interval(interval);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut pace, mut erasures) = (Pace::new(segment_bytes), Erasures::default());
+    let mut pace = Pace::new(segment_bytes);
     loop {
         tokio::select! {
             biased;
@@ -105,6 +105,7 @@ pub(super) async fn run(
         pace.begin(wal.stats().bytes);
         loop {
             erasures.begin_due(&wal, &partitions);
+            erasures.store(&env).await;
             let nearly_full =
                 wal.check_space(NEARLY_FULL_SEGMENTS * segment_bytes, SpaceClass::Normal).is_err();
             let before = wal.stats();

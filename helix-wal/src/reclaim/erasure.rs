@@ -115,6 +115,7 @@ impl Erasure {
         };
         directory.runs.iter().any(|run| self.covers(index, run.group) && !is_whole(index, segment, run))
             || may_omit()
+            || !directory.damage.is_empty()
     }
 }
 

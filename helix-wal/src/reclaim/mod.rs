@@ -10,7 +10,7 @@ pub(crate) mod rewrite;
 pub(crate) mod sorting;
 pub(crate) mod space_usage;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::cache::page_release::release_sealed;
 use crate::error::{AppendError, ReclaimError};
 use crate::housekeeper::{make_room, release_spare, retire};
-use crate::reclaim::rewrite::{Rewrite, RewriteProgress};
+use crate::reclaim::rewrite::{Rewrite, RewriteProgress, Unreadable};
 use crate::reclaim::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, SegmentId};
@@ -79,8 +79,8 @@ pub(crate) struct Reclaimer {
     rewriting: Option<Rewrite>,
     /// Segments whose live records have all been copied.
     rewritten: HashSet<SegmentId>,
-    /// Segments with unreadable live records. They cannot be rewritten until they are repaired.
-    unreadable: HashSet<SegmentId>,
+    /// Segments with unreadable live records. They cannot be rewritten until those are repaired or dead.
+    unreadable: HashMap<SegmentId, Unreadable>,
     pins: TombstonePins,
     pub(crate) erasure: erasure::Erasure,
     /// Bytes that had been written to the log when its usage was last measured.
@@ -116,6 +116,7 @@ pub(crate) fn reclaim(
     if shared.repaired.swap(false, Ordering::AcqRel) {
         reclaimer.unreadable.clear();
     }
+    reclaimer.unreadable.retain(|_, record| record.is_live(&shared.index.read()));
     let mut report = ReclaimReport::default();
     reclaimer.run(&ReclaimRequest { shared, committed, sync, limits }, &mut report)?;
     shared.space.refresh(&*shared.disk);
@@ -225,7 +226,7 @@ impl Reclaimer {
         (call.sync)()?;
         let shared = call.shared;
         let mut left = self.erasure.advance(shared).map_err(failed("erasing removed records"))?;
-        left.retain(|id| !self.unreadable.contains(id) && !self.rewritten.contains(id));
+        left.retain(|id| !self.unreadable.contains_key(id) && !self.rewritten.contains(id));
         let room_bytes = copying_room_bytes(shared, call.limits.thorough)?;
         for repair in [false, true] {
             let sources =
@@ -247,7 +248,7 @@ impl Reclaimer {
         let shared = call.shared;
         let (thorough, segment_bytes) = (call.limits.thorough, shared.options.segment_bytes);
         // A segment that is still live after its records were copied would be copied again and again.
-        let except: HashSet<SegmentId> = self.unreadable.union(&self.rewritten).copied().collect();
+        let except: HashSet<SegmentId> = self.unreadable.keys().chain(&self.rewritten).copied().collect();
         for repair in [false, true] {
             let limits =
                 RewriteLimits { thorough, segment_bytes, room_bytes: SEGMENTS_AT_ONCE * segment_bytes };
@@ -282,9 +283,10 @@ impl Reclaimer {
         match outcome {
             Ok(RewriteProgress::Unfinished) => self.rewriting = Some(rewriting),
             Ok(RewriteProgress::Done) => {
-                self.unreadable.extend(&rewriting.unreadable);
-                let is_emptied = |id: &SegmentId| !rewriting.is_partial && !rewriting.unreadable.contains(id);
+                let is_emptied =
+                    |id: &SegmentId| !rewriting.is_partial && !rewriting.unreadable.contains_key(id);
                 self.rewritten.extend(rewriting.sources().filter(is_emptied));
+                self.unreadable.extend(rewriting.unreadable);
                 // The sources are dead now; the next measurement finds them.
                 report.unfinished = true;
             }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::cache::page_release::release_copy;
 use crate::copies::{CopyWriter, found_no_space};
 use crate::disk::is_out_of_files;
-use crate::entry_index::{Range as LogRange, StateRef};
+use crate::entry_index::{EntryIndex, Range as LogRange, StateRef};
 use crate::error::{ReadError, ReclaimError};
 use crate::format::frame::FrameHeader;
 use crate::format::meta::{EntryMeta, STATE_BYTES};
@@ -22,6 +22,7 @@ use crate::reader;
 use crate::reclaim::sorting::Unsorted;
 use crate::reclaim::space_usage::{each_group, stored_bytes};
 use crate::record::StoredRecord;
+use crate::recovered::DamagedRange;
 use crate::segment_reader::{ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
@@ -49,6 +50,26 @@ impl Survivor {
         match self {
             Self::State(state) => state.meta.frame_bytes() + STATE_BYTES as u64,
             Self::Entries(range) => stored_bytes(range),
+        }
+    }
+}
+
+/// The record that has ended the rewrite of a segment.
+pub(crate) struct Unreadable(Survivor);
+
+impl Unreadable {
+    pub(crate) fn is_live(&self, index: &EntryIndex) -> bool {
+        match &self.0 {
+            Survivor::State(state) => {
+                index.deleted.get(&state.meta.group) == Some(state)
+                    || index
+                        .groups
+                        .get(&state.meta.group)
+                        .is_some_and(|log| log.states().any(|it| it == state))
+            }
+            Survivor::Entries(LogRange { segment, first, last, run }) => {
+                index.needs(*segment, &DamagedRange { group: run.group, first: *first, last: *last })
+            }
         }
     }
 }
@@ -84,7 +105,7 @@ pub(crate) struct Rewrite {
     /// Bytes of the survivors in the target.
     target_bytes: u64,
     /// Sources with unreadable live records. These stay where they are until they are repaired.
-    pub(crate) unreadable: HashSet<SegmentId>,
+    pub(crate) unreadable: HashMap<SegmentId, Unreadable>,
     pub(crate) copied_bytes: u64,
     /// Some live records stay in the sources.
     pub(crate) is_partial: bool,
@@ -136,7 +157,7 @@ impl Rewrite {
             rest: None,
             target: None,
             target_bytes: 0,
-            unreadable: HashSet::new(),
+            unreadable: HashMap::new(),
             copied_bytes: 0,
             is_partial: false,
             sorted: None,
@@ -269,10 +290,16 @@ impl Rewrite {
     /// The first survivor is unreadable. Its segment has to stay, so copying more of it gains nothing.
     fn leave_source(&mut self, error: &ReadError) {
         self.rest = None;
-        let Some(segment) = self.survivors.front().map(Survivor::segment) else { return };
+        let Some(mut survivor) = self.survivors.pop_front() else { return };
+        if let (Survivor::Entries(range), ReadError::Damaged { index, .. }) = (&mut survivor, error)
+            && (range.first..=range.last).contains(index)
+        {
+            range.last = *index;
+        }
+        let segment = survivor.segment();
         tracing::warn!(%error, %segment, "a segment keeps its disk space until it is repaired");
         self.survivors.retain(|survivor| survivor.segment() != segment);
-        self.unreadable.insert(segment);
+        self.unreadable.insert(segment, Unreadable(survivor));
     }
 
     /// Completes the copy and points the index to it.

@@ -46,8 +46,10 @@ struct SegmentUsage {
     live_bytes: u64,
     /// Live bytes times their expected remaining lifetime.
     lasting: u128,
-    /// It cannot be rewritten: something in it is damaged or not committed yet.
+    /// It cannot be rewritten: something in it is not committed yet.
     fixed: bool,
+    /// Only an erasure rewrites it, because each start reports its damage.
+    damaged: bool,
     /// It holds repairs of damaged records.
     repair: bool,
 }
@@ -138,7 +140,7 @@ impl SpaceUsage {
                 if let SegmentContents::Sealed(sealed) = &entry.contents {
                     let usage = SegmentUsage {
                         file_bytes: entry.file_bytes,
-                        fixed: sealed.damaged,
+                        damaged: sealed.damaged,
                         repair: sealed.repair,
                         ..SegmentUsage::default()
                     };
@@ -256,7 +258,9 @@ impl SpaceUsage {
         let mut candidates: Vec<(SegmentId, SegmentUsage)> = self
             .usage
             .iter()
-            .filter(|(id, usage)| !usage.fixed && usage.repair == repair && !except.contains(id))
+            .filter(|(id, usage)| {
+                !usage.fixed && !usage.damaged && usage.repair == repair && !except.contains(id)
+            })
             .map(|(id, usage)| (*id, *usage))
             .collect();
         let is_small = |usage: &SegmentUsage| usage.file_bytes < limits.segment_bytes / SMALL_PARTS;

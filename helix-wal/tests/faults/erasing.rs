@@ -62,3 +62,43 @@ fn dead_entries_leave_active_sealed_and_reused_files_and_nothing_is_copied_twice
         }
     }
 }
+
+#[test]
+fn damage_holds_up_an_erasure_only_while_its_entry_is_live() {
+    let disk = FaultyDisk::new(1);
+    let (wal, _) = open(&disk, true);
+    let marked = |group, text: &'static [u8]| Record {
+        payload: Payload::from_chunks(vec![text.into()]),
+        ..entry(group, 1, 0)
+    };
+    let trim = |wal: &Wal, group| {
+        let snapshot = Record {
+            kind: RecordKind::Snapshot,
+            base_offset: entry(group, 2, 0).base_offset,
+            offset_count: 0,
+            ..entry(group, 1, 0)
+        };
+        append(wal, vec![snapshot], Durability::Synced).unwrap();
+    };
+    append(
+        &wal,
+        vec![marked(ERASED, SECRET), marked(OTHER, b"damaged"), entry(OTHER, 2, 9)],
+        Durability::Synced,
+    )
+    .unwrap();
+    trim(&wal, ERASED);
+    let disk = disk.duplicate(2);
+    for name in names(&disk, "") {
+        if let Some(at) = disk.contents(&name).unwrap().windows(7).position(|it| it == b"damaged") {
+            disk.flip_bit(&name, at as u64, 0);
+        }
+    }
+    let (wal, recovered) = open(&disk, true);
+    assert_eq!(recovered.damage.len(), 1);
+    wal.begin_erasure(&[ERASED]);
+    for is_held in [true, false] {
+        (0..20).for_each(|_| _ = reclaim(&wal));
+        assert_eq!((wal.is_erasing(), has_secret(&disk)), (is_held, is_held));
+        trim(&wal, OTHER);
+    }
+}

@@ -346,7 +346,7 @@ impl Fills {
         nodes.sort_by_key(|node| Some(*node) != source);
         let mut restarts = 0;
         while copied.next < goal.end {
-            if !parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &own.view)) {
+            if own.is_gone(parts) {
                 return Err(CompactionError::Overtaken);
             }
             // An install replaces a repair, and may need less space.
@@ -357,7 +357,15 @@ impl Fills {
             }
             own.make_room(parts, &copied).await?;
             let wanted = WantedRecords { group, from: copied.next, end: goal.end, last_epoch };
-            let turn = if goal.is_move { self.0.throttle.fetch_turn().await } else { None };
+            let turn = if goal.is_move {
+                tokio::select! {
+                    biased;
+                    turn = self.0.throttle.fetch_turn() => turn,
+                    () = own.until_gone(parts) => return Err(CompactionError::Overtaken),
+                }
+            } else {
+                None
+            };
             let (part, _permit) = self.request(&mut nodes, wanted).await.ok_or(CompactionError::NoSource)?;
             if let Some(turn) = turn {
                 turn.charge(part.batches.len());
@@ -415,6 +423,16 @@ struct Own {
 }
 
 impl Own {
+    fn is_gone(&self, parts: &CompactionParts) -> bool {
+        !parts.partitions.get(self.view.group).is_some_and(|now| Arc::ptr_eq(&now, &self.view))
+    }
+
+    async fn until_gone(&self, parts: &CompactionParts) {
+        while !self.is_gone(parts) {
+            tokio::time::sleep(REMINDER_INTERVAL).await;
+        }
+    }
+
     /// Gives up the pieces that have been copied again, if producers would be refused otherwise.
     async fn make_room(&mut self, parts: &CompactionParts, copied: &Copied) -> Result<(), CompactionError> {
         if !self.may_go || parts.wal.check_space(2 * parts.sizes.piece_bytes, SpaceClass::Normal).is_ok() {

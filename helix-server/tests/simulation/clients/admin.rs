@@ -86,7 +86,7 @@ pub(crate) async fn note_groups(nodes: &Nodes, ledger: &Ledger, topic: &str) {
     }
 }
 
-async fn delete(nodes: &Nodes, topic: &str) {
+pub(crate) async fn delete(nodes: &Nodes, topic: &str) {
     let state = DeleteTopicState::default().with_name(Some(topic_name(topic)));
     let request = DeleteTopicsRequest::default().with_topics(vec![state]).with_timeout_ms(5000);
     loop {

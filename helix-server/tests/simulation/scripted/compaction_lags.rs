@@ -1,7 +1,7 @@
 //! When updates vanish from a compacted partition, and from its files.
 
 use super::compaction::{MARKED, offsets, put, put_at, table};
-use super::moves::settle;
+use super::moves::{settle, stop};
 use super::*;
 use crate::clients::keyed::{self, FUTURE_MS, Keyed, TABLE};
 
@@ -94,5 +94,27 @@ fn a_deleted_value_leaves_the_files_of_idle_nodes_once_its_topic_has_a_deadline(
         let last = *offsets(&table, 0).await.last().expect("a record");
         while !admin::delete_below(&world.nodes, &keyed::partition(), last).await {}
         assert_eq!((counts_after(&table, 30).await, holders()), (vec![1; 3], 0));
+    });
+}
+
+#[test]
+fn a_deleted_topic_is_erased_after_a_restart_beside_an_idle_partition() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        let _table = table(&world).await;
+        set(&world, &[("max.compaction.lag.ms", "1000"), ("segment.ms", "3600000")]).await;
+        put(&world, &TWICE).await;
+        tokio::time::sleep(30 * SETTLED).await;
+        put(&world, &[("person", Some(MARKED))]).await;
+        compaction_space::write(&world, &partition(), 1, 1, 1).await;
+        admin::delete(&world.nodes, TABLE).await;
+        settle().await;
+        for machine in &mut world.machines {
+            assert!(machine.has_bytes(MARKED.as_bytes()));
+            stop(machine).await;
+            machine.start();
+            tokio::time::sleep(30 * SETTLED).await;
+            assert!(!machine.has_bytes(MARKED.as_bytes()));
+        }
     });
 }

@@ -19,7 +19,13 @@ async fn cluster() -> World {
 }
 
 /// Writes batches of different keys.
-async fn write(world: &World, partition: &Partition, batches: usize, keys: usize, value_bytes: usize) {
+pub(super) async fn write(
+    world: &World,
+    partition: &Partition,
+    batches: usize,
+    keys: usize,
+    value_bytes: usize,
+) {
     for batch in 0..batches {
         let change = |key| (Some(format!("{batch}-{key}").into()), Some(vec![1; value_bytes].into()));
         let batch = keyed::batch((0..keys).map(change).collect(), keyed::PAST_MS);
