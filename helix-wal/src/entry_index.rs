@@ -1,19 +1,25 @@
 //! The in-memory index of the log: the live ranges of each group, and the contents of each segment.
 //!
-//! Its size depends on the number of (group, segment) pairs, not on the number of records: it holds
-//! individual entries only of segments without a footer.
+//! It holds individual entries only of segments without a footer, and individual ranges only of recent
+//! segments. The others are on disk; see `paging`.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use crate::format::footer::Directory;
+use crate::format::fields::{Fields, put};
+use crate::format::footer::{Directory, Extent};
 use crate::format::frame::{FrameHeader, FrameKind};
-use crate::format::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::format::meta::{EntryMeta, RunSummary, STATE_BYTES, StateKind, StateMeta};
 use crate::format::segment::Segment;
 use crate::format::segment_index::SegmentIndex;
+use crate::paging::{Pages, Paging, page_at};
+use crate::range::Range;
 use crate::record::{Bounds, RecordKind};
 use crate::recovered::DamagedRange;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, SegmentId, Term};
+
+/// An estimate that includes the handle and the path of its file.
+const SEGMENT_MEMORY_BYTES: usize = 400;
 
 /// The index of the whole log.
 #[derive(Default)]
@@ -22,6 +28,9 @@ pub(crate) struct EntryIndex {
     /// Tombstones of groups that may still have records on disk.
     pub(crate) deleted: HashMap<GroupId, StateRef>,
     pub(crate) segments: BTreeMap<SegmentId, SegmentEntry>,
+    pub(crate) paging: Paging,
+    /// Sealed segments that may be worth sorting.
+    pub(crate) unsorted: BTreeSet<SegmentId>,
 }
 
 /// One segment.
@@ -43,8 +52,9 @@ pub(crate) enum SegmentContents {
 
 /// What is kept in memory for a sealed segment, apart from the groups' ranges.
 pub(crate) struct SealedContents {
-    /// All groups with records in it, in order.
-    pub(crate) groups: Box<[GroupId]>,
+    /// All groups with records in it, in order. `None` if pages cover it.
+    pub(crate) groups: Option<Box<[GroupId]>>,
+    pub(crate) extent: Extent,
     pub(crate) damaged: bool,
     /// It holds repairs of damaged records.
     pub(crate) repair: bool,
@@ -52,7 +62,12 @@ pub(crate) struct SealedContents {
 
 impl SealedContents {
     pub(crate) fn of(directory: &Directory, repair: bool) -> Self {
-        Self { groups: directory.groups().into(), damaged: !directory.damage.is_empty(), repair }
+        Self {
+            groups: Some(directory.groups().into()),
+            extent: directory.extent(),
+            damaged: !directory.damage.is_empty(),
+            repair,
+        }
     }
 }
 
@@ -77,17 +92,17 @@ impl SegmentEntry {
         self.file_bytes.saturating_sub(ends.max().unwrap_or(0))
     }
 
-    /// All groups with records in it, if it is sealed.
+    /// All groups with records in it, if it is sealed and not covered.
     pub(crate) fn sealed_groups(&self) -> &[GroupId] {
         match &self.contents {
-            SegmentContents::Sealed(sealed) => &sealed.groups,
+            SegmentContents::Sealed(sealed) => sealed.groups.as_deref().unwrap_or_default(),
             _ => &[],
         }
     }
 
     pub(crate) fn has_group(&self, group: GroupId) -> bool {
         match &self.contents {
-            SegmentContents::Sealed(sealed) => sealed.groups.binary_search(&group).is_ok(),
+            SegmentContents::Sealed(_) => self.sealed_groups().binary_search(&group).is_ok(),
             _ => self.dense().is_some_and(|index| index.groups.contains_key(&group)),
         }
     }
@@ -100,41 +115,26 @@ pub(crate) struct StateRef {
     pub(crate) meta: StateMeta,
 }
 
+impl StateRef {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put(out, &[self.segment.0]);
+        self.meta.encode(out);
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        Some(Self {
+            segment: SegmentId(fields.number()?),
+            meta: StateMeta::decode(fields.bytes(STATE_BYTES)?)?,
+        })
+    }
+}
+
 /// The start of a group's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogStart {
     pub(crate) index: LogIndex,
     pub(crate) term: Term,
     pub(crate) offset: Offset,
-}
-
-/// The live part of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Range {
-    pub(crate) segment: SegmentId,
-    pub(crate) first: LogIndex,
-    pub(crate) last: LogIndex,
-    /// The whole run; `first..=last` of it is live.
-    pub(crate) run: RunSummary,
-}
-
-impl Range {
-    pub(crate) fn new(segment: SegmentId, run: RunSummary) -> Self {
-        Self { segment, first: run.first, last: run.last(), run }
-    }
-
-    pub(crate) fn count(&self) -> u64 {
-        self.last.0 - self.first.0 + 1
-    }
-
-    /// Bytes of the live frames; a proportional estimate if only a part of the run is live.
-    pub(crate) fn live_bytes(&self) -> u64 {
-        if self.count() >= self.run.count {
-            return self.run.bytes;
-        }
-        let share = u128::from(self.run.bytes) * u128::from(self.count()) / u128::from(self.run.count.max(1));
-        u64::try_from(share).unwrap_or(u64::MAX)
-    }
 }
 
 /// Consecutive missing entries of a log.
@@ -300,6 +300,21 @@ impl GroupLog {
         }
     }
 
+    /// Joins neighbours of the same run.
+    fn join_ranges(&mut self) {
+        let mut ranges = Vec::from(std::mem::take(&mut self.ranges));
+        ranges.dedup_by(|next, range| {
+            let continues =
+                range.segment == next.segment && range.last.next() == next.first && range.run == next.run;
+            if continues {
+                range.last = next.last;
+            }
+            continues
+        });
+        ranges.shrink_to(2 * ranges.len());
+        self.ranges = ranges.into();
+    }
+
     /// The snapshot and the checkpoint, if they exist.
     pub(crate) fn states(&self) -> impl Iterator<Item = &StateRef> {
         self.snapshot.iter().chain(&self.checkpoint)
@@ -315,6 +330,34 @@ pub(crate) enum Located {
 }
 
 impl EntryIndex {
+    /// Gives a group new pages. They replace its paged ranges and, `with_covered`, those of covered segments.
+    pub(crate) fn use_pages(&mut self, group: GroupId, pages: Pages, with_covered: bool) {
+        if let Some(log) = self.groups.get_mut(&group) {
+            for range in &mut log.ranges {
+                if let Some(page) = page_at(&pages, range.first)
+                    && (range.is_paged() || with_covered && self.paging.covered.contains_key(&range.segment))
+                {
+                    *range = Range { first: range.first, last: range.last, ..page.range };
+                }
+            }
+            log.join_ranges();
+        }
+        self.paging.set_pages(group, pages);
+    }
+
+    /// Without the entries of segments that have no footer yet.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let logs = self
+            .groups
+            .values()
+            .map(|log| size_of::<GroupLog>() + log.ranges.capacity() * size_of::<Range>());
+        let segments =
+            self.segments.values().map(|it| SEGMENT_MEMORY_BYTES + size_of_val(it.sealed_groups()));
+        (logs.chain(segments).sum::<usize>()
+            + self.deleted.len() * size_of::<StateRef>()
+            + self.paging.memory_bytes()) as u64
+    }
+
     /// Adds a frame that has been written to the active segment.
     pub(crate) fn apply(&mut self, segment: SegmentId, header: &FrameHeader, position: u64) {
         let Some(entry) = self.segments.get_mut(&segment) else { return };
@@ -419,11 +462,13 @@ impl EntryIndex {
         log.checkpoint = None;
     }
 
-    /// Whether any of these entries is read from that segment.
+    /// Whether any of these entries may be read from that segment.
     pub(crate) fn needs(&self, segment: SegmentId, entries: &DamagedRange) -> bool {
         let log = self.groups.get(&entries.group);
         log.into_iter().flat_map(|log| &log.ranges).any(|range| {
-            range.segment == segment && range.first <= entries.last && entries.first <= range.last
+            (range.segment == segment || range.is_paged() && self.paging.is_used(segment))
+                && range.first <= entries.last
+                && entries.first <= range.last
         })
     }
 
@@ -488,6 +533,16 @@ impl EntryIndex {
                 range.segment = target;
                 range.run = *run;
             }
+            // A newer page is of a log that was cleared and begun again.
+            let is_copied = |range: &Range| range.is_paged() && range.run.first_lsn <= run.last_lsn;
+            let copy = Range::new(target, *run);
+            for part in
+                Vec::from_iter(log.ranges.iter().filter(|it| is_copied(it)).filter_map(|it| copy.within(it)))
+            {
+                log.put(part);
+                self.paging.is_outdated = true;
+            }
+            log.join_ranges();
         }
         for state in &directory.states {
             let log = self.groups.get_mut(&state.group);

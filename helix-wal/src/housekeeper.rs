@@ -167,6 +167,7 @@ pub(crate) fn retire(
             shared.index.write().segments.extend(retired.into_iter().map(|entry| (entry.segment.id, entry)));
             return Err(error);
         }
+        shared.index.write().unsorted.remove(&entry.segment.id);
         freed_bytes += entry.file_bytes;
         shared.stats.segments_retired.add(1);
     }

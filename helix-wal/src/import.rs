@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use crate::copies::CopyWriter;
-use crate::entry_index::{GroupLog, LogStart, Range};
+use crate::entry_index::{GroupLog, LogStart};
 use crate::error::ImportError;
 use crate::format::frame::FrameHeader;
 use crate::housekeeper::make_room;
 use crate::payload::Payload;
+use crate::range::Range;
 use crate::record::{Bounds, Record, RecordKind, StoredRecord};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};

@@ -55,29 +55,27 @@ impl Inspected {
     }
 }
 
-fn inspect_all(disk: &dyn Disk) -> io::Result<(Vec<Inspected>, Vec<FileName>)> {
+/// The segments, and the other files.
+fn list(disk: &dyn Disk) -> io::Result<(Vec<FileName>, Vec<FileName>)> {
     let mut names: Vec<FileName> = disk.list()?.iter().filter_map(|name| FileName::parse(name)).collect();
     names.sort_by_key(|name| name.segment());
-    let mut inspected = Vec::new();
-    let mut others = Vec::new();
-    for name in names {
-        let FileName::Segment(id) = name else {
-            others.push(name);
-            continue;
-        };
-        let segment = Segment::new(id, disk.open(&name.to_string())?);
-        segment.close_when_idle();
-        let scan = scan(&segment)?;
-        let directory = Directory::load(&*segment.file, id, scan.file_bytes)?;
-        inspected.push(Inspected { id, segment, scan, directory });
-    }
-    Ok((inspected, others))
+    Ok(names.into_iter().partition(|name| matches!(name, FileName::Segment(_))))
+}
+
+fn inspect(disk: &dyn Disk, name: FileName) -> io::Result<Inspected> {
+    let id = name.segment();
+    let segment = Segment::new(id, disk.open(&name.to_string())?);
+    segment.close_when_idle();
+    let scan = scan(&segment)?;
+    let directory = Directory::load(&*segment.file, id, scan.file_bytes)?;
+    Ok(Inspected { id, segment, scan, directory })
 }
 
 /// Prints every segment and frame. Reads only; the log should not be in use.
 pub fn dump(disk: &dyn Disk, options: DumpOptions, out: &mut dyn io::Write) -> io::Result<()> {
-    let (inspected, others) = inspect_all(disk)?;
-    for one in &inspected {
+    let (segments, others) = list(disk)?;
+    for name in segments {
+        let one = &inspect(disk, name)?;
         dump_segment(one, options, out)?;
     }
     for name in others {
@@ -95,8 +93,9 @@ pub fn dump(disk: &dyn Disk, options: DumpOptions, out: &mut dyn io::Write) -> i
 /// `whole` tells whether the payload matches it. If several records of a group have the same index, the
 /// highest `lsn` wins. Reads only; the log should not be in use.
 pub fn dump_json(disk: &dyn Disk, out: &mut dyn io::Write) -> io::Result<()> {
-    let (inspected, _) = inspect_all(disk)?;
-    for one in &inspected {
+    let (segments, _) = list(disk)?;
+    for name in segments {
+        let one = &inspect(disk, name)?;
         for item in one.items() {
             if let Item::Frame(frame) = item
                 && let FrameKind::Record(kind) = frame.header.kind
@@ -226,13 +225,15 @@ fn frame_line(frame: &ScannedFrame) -> String {
 
 /// Reads and verifies the whole log. Reads only; the log should not be in use.
 pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
-    let (inspected, others) = inspect_all(disk)?;
+    let (segments, others) = list(disk)?;
     let mut report = VerifyReport::default();
     for name in others.iter().filter(|name| matches!(name, FileName::Temporary(_))) {
         report.notes.push(format!("file {name} is an incomplete copy; the next start removes it"));
     }
-    let synced_lsn = inspected.iter().map(synced_lsn).max().unwrap_or_default();
-    for one in &inspected {
+    let synced_lsn =
+        segments.iter().try_fold(Lsn(0), |max, name| synced_lsn(disk, *name).map(|lsn| lsn.max(max)))?;
+    for name in segments {
+        let one = &inspect(disk, name)?;
         report.segments += 1;
         let whole = one.scan.frames().filter(|frame| frame.payload_valid);
         for frame in whole {
@@ -253,11 +254,14 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
     Ok(report)
 }
 
-fn synced_lsn(one: &Inspected) -> Lsn {
-    match &one.directory {
+fn synced_lsn(disk: &dyn Disk, name: FileName) -> io::Result<Lsn> {
+    let file = disk.open(&name.to_string())?;
+    Ok(match Directory::load(&*file, name.segment(), file.len_bytes()?)? {
         Some(directory) => directory.max_lsn,
-        None => one.scan.frames().map(|frame| frame.header.synced_lsn).max().unwrap_or_default(),
-    }
+        None => {
+            inspect(disk, name)?.scan.frames().map(|frame| frame.header.synced_lsn).max().unwrap_or_default()
+        }
+    })
 }
 
 fn check_frames(one: &Inspected, synced_lsn: Lsn, report: &mut VerifyReport) {

@@ -10,11 +10,11 @@
 //!
 //! - on-disk format: `format`;
 //! - threads that change files: `write`, `sealer` and `housekeeper`, which share `shared` and `segment_pool`;
-//! - location of every record: `entry_index`;
+//! - location of every record: `entry_index`, with its old part on disk in `paging`;
 //! - reads: `reader`, through `segment_reader` and `cache`;
 //! - opening a log: `recovery`;
 //! - disk space: `reclaim`;
-//! - replacing damaged entries: `repair`;
+//! - finding and replacing damaged entries: `scrub` and `repair`;
 //! - files written beside the writer: `import` and `scratch`;
 //! - file system access: [`disk`] alone.
 //!
@@ -64,8 +64,10 @@ mod housekeeper;
 mod import;
 pub mod inspect;
 mod options;
+mod paging;
 mod payload;
 mod planted;
+mod range;
 mod read_ahead;
 mod reader;
 mod reclaim;
@@ -74,6 +76,7 @@ mod recovered;
 mod recovery;
 mod repair;
 mod scratch;
+mod scrub;
 mod sealer;
 mod segment_names;
 mod segment_pool;
@@ -100,6 +103,7 @@ pub use reclaim::{ReclaimLimits, ReclaimReport};
 pub use record::{Bounds, Durability, Record, RecordKind, StoredRecord, without_timestamps};
 pub use recovered::{Damage, DamageScope, DamagedRange, Recovered, RecoveredGroup};
 pub use scratch::Scratch;
+pub use scrub::{ScrubCursor, ScrubReport};
 pub use stats::{LatencyHistogram, WalStats};
 pub use types::{GroupId, LogIndex, Lsn, Offset, SegmentId, Term};
 pub use wal::{DiskSpace, Wal};

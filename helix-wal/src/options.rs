@@ -79,7 +79,7 @@ pub struct WalOptions {
     /// Groups whose entries lie among those of others, in pieces smaller than this, are copied together by a
     /// reclaim once their segment is sealed. With 0, none are.
     pub sort_below_bytes: u64,
-    /// Memory for the footers of sealed segments.
+    /// Memory for the index of sealed segments. Reclaims move what exceeds it to disk.
     pub footer_cache_bytes: u64,
     /// Memory for recently read parts of segments.
     pub read_cache_bytes: u64,

@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::entry_index::Range;
 use crate::format::meta::ENTRY_BYTES;
 use crate::format::segment::Segment;
-use crate::reader::{MAX_FOREIGN_BYTES, ReadLimit, entries_above, within};
+use crate::range::Range;
+use crate::reader::{MAX_FOREIGN_BYTES, ReadLimit, entries_above, range_above, within};
 use crate::segment_reader::spans;
 use crate::shared::WalShared;
-use crate::types::{GroupId, Offset, SegmentId};
+use crate::types::{GroupId, LogIndex, Offset, SegmentId};
 
 /// The plan covers this many reads of each group: the one that follows, and the next.
 const READS: u64 = 2;
@@ -104,11 +104,11 @@ fn bytes_above(range: &Range, offset: Offset) -> u64 {
 
 /// The ranges that the plan covers. Adds the index entries that they need from the disk.
 fn ranges_of(shared: &WalShared, read: &ComingRead, footers: &mut Pieces) -> Vec<Range> {
-    let index = shared.index.read();
-    let Some(log) = index.groups.get(&read.group) else { return Vec::new() };
-    let first = log.ranges.partition_point(|range| range.run.next_offset <= read.offset);
+    let mut from = LogIndex(0);
     let (mut ranges, mut bytes, mut later_records) = (Vec::new(), 0, 0);
-    for range in log.ranges.range(first..) {
+    while let Ok(Some(range)) = &range_above(shared, read.group, from, read.offset) {
+        from = range.last.next();
+        let index = shared.index.read();
         let (run, Some(entry)) = (&range.run, index.segments.get(&range.segment)) else { break };
         if entry.dense().is_none() && shared.footers.get(&(range.segment, run.group, run.first)).is_none() {
             let end = run.entries_position + run.count * ENTRY_BYTES as u64;

@@ -7,13 +7,16 @@ use std::cmp::Reverse;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::entry_index::{Hole, Located, Location, Range};
+use crate::entry_index::{Hole, Located, Location};
 use crate::error::ReadError;
 use crate::format::footer::load_entries;
 use crate::format::frame::FrameHeader;
 use crate::format::meta::{EntryMeta, RunSummary};
 use crate::format::segment::Segment;
 use crate::format::segment_index::SegmentIndex;
+use crate::paging::lookup::{first_range, in_page, ranges_within};
+use crate::paging::page::Wanted;
+use crate::range::Range;
 use crate::record::{StoredRecord, written_ms};
 use crate::recovery::scan::scan;
 use crate::segment_reader::{MAX_CALL_BYTES, ReadMode, read_entries, read_frame};
@@ -68,23 +71,35 @@ fn place_of(
     from: LogIndex,
     max_count: usize,
 ) -> Result<Option<Place>, ReadError> {
-    let index = shared.index.read();
-    let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-    if from <= log.start.index {
-        let start_index = log.start.index;
-        return Err(ReadError::BelowStart { group, requested: from, start_index });
+    // A paged range, and what its page has at `from`.
+    let mut looked_up: Option<(Range, Range)> = None;
+    loop {
+        let index = shared.index.read();
+        let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
+        if from <= log.start.index {
+            return Err(ReadError::BelowStart { group, requested: from, start_index: log.start.index });
+        }
+        if from > log.last_index {
+            return Ok(None);
+        }
+        let damaged = ReadError::Damaged { group, index: from };
+        let Some(&part) = log.range_at(from).filter(|range| range.first <= from) else { return Err(damaged) };
+        let range = looked_up
+            .filter(|(paged, _)| *paged == part)
+            .and_then(|(_, row)| row.within(&part))
+            .unwrap_or(part);
+        if range.is_paged() {
+            drop(index);
+            looked_up = in_page(shared, &part, |page, file| Ok((part, page.range_at(file, from)?)))?;
+            continue;
+        }
+        let Some(entry) = index.segments.get(&range.segment) else { return Err(damaged) };
+        let dense = match index.locate(&range, from, max_count as u64) {
+            Located::Dense(entries) => Some(entries),
+            Located::Stored => None,
+        };
+        return Ok(Some(Place { segment: Arc::clone(&entry.segment), range, dense }));
     }
-    if from > log.last_index {
-        return Ok(None);
-    }
-    let damaged = ReadError::Damaged { group, index: from };
-    let Some(range) = log.range_at(from).filter(|range| range.first <= from) else { return Err(damaged) };
-    let Some(entry) = index.segments.get(&range.segment) else { return Err(damaged) };
-    let dense = match index.locate(range, from, max_count as u64) {
-        Located::Dense(entries) => Some(entries),
-        Located::Stored => None,
-    };
-    Ok(Some(Place { segment: Arc::clone(&entry.segment), range: *range, dense }))
 }
 
 /// All index entries of the stored run that contains `range`.
@@ -169,12 +184,16 @@ pub(crate) fn entries_above<T>(
 
 /// One index entry of a range, from memory or from the footer.
 pub(crate) fn meta_in(shared: &WalShared, range: &Range, index: LogIndex) -> Result<EntryMeta, ReadError> {
+    let damaged = ReadError::Damaged { group: range.run.group, index };
+    if range.is_paged() {
+        let Some(place) = place_of(shared, range.run.group, index, 1)? else { return Err(damaged) };
+        return place.entries(shared, index, 1)?.first().copied().ok_or(damaged);
+    }
     let (segment, located) = {
         let all = shared.index.read();
         let entry = all.segments.get(&range.segment);
         (entry.map(|entry| Arc::clone(&entry.segment)), all.locate(range, index, 1))
     };
-    let damaged = ReadError::Damaged { group: range.run.group, index };
     let Some(segment) = segment else { return Err(damaged) };
     let dense = match located {
         Located::Dense(entries) => Some(entries),
@@ -200,6 +219,15 @@ pub(crate) fn term_at(
         }
         if index < log.start.index {
             return Ok(None);
+        }
+        let known = log.range_at(index).filter(|range| range.first <= index).and_then(|range| {
+            match range.is_paged() {
+                true => all.paging.page_at(group, index)?.term_at(index),
+                false => Some(range.run.last_term).filter(|term| *term == range.run.prev_term),
+            }
+        });
+        if known.is_some() {
+            return Ok(known);
         }
     }
     let place = match place_of(shared, group, index, 1) {
@@ -231,15 +259,12 @@ pub(crate) fn first_offset_after(
     group: GroupId,
     lsn: Lsn,
 ) -> Result<Option<Offset>, ReadError> {
-    let (mut low, mut high) = {
-        let index = shared.index.read();
-        let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-        let Some(range) = log.ranges.get(log.ranges.partition_point(|range| range.run.last_lsn <= lsn))
-        else {
-            return Ok(None);
-        };
-        (range.first.0, range.last.0 + 1)
+    let Some(range) =
+        first_range(shared, group, LogIndex(0), Wanted::From(&|range| range.run.last_lsn > lsn))?
+    else {
+        return Ok(None);
     };
+    let (mut low, mut high) = (range.first.0, range.last.0 + 1);
     while low < high {
         let middle = LogIndex(low.midpoint(high));
         let is_later = match place_of(shared, group, middle, 1) {
@@ -475,19 +500,17 @@ fn find(
     shared: &WalShared,
     group: GroupId,
     from: LogIndex,
-    possible: impl Fn(&Range) -> bool,
+    possible: Wanted<'_>,
     find_in: impl Fn(&[EntryMeta]) -> Option<usize>,
     in_hole: impl Fn(&EntryMeta) -> bool,
 ) -> Result<Option<LogIndex>, ReadError> {
     until_not_cut(|| {
-        let (ranges, holes, from): (Vec<Range>, Vec<Hole>, LogIndex) = {
+        let (holes, mut from) = {
             let index = shared.index.read();
             let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-            let from = from.max(log.start.index.next());
-            let ranges = log.ranges.iter().filter(|range| range.last >= from && possible(range));
-            (ranges.copied().collect(), log.holes(), from)
+            (log.holes(), from.max(log.start.index.next()))
         };
-        for range in ranges {
+        while let Some(range) = first_range(shared, group, from, possible)? {
             let found = look_into(shared, &range, from, |first, entries| {
                 let at = find_in(entries)?;
                 let index = LogIndex(first.0 + at as u64);
@@ -501,6 +524,7 @@ fn find(
             if let Some(found) = found {
                 return found.map(Some);
             }
+            from = range.last.next();
         }
         Ok(None)
     })
@@ -548,24 +572,46 @@ fn index_holding(shared: &WalShared, group: GroupId, offset: Offset) -> Option<L
         let is_live = (range.first..=range.last).contains(&found);
         entries.get(at).filter(|entry| is_live && entry.base_offset <= offset).map(|_| found)
     };
-    let (segment, range) = {
+    let range = &range_above(shared, group, LogIndex(0), offset).ok()??;
+    let segment = {
         let index = shared.index.read();
-        let log = index.groups.get(&group)?;
-        let range = log.ranges.get(log.ranges.partition_point(|range| range.run.next_offset <= offset))?;
         let entry = index.segments.get(&range.segment)?;
         if let Some(dense) = entry.dense() {
             let run = dense.run_of(group, range.first)?;
             return find_in(range, run.first, &run.entries);
         }
-        (Arc::clone(&entry.segment), *range)
+        Arc::clone(&entry.segment)
     };
-    find_in(&range, range.run.first, &stored_run(shared, &segment, &range).ok()?)
+    // It may have been sealed since the range was found.
+    if range.run.entries_position == 0 {
+        return None;
+    }
+    find_in(range, range.run.first, &stored_run(shared, &segment, range).ok()?)
+}
+
+/// The first range from `from` on that may have an entry that ends above `offset`.
+pub(crate) fn range_above(
+    shared: &WalShared,
+    group: GroupId,
+    from: LogIndex,
+    offset: Offset,
+) -> Result<Option<Range>, ReadError> {
+    first_range(shared, group, from, Wanted::From(&|range| range.run.next_offset > offset))
 }
 
 pub(crate) fn index_at_offset(
     shared: &WalShared,
     group: GroupId,
     offset: Offset,
+) -> Result<Option<LogIndex>, ReadError> {
+    first_above(shared, group, offset, |entry| entry.base_offset > offset)
+}
+
+fn first_above(
+    shared: &WalShared,
+    group: GroupId,
+    offset: Offset,
+    in_hole: impl Fn(&EntryMeta) -> bool,
 ) -> Result<Option<LogIndex>, ReadError> {
     if let Some(found) = index_holding(shared, group, offset) {
         return Ok(Some(found));
@@ -574,54 +620,26 @@ pub(crate) fn index_at_offset(
         shared,
         group,
         LogIndex(0),
-        |range| range.run.next_offset > offset,
+        Wanted::From(&|range| range.run.next_offset > offset),
         |entries| {
             let at = entries.partition_point(|entry| entry.next_offset() <= offset);
             (at < entries.len()).then_some(at)
         },
-        |entry| entry.base_offset > offset,
+        in_hole,
     )
 }
 
-/// When the first entry that ends above `offset` was written. Unlike [`find`] it copies no index entries, so
-/// it can be called often.
+/// When the first entry that ends above `offset` was written. If damage has taken it, the next one counts.
 pub(crate) fn written_at(
     shared: &WalShared,
     group: GroupId,
     offset: Offset,
 ) -> Result<Option<i64>, ReadError> {
-    // Only a part of the run may be live.
-    let written = |range: &Range, first: LogIndex, entries: &[EntryMeta]| {
-        let at = |index: LogIndex| usize::try_from(index.0 - first.0).unwrap_or(usize::MAX);
-        let live = entries.get(at(range.first)..=at(range.last))?;
-        let found = live.partition_point(|entry| entry.next_offset() <= offset);
-        live.get(found).map(|entry| written_ms(entry.max_timestamp_ms))
-    };
-    let mut from = LogIndex(0);
-    loop {
-        let (segment, range) = {
-            let index = shared.index.read();
-            let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-            let candidates = log.ranges.partition_point(|range| range.run.next_offset <= offset);
-            let mut candidates = log.ranges.iter().skip(candidates);
-            let Some(range) = candidates.find(|range| range.first >= from) else { return Ok(None) };
-            let Some(entry) = index.segments.get(&range.segment) else { return Ok(None) };
-            from = range.last.next();
-            if let Some(dense) = entry.dense() {
-                let run = dense.run_of(group, range.last);
-                let found = run.and_then(|run| written(range, run.first, &run.entries));
-                if found.is_some() {
-                    return Ok(found);
-                }
-                continue;
-            }
-            (Arc::clone(&entry.segment), *range)
-        };
-        let found = written(&range, range.run.first, &stored_run(shared, &segment, &range)?);
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
+    until_not_cut(|| {
+        let Some(index) = first_above(shared, group, offset, |_| false)? else { return Ok(None) };
+        let Some(place) = place_of(shared, group, index, 1)? else { return Ok(None) };
+        Ok(place.entries(shared, index, 1)?.first().map(|entry| written_ms(entry.max_timestamp_ms)))
+    })
 }
 
 pub(crate) fn index_at_timestamp(
@@ -634,7 +652,7 @@ pub(crate) fn index_at_timestamp(
         shared,
         group,
         from,
-        |range| range.run.max_timestamp_ms >= timestamp_ms,
+        Wanted::Any(&|range| range.run.max_timestamp_ms >= timestamp_ms),
         |entries| {
             entries.iter().position(|entry| entry.offset_count > 0 && entry.max_timestamp_ms >= timestamp_ms)
         },
@@ -655,7 +673,7 @@ pub(crate) fn index_written_since(
         from,
         // The largest timestamp of a range does not cover entries without timestamps, so no range can be
         // skipped. Few are too old, since retention removes them.
-        |_| true,
+        Wanted::ALL,
         |entries| {
             entries
                 .iter()
@@ -672,22 +690,19 @@ pub(crate) fn index_keeping(
     bytes: u64,
 ) -> Result<Option<LogIndex>, ReadError> {
     until_not_cut(|| {
-        let (ranges, from): (Vec<Range>, LogIndex) = {
-            let index = shared.index.read();
-            let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-            (log.ranges.iter().copied().collect(), log.start.index.next())
-        };
-        let mut kept = 0;
-        for range in ranges.iter().rev() {
-            // The size of the run is an upper bound, so the entries of most ranges need not be read.
-            if kept + range.run.bytes < bytes {
-                kept += range.live_bytes();
-                continue;
+        let (mut kept, mut end) = (0, LogIndex(u64::MAX));
+        while let Some(mut range) = range_keeping(shared, group, &mut end, &mut kept, bytes)? {
+            if range.is_paged() {
+                let found =
+                    in_page(shared, &range, |page, file| page.range_keeping(file, &range, bytes - kept))?;
+                let Some((row, after_bytes)) = found else { continue };
+                (range, kept) = (row, kept + after_bytes);
             }
+            end = range.first;
             let mut sizes = Vec::new();
-            look_into(shared, range, from, |first, entries| {
+            look_into(shared, &range, range.first, |first, entries| {
                 let size = |entry: &EntryMeta| crate::format::frame::frame_bytes(entry.payload_len);
-                sizes.extend((first.0..).zip(entries.iter().map(size)));
+                sizes.extend((first.0..=range.last.0).zip(entries.iter().map(size)));
                 None::<()>
             })?;
             for (index, size) in sizes.into_iter().rev() {
@@ -699,6 +714,31 @@ pub(crate) fn index_keeping(
         }
         Ok(None)
     })
+}
+
+/// Goes back from `end`, past the ranges with which `kept` stays below `bytes`. The size of a run is an upper
+/// bound, so their entries need not be read.
+fn range_keeping(
+    shared: &WalShared,
+    group: GroupId,
+    end: &mut LogIndex,
+    kept: &mut u64,
+    bytes: u64,
+) -> Result<Option<Range>, ReadError> {
+    let index = shared.index.read();
+    let log = index.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
+    for range in log.ranges.iter().rev() {
+        let Some(range) =
+            range.within(&Range { first: log.start.index.next(), last: end.previous(), ..*range })
+        else {
+            continue;
+        };
+        if *kept + range.run.bytes >= bytes {
+            return Ok(Some(range));
+        }
+        (*kept, *end) = (*kept + range.live_bytes(), range.first);
+    }
+    Ok(None)
 }
 
 pub(crate) fn index_of_max_timestamp(
@@ -716,11 +756,14 @@ pub(crate) fn index_of_max_timestamp(
             (log.ranges.iter().copied().collect(), log.start.index.next())
         };
         // The timestamps of ranges are upper bounds, so begin with the highest.
-        ranges.sort_by_key(|range| (Reverse(range.run.max_timestamp_ms), range.first));
+        let rank = |range: &Range| (range.run.max_timestamp_ms, Reverse(range.first));
+        ranges.sort_by_key(rank);
         let mut best: Option<(i64, Reverse<LogIndex>)> = None;
-        for range in ranges {
-            if best.is_some_and(|(timestamp_ms, _)| range.run.max_timestamp_ms < timestamp_ms) {
-                break;
+        while let Some(range) = ranges.pop().filter(|range| Some(rank(range)) > best) {
+            if range.is_paged() {
+                ranges.extend(ranges_within(shared, &range)?);
+                ranges.sort_by_key(rank);
+                continue;
             }
             look_into(shared, &range, from, |first, entries| {
                 let counts = |entry: &EntryMeta| entry.offset_count > 0 && entry.next_offset() <= end;

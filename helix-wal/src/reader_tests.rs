@@ -83,7 +83,7 @@ fn found_while(wal: &Wal, happens: impl Fn()) -> (Option<LogIndex>, u64) {
         }
         entries.iter().position(|entry| entry.base_offset == Offset(7))
     };
-    let found = find(wal.shared(), GROUP, LogIndex(0), |_| true, find_in, |_| false).unwrap();
+    let found = find(wal.shared(), GROUP, LogIndex(0), Wanted::ALL, find_in, |_| false).unwrap();
     (found, looks.into_inner())
 }
 

@@ -8,10 +8,13 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use crate::copies::{CopyWriter, found_no_space};
-use crate::entry_index::{GroupLog, Hole, Location, Range};
+use crate::entry_index::{GroupLog, Hole, Location};
 use crate::error::{AppendError, ReadError, ReclaimError, RepairError};
 use crate::format::frame::FrameHeader;
 use crate::format::meta::EntryMeta;
+use crate::paging::lookup::first_range;
+use crate::paging::page::Wanted;
+use crate::range::Range;
 use crate::reader;
 use crate::record::{Record, RecordKind, StoredRecord};
 use crate::recovered::DamagedRange;
@@ -40,6 +43,7 @@ pub(crate) fn find(
         let from = from.max(log.start.index.next());
         (from, log.location_of(from))
     };
+    let found = without_pages(shared, found, from)?;
     let damaged = match found {
         None => Vec::new(),
         Some(Location::Hole(hole, _)) => vec![hole],
@@ -48,12 +52,28 @@ pub(crate) fn find(
     Ok(damaged.into_iter().map(|Hole { first, last }| DamagedRange { group, first, last }).collect())
 }
 
+fn without_pages(
+    shared: &WalShared,
+    found: Option<Location>,
+    index: LogIndex,
+) -> Result<Option<Location>, ReadError> {
+    match found {
+        Some(Location::Entry(part)) if part.is_paged() => {
+            let range = first_range(shared, part.run.group, index, Wanted::ALL)?;
+            Ok(range.filter(|range| range.first <= index).map(Location::Entry))
+        }
+        other => Ok(other),
+    }
+}
+
 fn look(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Found, RepairError> {
     let place = {
         let all = shared.index.read();
         let log = all.groups.get(&group).ok_or(ReadError::UnknownGroup(group))?;
-        log.location_of(index).ok_or(RepairError::Mismatch("the index is outside the log"))?
+        log.location_of(index)
     };
+    let place =
+        without_pages(shared, place, index)?.ok_or(RepairError::Mismatch("the index is outside the log"))?;
     Ok(match place {
         Location::Hole(hole, following) => Found::Hole(hole, following),
         Location::Entry(range) => match reader::meta_in(shared, &range, index) {
@@ -77,6 +97,7 @@ pub(crate) fn repair(
     let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(0) };
     let group = first.group;
     check_chain(records)?;
+    let rounds = shared.index.read().paging.rounds;
     let mut planned = Vec::new();
     for record in records {
         let found = look(shared, group, record.index)?;
@@ -105,9 +126,10 @@ pub(crate) fn repair(
     };
     let mut index = shared.index.write();
     let (segment, directory) = copy.enter(&mut index);
+    let has_same_pages = index.paging.rounds == rounds;
     let Some(log) = index.groups.get_mut(&group) else { return Ok(0) };
     for run in &directory.runs {
-        install(log, &Range::new(segment, *run), &planned);
+        install(log, &Range::new(segment, *run), &planned, has_same_pages);
     }
     shared.repaired.store(true, Ordering::Release);
     Ok(planned.len() as u64)
@@ -121,12 +143,13 @@ struct PlannedEntry<'a> {
 }
 
 /// Points the log to the copies, where it has not changed since.
-fn install(log: &mut GroupLog, patch: &Range, planned: &[PlannedEntry<'_>]) {
+fn install(log: &mut GroupLog, patch: &Range, planned: &[PlannedEntry<'_>], has_same_pages: bool) {
     let was = |index: LogIndex| planned.iter().find(|planned| planned.record.index == index);
     let is_same = |range: &Range, first: LogIndex, last: LogIndex| {
         [first, last].into_iter().all(|index| {
             was(index).is_some_and(|planned| {
                 matches!(&planned.found, Found::Entry(before, _) if before.segment == range.segment)
+                    || range.is_paged() && has_same_pages
             })
         })
     };

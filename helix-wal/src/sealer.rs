@@ -75,7 +75,10 @@ fn keep_entries(shared: &WalShared, segment: &Segment, index: &SegmentIndex, foo
 }
 
 fn publish(shared: &WalShared, segment: &Arc<Segment>, Sealed { footer, scattered }: Sealed) {
-    shared.index.write().seal(segment.id, &footer.directory, footer.end());
+    let mut index = shared.index.write();
+    index.seal(segment.id, &footer.directory, footer.end());
+    index.unsorted.extend(scattered.as_ref().map(|_| segment.id));
+    drop(index);
     shared.stats.seals.add(1);
     shared.page_cache.sealed(segment, footer.end());
     shared.unsorted.offer(segment, scattered);

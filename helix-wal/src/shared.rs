@@ -178,6 +178,7 @@ impl WalShared {
             lock: Mutex::new(Some(foundation.lock)),
         };
         shared.space.refresh(&*shared.disk);
+        shared.stats.index_bytes.set(shared.index.read().memory_bytes());
         shared
     }
 

@@ -144,6 +144,8 @@ pub(crate) struct Stats {
     pub(crate) segments_retired: Counter,
     pub(crate) rewritten_bytes: Counter,
     pub(crate) sorted_bytes: Counter,
+    pub(crate) index_bytes: Counter,
+    pub(crate) scrubbed_bytes: Counter,
     pub(crate) append_latency: Latencies,
     pub(crate) write_latency: Latencies,
     pub(crate) roll_latency: Latencies,

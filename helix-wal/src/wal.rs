@@ -22,6 +22,7 @@ use crate::recovered::{DamagedRange, Recovered};
 use crate::recovery::recover;
 use crate::repair;
 use crate::scratch::Scratch;
+use crate::scrub::{self, ScrubCursor, ScrubReport};
 use crate::shared::{AppendUnit, WalShared, WriterCommand};
 use crate::stats::WalStats;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
@@ -357,6 +358,41 @@ impl Wal {
         !self.shared().unsorted.is_empty()
     }
 
+    /// The segments that wait for sorting, or for a look at whether they need it.
+    #[must_use]
+    pub fn unsorted_segments(&self) -> usize {
+        if self.shared().options.sort_below_bytes == 0 {
+            0
+        } else {
+            self.shared().index.read().unsorted.len()
+        }
+    }
+
+    /// Whether a reclaim has to move a part of the index to disk; see [`WalOptions::footer_cache_bytes`].
+    #[must_use]
+    pub fn is_index_full(&self) -> bool {
+        crate::paging::upkeep::is_too_heavy(self.shared())
+    }
+
+    /// The memory that the index of sealed segments takes, as of the last reclaim.
+    #[must_use]
+    pub fn index_bytes(&self) -> u64 {
+        self.shared().stats.index_bytes.get() + self.shared().footers.bytes()
+    }
+
+    /// Checks the next few megabytes of the sealed segments, and leaves them out of the page cache. After an error,
+    /// the cursor is at the next segment. Blocks on the disk.
+    pub fn scrub(&self, cursor: &mut ScrubCursor) -> Result<ScrubReport, ReadError> {
+        scrub::step(self.shared(), cursor)
+            .inspect(|report| self.shared().stats.scrubbed_bytes.add(report.bytes))
+    }
+
+    /// The bytes that it has checked since the log was opened.
+    #[must_use]
+    pub fn scrubbed_bytes(&self) -> u64 {
+        self.shared().stats.scrubbed_bytes.get()
+    }
+
     /// The damaged entries of a group from `from` on, up to the end of its entries in one segment or of a
     /// hole. Reads all of them; blocks on the disk.
     pub fn find_damage(&self, group: GroupId, from: LogIndex) -> Result<Vec<DamagedRange>, ReadError> {
@@ -406,6 +442,7 @@ impl Wal {
             let index = self.shared().index.read();
             stats.segments = index.segments.len() as u64;
             stats.disk_bytes = index.segments.values().map(|entry| entry.file_bytes).sum();
+            stats.disk_bytes += index.paging.end_row * crate::paging::page::ROW_BYTES;
             stats.spare_bytes = index.segments.values().map(|entry| entry.unwritten_bytes()).sum();
         }
         let pool_bytes = self.shared().pool.bytes();

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
+use crate::broker::lookup::{MAX_INSPECTIONS, inspections};
 use crate::budget::{Budget, Permit};
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::{
@@ -45,8 +46,10 @@ impl Admission {
         if let Some(checked) = validate_if_quick(records, &rules) {
             return Ok(checked?);
         }
-        let (budgets, effort) =
-            (broker.budgets(), Effort::Usual { memory_bytes: broker.config().memory_bytes });
+        let (budgets, all_bytes) = (broker.budgets(), broker.config().memory_bytes);
+        let effort = Effort::Usual {
+            memory_bytes: all_bytes / inspections(broker.parts.shards.count(), all_bytes) * MAX_INSPECTIONS,
+        };
         let (first, second) = (records.clone(), records.clone());
         let usual = move || validate_with(&first, &rules, effort);
         let costly = move || validate_produce(&second, &rules);

@@ -13,9 +13,16 @@ use crate::partition::view::PartitionView;
 
 /// Concurrent searches. Each decompresses one batch at a time. Those that meet a costly batch take turns.
 pub const MAX_SEARCHES: usize = 4;
-/// Produced batches that are decompressed or recompressed concurrently. They have their own limit so that
-/// searches do not delay producers.
+/// Produced batches that a small node decompresses or recompresses concurrently. They have their own limit so
+/// that searches do not delay producers.
 pub const MAX_INSPECTIONS: usize = 4;
+/// With less of the budget, an inspection could not hold the blocks of LZ4.
+const BUDGET_PER_INSPECTION_BYTES: usize = 48 << 20;
+
+/// A larger node has one for each shard. They share the memory of [`MAX_INSPECTIONS`].
+pub(crate) fn inspections(shards: usize, memory_bytes: usize) -> usize {
+    shards.min(memory_bytes / BUDGET_PER_INSPECTION_BYTES).max(MAX_INSPECTIONS)
+}
 
 /// The first committed record whose timestamp is at least `target_ms`.
 ///

@@ -147,11 +147,30 @@ macro_rules! properties {
                 },
                 show: |config| config.topic_defaults.limits.get($limit).copied().show(),
             },)+
+            SCRUB_INTERVAL,
             HEAL_AFTER,
             TRANSACTIONS_MIN_ISR,
         ];
     };
 }
+
+const SCRUB_INTERVAL_MS: i64 = 14 * 86_400_000;
+const SCRUB_INTERVAL: Property = Property {
+    name: "helix.wal.scrub.interval.ms",
+    doc: "A node reads its whole log once in this time, to [find damage](operations.md#damage-in-the-log) early; \
+          -1 means never.",
+    type_name: <i64 as Value>::TYPE,
+    unit: "ms",
+    range: Some(-1..=MAX_MS),
+    narrow_kind: <i64 as Value>::KIND,
+    dynamic: true,
+    set: |config, text, range| {
+        i64::read(text, range).map(|ms| {
+            config.topic_defaults.scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS)
+        })
+    },
+    show: |config| config.scrub_interval_ms().show(),
+};
 
 const HEAL_AFTER_MS: i64 = 900_000;
 const HEAL_AFTER: Property = Property {
@@ -385,7 +404,8 @@ properties! {
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
     /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
-    /// Number of threads that process partitions; `0` means one per core.
+    /// Number of tasks that process partitions; `0` means one per core. Compaction and the checks of compressed batches
+    /// grow with it.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
     /// How often a node sends heartbeats to the others.
     "helix.heartbeat.interval.ms" => heartbeat_interval_ms: u64 = 100, "ms", Some(5..=60_000);
@@ -538,6 +558,10 @@ impl BrokerConfig {
 
     pub(crate) fn transactions_min_isr(&self) -> Option<u32> {
         self.topic_defaults.transactions_min_isr.map(i32::unsigned_abs)
+    }
+
+    pub(crate) fn scrub_interval_ms(&self) -> i64 {
+        self.topic_defaults.scrub_interval_ms.unwrap_or(SCRUB_INTERVAL_MS)
     }
 
     fn heal_after_ms(&self) -> i64 {

@@ -34,6 +34,8 @@ pub struct TopicDefaults {
     pub(super) limits: BTreeMap<&'static str, usize>,
     /// `helix.heal.after.ms`, for the same reason.
     pub(super) heal_after_ms: Option<i64>,
+    /// `helix.wal.scrub.interval.ms`, for the same reason.
+    pub(super) scrub_interval_ms: Option<i64>,
     /// `transaction.state.log.min.isr`, for the same reason.
     pub(super) transactions_min_isr: Option<i32>,
     /// `--cluster-id`, for the same reason.

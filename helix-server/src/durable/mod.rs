@@ -5,6 +5,7 @@ pub mod arrival_times;
 pub mod file_system;
 pub mod founded;
 pub mod layout;
+pub(crate) mod scrub_cursor;
 pub mod start;
 pub mod state;
 pub mod state_file;

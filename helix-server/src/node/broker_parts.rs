@@ -8,7 +8,7 @@ use super::engine::Engine;
 use crate::api::Services;
 use crate::broker::arrivals::Arrivals;
 use crate::broker::fetch_sessions::FetchSessions;
-use crate::broker::lookup::{MAX_INSPECTIONS, MAX_SEARCHES};
+use crate::broker::lookup::{MAX_SEARCHES, inspections};
 use crate::broker::placing::ChosenReplicas;
 use crate::broker::producer_ids::ProducerIds;
 use crate::broker::user_calls::UserCalls;
@@ -20,6 +20,7 @@ use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
 use crate::monitor::survey::Surveyor;
 use crate::node::parts::Parts;
+use crate::ops::metrics::HistorySample;
 use crate::ops::metrics::{BudgetSample, NodeSample};
 use crate::security::listener::Security;
 use crate::security::quota_meters::QuotaMeters;
@@ -118,7 +119,7 @@ pub(super) fn gather(
             fetch: Budget::new(memory.fetch_bytes - memory.fetch_bytes / SLOW_FETCH_SHARE),
             slow_fetch: Budget::new(memory.fetch_bytes / SLOW_FETCH_SHARE),
             searches: Budget::new(MAX_SEARCHES),
-            inspections: Budget::new(MAX_INSPECTIONS),
+            inspections: Budget::new(inspections(parts.shards.count(), broker.memory_bytes)),
             costly_search: Budget::new(1),
             costly_inspection: Budget::new(1),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
@@ -143,6 +144,12 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
         Box::pin(async move { surveyor.survey(services?).await })
     });
     let wal = broker.wal().clone();
+    let log = wal.clone();
+    parts.metrics.watch_history(move || HistorySample {
+        index_bytes: log.index_bytes(),
+        unsorted_segments: log.unsorted_segments() as u64,
+        scrubbed_bytes: log.scrubbed_bytes(),
+    });
     parts.metrics.watch_wal(move || wal.stats());
     let budgets = broker.budgets().clone();
     let of_coordinators = [services.groups.budgets(), services.transactions.budgets()].concat();

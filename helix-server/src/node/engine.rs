@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::erasure::Erasures;
 use super::events::Running;
+use super::scrubber::Scrubber;
 use super::{NodeError, joining, reclaim, suspect_log_keeper};
 use crate::api::Services;
 use crate::broker::controller::Controller;
@@ -311,8 +312,21 @@ fn repair_and_compaction(
         repairs.report(*group, *index);
     }
     let worker = Worker::new(compaction, fills.clone(), repairs.clone(), Arc::clone(find_unread));
-    let tasks =
-        futures_util::future::join4(ages.run(), repairs.clone().run(), fills.clone().run(), worker.run());
+    let scrubber = Scrubber {
+        env: parts.env.clone(),
+        wal: wal.clone(),
+        directory: Arc::clone(directory),
+        config: Arc::clone(&parts.live),
+        partitions: Arc::clone(&parts.partitions),
+        repairs: repairs.clone(),
+    };
+    let tasks = futures_util::future::join5(
+        scrubber.run(),
+        ages.run(),
+        repairs.clone().run(),
+        fills.clone().run(),
+        worker.run(),
+    );
     (repairs, fills, async move { _ = tasks.await })
 }
 

@@ -23,6 +23,7 @@ pub mod reconcile;
 mod registration;
 mod replacing_disk;
 mod replanning;
+mod scrubber;
 mod steward;
 mod storage;
 mod suspect_log_keeper;

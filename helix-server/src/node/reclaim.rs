@@ -37,6 +37,11 @@ const COPY_TIME: Duration = Duration::from_millis(80);
 /// Limits for the bytes copied in one step.
 const COPY_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=64 << 20;
 
+/// While segments wait for sorting, a step copies at least this much, and more segments shorten the pauses, ...
+const HURRIED_BYTES: u64 = 8 << 20;
+/// ... unless the disk has yet to take this much from producers.
+const BUSY_BYTES: u64 = 128 << 20;
+
 /// How much each step may remove and copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pace {
@@ -109,7 +114,14 @@ pub(super) async fn run(
             let nearly_full =
                 wal.check_space(NEARLY_FULL_SEGMENTS * segment_bytes, SpaceClass::Normal).is_err();
             let before = wal.stats();
-            let limits = pace.next_step(before.bytes, nearly_full);
+            let backlog = wal.unsorted_segments();
+            let hurries =
+                backlog > 1 && before.unsynced_bytes < BUSY_BYTES && before.queue_bytes < HURRIED_BYTES;
+            let mut limits = pace.next_step(before.bytes, nearly_full);
+            if hurries {
+                limits.copied_bytes = limits.copied_bytes.max(HURRIED_BYTES);
+            }
+            let begun = Instant::now();
             let (reclaiming, partitions, metadata) =
                 (wal.clone(), Arc::clone(&partitions), metadata_applied.clone());
             let reclaimed = env
@@ -129,7 +141,12 @@ pub(super) async fn run(
             if !more_to_free(reclaimed.map(|(outcome, _)| outcome), &fatal) {
                 break;
             }
-            tokio::time::sleep(STEP).await;
+            let pause = if hurries {
+                (begun.elapsed() * 2 / backlog.min(8) as u32).clamp(STEP / 25, STEP)
+            } else {
+                STEP
+            };
+            tokio::time::sleep(pause).await;
         }
     }
 }
@@ -137,7 +154,7 @@ pub(super) async fn run(
 async fn until_unsorted(wal: &Wal) {
     loop {
         tokio::time::sleep(SORT_CHECK_INTERVAL).await;
-        if wal.has_unsorted() {
+        if wal.has_unsorted() || wal.is_index_full() {
             return;
         }
     }

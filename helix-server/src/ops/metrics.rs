@@ -35,8 +35,9 @@ use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
 pub use pauses::watch_pauses;
 use process::ProcessCollector;
 pub use process::resident_bytes;
+pub(crate) use scrape::HistorySample;
 pub use scrape::{BudgetSample, NodeSample};
-use scrape::{CertificateCollector, DiskCollector, NodeCollector, Source, WalCollector};
+use scrape::{CertificateCollector, DiskCollector, HistoryCollector, NodeCollector, Source, WalCollector};
 
 use crate::security::listener::CertificateInUse;
 
@@ -55,6 +56,7 @@ pub struct Metrics {
     fetch_processing: AtomicHistogram,
     node: NodeMetrics,
     wal_source: Source<WalStats>,
+    history_source: Source<HistorySample>,
     disk_source: Source<Option<DiskSpace>>,
     node_source: Source<NodeSample>,
     certificate_source: Source<Vec<CertificateInUse>>,
@@ -185,6 +187,7 @@ impl Metrics {
             fetch_processing,
             node: NodeMetrics::register(&mut registry),
             wal_source: wal_source.clone(),
+            history_source: Source::default(),
             disk_source: disk_source.clone(),
             node_source: node_source.clone(),
             certificate_source: certificate_source.clone(),
@@ -193,6 +196,7 @@ impl Metrics {
             registry: Registry::default(),
         };
         registry.register_collector(Box::new(WalCollector(wal_source)));
+        registry.register_collector(Box::new(HistoryCollector(metrics.history_source.clone())));
         registry.register_collector(Box::new(DiskCollector(disk_source)));
         registry.register_collector(Box::new(NodeCollector(node_source)));
         registry.register_collector(Box::new(CertificateCollector(certificate_source)));
@@ -202,6 +206,10 @@ impl Metrics {
     /// Sets the source of the log's own counters, read at each scrape. Only the first call has an effect.
     pub fn watch_wal(&self, stats: impl Fn() -> WalStats + Send + Sync + 'static) {
         self.wal_source.set(Box::new(stats));
+    }
+
+    pub(crate) fn watch_history(&self, sample: impl Fn() -> HistorySample + Send + Sync + 'static) {
+        self.history_source.set(Box::new(sample));
     }
 
     /// Sets the source of the free space on the file system of the log, read at each scrape; `None` if it is

@@ -330,6 +330,7 @@ impl Faults {
                     self.damaged = Some(place);
                 }
             }
+            Fault::Damage => _ = world.machines[place].damage_index(&mut self.random),
             Fault::Clock => world.machines[place].turn_clock(self.random.random_range(-600_000..600_000)),
             Fault::Release if self.mixes_releases => self.change_release(world, place),
             Fault::Join => world.join(),

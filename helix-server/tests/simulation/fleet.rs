@@ -16,6 +16,10 @@ pub(crate) struct Fleet {
     pub(crate) small_disk_bytes: Option<u64>,
     /// A node of another cluster has the addresses of this one in its list.
     pub(crate) has_stranger: bool,
+    /// Nodes read their whole logs every few seconds.
+    pub(crate) scrubs: bool,
+    /// The first machine has enough shards for two passes at once.
+    pub(crate) has_large_machine: bool,
 }
 
 impl Fleet {
@@ -27,6 +31,8 @@ impl Fleet {
             has_careless_spares: !mixes_releases && random.random(),
             small_disk_bytes: random.random_bool(0.2).then(|| random.random_range(3 << 20..10 << 20)),
             has_stranger: random.random_bool(0.2),
+            scrubs: random.random_bool(0.3),
+            has_large_machine: random.random_bool(0.3),
         }
     }
 
@@ -39,6 +45,14 @@ impl Fleet {
         let rack = self.racks.chars().nth(place).map(|rack| format!("rack={rack}"));
         // Spares inherit it.
         let healing = self.heal_after_ms.filter(|_| !is_spare).map(|ms| format!("helix.heal.after.ms={ms}"));
-        careless.chain(rack).chain(healing).collect()
+        let more = [
+            (self.scrubs, "helix.wal.scrub.interval.ms=0"),
+            (self.has_large_machine && place == 0, "helix.shards=3"),
+        ];
+        careless
+            .chain(rack)
+            .chain(healing)
+            .chain(more.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()))
+            .collect()
     }
 }

@@ -361,6 +361,19 @@ impl Machine {
         disk.stop_after(after);
     }
 
+    /// Loses, tears or damages a file of the index. The footers have all of it, so no record may suffer.
+    pub(crate) fn damage_index(&self, random: &mut SmallRng) -> Option<()> {
+        let wal = self.hardware.wal();
+        let suffix = if random.random() { ".pages" } else { "0000000000000000.tmp" };
+        let name = wal.list().ok()?.into_iter().filter(|name| name.ends_with(suffix)).max()?;
+        let position = random.random_range(0..=wal.contents(&name)?.len() as u64);
+        match random.random_range(0..4) {
+            0 => wal.remove(&name).ok(),
+            1 => wal.open(&name).and_then(|file| file.set_len(position)).ok(),
+            _ => wal.flip_bit(&name, position, 0).then_some(()),
+        }
+    }
+
     /// Flips bits in an old segment or, if everything is synced at once, in an old part of a newer one.
     /// Returns whether there was one.
     pub(crate) fn damage_log(&self, random: &mut SmallRng, synced: bool) -> bool {

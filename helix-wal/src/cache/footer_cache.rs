@@ -22,6 +22,8 @@ struct CachedRuns {
     runs: HashMap<RunKey, (Arc<[EntryMeta]>, u64)>,
     bytes: u64,
     clock: u64,
+    /// The rest of the index takes this much of the same budget.
+    other_bytes: u64,
 }
 
 impl FooterCache {
@@ -46,9 +48,18 @@ impl FooterCache {
             cached.bytes -= cost_bytes(&replaced);
         }
         cached.bytes += cost_bytes(entries);
-        if cached.bytes > self.max_bytes {
-            cached.forget_oldest(self.max_bytes / 4 * 3);
+        let max_bytes = self.max_bytes.saturating_sub(cached.other_bytes).max(self.max_bytes / 4);
+        if cached.bytes > max_bytes {
+            cached.forget_oldest(max_bytes / 4 * 3);
         }
+    }
+
+    pub(crate) fn leave_room(&self, other_bytes: u64) {
+        self.runs.lock().other_bytes = other_bytes;
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.runs.lock().bytes
     }
 
     pub(crate) fn forget(&self, segment: SegmentId) {

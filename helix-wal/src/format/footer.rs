@@ -91,7 +91,19 @@ pub(crate) struct Directory {
     pub(crate) damage: Vec<DamageMeta>,
 }
 
+/// Where the frames of a sealed segment end, and the bounds of their LSNs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Extent {
+    pub(crate) data_end: u64,
+    pub(crate) min_lsn: Lsn,
+    pub(crate) max_lsn: Lsn,
+}
+
 impl Directory {
+    pub(crate) fn extent(&self) -> Extent {
+        Extent { data_end: self.data_end, min_lsn: self.min_lsn, max_lsn: self.max_lsn }
+    }
+
     /// All groups with records in the segment, in order.
     pub(crate) fn groups(&self) -> Vec<GroupId> {
         let of_runs = self.runs.iter().map(|run| run.group);

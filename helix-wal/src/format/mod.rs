@@ -1,5 +1,6 @@
 //! The bytes on disk.
 
+pub(crate) mod fields;
 pub(crate) mod footer;
 pub(crate) mod frame;
 pub(crate) mod meta;

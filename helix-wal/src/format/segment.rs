@@ -17,6 +17,8 @@ pub(crate) const FORMAT_VERSION: u32 = 1;
 /// The lock file.
 pub(crate) const LOCK_NAME: &str = "lock";
 
+/// Releases without a catalog take this name for an incomplete copy. So they remove it before they outdate it.
+pub(crate) const CATALOG_NAME: &str = "0000000000000000.tmp";
 const MAGIC: &[u8; 8] = b"HELIXWAL";
 const FLAG_REWRITTEN: u32 = 1;
 const FLAG_REPAIR: u32 = 2;
@@ -46,7 +48,7 @@ impl FileName {
             "wal" => Some(Self::Segment(segment)),
             "spare" => Some(Self::Spare(segment)),
             "free" => Some(Self::Free(segment)),
-            "tmp" => Some(Self::Temporary(segment)),
+            "tmp" if name != CATALOG_NAME => Some(Self::Temporary(segment)),
             _ => None,
         }
     }
@@ -98,6 +100,15 @@ pub(crate) enum HeaderFound {
     /// Written by another version.
     OtherVersion(u32),
     Invalid,
+}
+
+impl HeaderFound {
+    pub(crate) fn valid(self) -> Option<SegmentHeader> {
+        match self {
+            Self::Valid(header) => Some(header),
+            _ => None,
+        }
+    }
 }
 
 impl SegmentHeader {

@@ -9,9 +9,11 @@ use std::sync::Arc;
 
 use crate::entry_index::EntryIndex;
 use crate::format::footer::Directory;
-use crate::format::meta::{RunSummary, StateKind, StateMeta};
+use crate::format::meta::{StateKind, StateMeta};
 use crate::format::segment::SEGMENT_HEADER_BYTES;
 use crate::housekeeper::release_all;
+use crate::paging::lookup::live_entries;
+use crate::paging::mentions::Spans;
 use crate::shared::{WalShared, WriterCommand};
 use crate::types::{GroupId, SegmentId};
 
@@ -85,25 +87,36 @@ impl Erasure {
     fn segments_with_dead_entries(&self, shared: &WalShared) -> io::Result<BTreeSet<SegmentId>> {
         let all = Vec::from_iter(shared.index.read().segments.keys().copied());
         let mut found = BTreeSet::new();
+        let spans: Spans = {
+            let index = shared.index.read();
+            let mentions = index.paging.mentions.0.iter().filter(|(group, _)| self.covers(&index, **group));
+            mentions.flat_map(|(_, spans)| spans).copied().collect()
+        };
         for id in all {
+            let is_mentioned = spans.iter().any(|(first, last)| (*first..=*last).contains(&id));
             let (segment, file_bytes) = {
                 let index = shared.index.read();
                 let Some(entry) = index.segments.get(&id) else { continue };
-                if !entry.sealed_groups().iter().any(|group| self.covers(&index, *group)) {
+                let is_possible = is_mentioned && index.paging.covered.contains_key(&id);
+                if !is_possible && !entry.sealed_groups().iter().any(|group| self.covers(&index, *group)) {
                     continue;
                 }
                 (Arc::clone(&entry.segment), entry.file_bytes)
             };
             let directory = Directory::load(&*segment.file, id, file_bytes)?;
-            let index = shared.index.read();
-            if directory.is_none_or(|directory| self.has_dead_entries(&index, id, &directory)) {
+            if directory.map_or(Ok(true), |directory| self.has_dead_entries(shared, id, &directory))? {
                 found.insert(id);
             }
         }
         Ok(found)
     }
 
-    fn has_dead_entries(&self, index: &EntryIndex, segment: SegmentId, directory: &Directory) -> bool {
+    fn has_dead_entries(
+        &self,
+        shared: &WalShared,
+        segment: SegmentId,
+        directory: &Directory,
+    ) -> io::Result<bool> {
         // A footer may omit the entries that a state in the same segment has superseded. Copies have none of
         // those.
         let may_omit = || {
@@ -113,9 +126,12 @@ impl Erasure {
                 .any(|state| state.kind != StateKind::Checkpoint && self.groups.contains(&state.group))
                 && has_unlisted_frames(directory)
         };
-        directory.runs.iter().any(|run| self.covers(index, run.group) && !is_whole(index, segment, run))
-            || may_omit()
-            || !directory.damage.is_empty()
+        for run in directory.runs.iter().filter(|run| self.covers(&shared.index.read(), run.group)) {
+            if live_entries(shared, segment, run)? < run.count {
+                return Ok(true);
+            }
+        }
+        Ok(may_omit() || !directory.damage.is_empty())
     }
 }
 
@@ -129,13 +145,4 @@ fn has_unlisted_frames(directory: &Directory) -> bool {
 fn is_sealed_below(index: &EntryIndex, first_fresh: SegmentId) -> bool {
     let mut unsealed = index.segments.iter().filter(|(_, entry)| entry.dense().is_some()).peekable();
     unsealed.peek().is_some() && unsealed.all(|(id, _)| *id >= first_fresh)
-}
-
-/// Whether all of a run is live, and in this segment.
-fn is_whole(index: &EntryIndex, segment: SegmentId, run: &RunSummary) -> bool {
-    let range = index
-        .groups
-        .get(&run.group)
-        .and_then(|log| log.ranges.get(log.ranges.partition_point(|range| range.last < run.first)));
-    range.is_some_and(|range| (range.segment, range.first, range.last) == (segment, run.first, run.last()))
 }

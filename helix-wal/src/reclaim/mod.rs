@@ -6,6 +6,7 @@
 //! removal of the last other segment with a record of its group is durable.
 
 mod erasure;
+mod missed;
 pub(crate) mod rewrite;
 pub(crate) mod sorting;
 pub(crate) mod space_usage;
@@ -18,7 +19,9 @@ use parking_lot::Mutex;
 use crate::cache::page_release::release_sealed;
 use crate::error::{AppendError, ReclaimError};
 use crate::housekeeper::{make_room, release_spare, retire};
-use crate::reclaim::rewrite::{Rewrite, RewriteProgress, Unreadable};
+use crate::paging::upkeep::Upkeep;
+use crate::reclaim::rewrite::{Obstacle, Rewrite, RewriteProgress};
+use crate::reclaim::sorting::Unsorted;
 use crate::reclaim::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, SegmentId};
@@ -28,6 +31,8 @@ use crate::types::{GroupId, LogIndex, SegmentId};
 const SEGMENTS_AT_ONCE: u64 = 4;
 /// Retired files are removed if no segment was filled during this many calls.
 const IDLE_LOOKS: u32 = 2;
+const EXAMINED_AT_ONCE: usize = 16;
+const EARLY_PAUSE_LOOKS: u32 = 4;
 
 /// Limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +84,15 @@ pub(crate) struct Reclaimer {
     rewriting: Option<Rewrite>,
     /// Segments whose live records have all been copied.
     rewritten: HashSet<SegmentId>,
-    /// Segments with unreadable live records. They cannot be rewritten until those are repaired or dead.
-    unreadable: HashMap<SegmentId, Unreadable>,
+    /// Segments that cannot be rewritten until a record is repaired, committed or dead.
+    blocked: HashMap<SegmentId, Obstacle>,
     pins: TombstonePins,
+    upkeep: Upkeep,
+    /// Sorting catches up from the newest segment down, and has come to this one.
+    catching_up: Option<SegmentId>,
+    is_catching_up: bool,
+    /// It pauses for this many more calls.
+    early_looks: u32,
     pub(crate) erasure: erasure::Erasure,
     /// Bytes that had been written to the log when its usage was last measured.
     measured_bytes: u64,
@@ -114,9 +125,10 @@ pub(crate) fn reclaim(
         return Err(ReclaimError::NotSynced(shared.stop_reason()));
     }
     if shared.repaired.swap(false, Ordering::AcqRel) {
-        reclaimer.unreadable.clear();
+        reclaimer.blocked.clear();
     }
-    reclaimer.unreadable.retain(|_, record| record.is_live(&shared.index.read()));
+    reclaimer.blocked.retain(|_, record| record.remains(shared, committed));
+    reclaimer.upkeep.run(shared, sync);
     let mut report = ReclaimReport::default();
     reclaimer.run(&ReclaimRequest { shared, committed, sync, limits }, &mut report)?;
     shared.space.refresh(&*shared.disk);
@@ -128,7 +140,7 @@ impl Reclaimer {
         self.retire_dead(call, report)?;
         self.continue_rewrite(call, report)?;
         report.unfinished |= !self.condemned.is_empty() || self.rewriting.is_some();
-        report.unfinished |= !call.shared.unsorted.is_empty();
+        report.unfinished |= !call.shared.unsorted.is_empty() || self.is_catching_up;
         // Readers move on without a seal, too.
         release_sealed(call.shared);
         if *report == ReclaimReport::default() {
@@ -165,7 +177,7 @@ impl Reclaimer {
                     self.rewriting = self.begin_rewrite(call, &space)?;
                 }
                 if self.rewriting.is_none() {
-                    self.rewriting = begin_sorting(call, &space)?;
+                    self.rewriting = self.begin_sorting(call, &space)?;
                 }
                 return Ok(());
             }
@@ -207,7 +219,7 @@ impl Reclaimer {
         let segments: Vec<SegmentId> = self.condemned.drain(..count).collect();
         report.freed_bytes += retire_durably(shared, &segments, &|id| self.erasure.may_reuse(id))?;
         for segment in &segments {
-            self.unreadable.remove(segment);
+            self.blocked.remove(segment);
             let was_rewritten = self.rewritten.remove(segment);
             *(if was_rewritten { &mut report.rewritten_segments } else { &mut report.dead_segments }) += 1;
         }
@@ -226,13 +238,13 @@ impl Reclaimer {
         (call.sync)()?;
         let shared = call.shared;
         let mut left = self.erasure.advance(shared).map_err(failed("erasing removed records"))?;
-        left.retain(|id| !self.unreadable.contains_key(id) && !self.rewritten.contains(id));
+        left.retain(|id| !self.blocked.contains_key(id) && !self.rewritten.contains(id));
         let room_bytes = copying_room_bytes(shared, call.limits.thorough)?;
         for repair in [false, true] {
             let sources =
                 space.fitting(&left, repair, room_bytes, SEGMENTS_AT_ONCE * shared.options.segment_bytes);
             if !sources.is_empty() {
-                let rewriting = Rewrite::of(shared, &sources, repair, &space.expendable);
+                let rewriting = Rewrite::of(shared, &sources, repair, call.committed, &space.expendable)?;
                 (call.sync)()?;
                 return Ok(Some(rewriting));
             }
@@ -248,7 +260,7 @@ impl Reclaimer {
         let shared = call.shared;
         let (thorough, segment_bytes) = (call.limits.thorough, shared.options.segment_bytes);
         // A segment that is still live after its records were copied would be copied again and again.
-        let except: HashSet<SegmentId> = self.unreadable.keys().chain(&self.rewritten).copied().collect();
+        let except: HashSet<SegmentId> = self.blocked.keys().chain(&self.rewritten).copied().collect();
         for repair in [false, true] {
             let limits =
                 RewriteLimits { thorough, segment_bytes, room_bytes: SEGMENTS_AT_ONCE * segment_bytes };
@@ -259,12 +271,65 @@ impl Reclaimer {
             let room_bytes = copying_room_bytes(shared, thorough)?.min(limits.room_bytes);
             let sources = space.worth_rewriting(repair, RewriteLimits { room_bytes, ..limits }, &except);
             if !sources.is_empty() {
-                let rewriting = Rewrite::of(shared, &sources, repair, &space.expendable);
+                let rewriting = Rewrite::of(shared, &sources, repair, call.committed, &space.expendable)?;
                 (call.sync)()?;
                 return Ok(Some(rewriting));
             }
         }
         Ok(None)
+    }
+
+    fn begin_sorting(
+        &mut self,
+        call: &ReclaimRequest<'_>,
+        space: &SpaceUsage,
+    ) -> Result<Option<Rewrite>, ReclaimError> {
+        let shared = call.shared;
+        self.early_looks = self.early_looks.saturating_sub(1);
+        self.is_catching_up = false;
+        // Producers come first, and need a segment or two.
+        let has_room = |bytes| {
+            copying_room_bytes(shared, false).map(|room| room >= bytes + 2 * shared.options.segment_bytes)
+        };
+        let unsorted = match shared.unsorted.take() {
+            Some(queued) => has_room(queued.scattered.bytes)?.then_some(queued),
+            None if self.early_looks == 0
+                && shared.options.sort_below_bytes > 0
+                && has_room(shared.options.segment_bytes)? =>
+            {
+                self.next_missed(shared)
+            }
+            None => None,
+        };
+        let Some(unsorted) = unsorted else { return Ok(None) };
+        let sorting = Rewrite::sorting(shared, unsorted, call.committed, &space.expendable)?;
+        if sorting.is_early && sorting.is_empty() {
+            // Its groups have yet to learn of their commits, and each look reads a whole segment.
+            self.early_looks = EARLY_PAUSE_LOOKS;
+            return Ok(None);
+        }
+        (call.sync)()?;
+        Ok(Some(sorting))
+    }
+
+    /// Looks at a few of the segments that a full queue, a full disk or a stop has left unsorted.
+    fn next_missed(&mut self, shared: &WalShared) -> Option<Unsorted> {
+        for _ in 0..EXAMINED_AT_ONCE {
+            let below = shared
+                .index
+                .read()
+                .unsorted
+                .range(..self.catching_up.unwrap_or(SegmentId(u64::MAX)))
+                .next_back()
+                .copied();
+            (self.catching_up, self.is_catching_up) = (below, below.is_some());
+            match missed::examine(shared, below?) {
+                Ok(Some(unsorted)) => return Some(unsorted),
+                Ok(None) => _ = shared.index.write().unsorted.remove(&below?),
+                Err(error) => tracing::debug!(%error, "cannot tell whether a segment needs sorting"),
+            }
+        }
+        None
     }
 
     fn continue_rewrite(
@@ -283,10 +348,13 @@ impl Reclaimer {
         match outcome {
             Ok(RewriteProgress::Unfinished) => self.rewriting = Some(rewriting),
             Ok(RewriteProgress::Done) => {
+                if rewriting.is_sorting() && (!rewriting.is_early || !rewriting.blocked.is_empty()) {
+                    rewriting.sources().for_each(|id| _ = call.shared.index.write().unsorted.remove(&id));
+                }
                 let is_emptied =
-                    |id: &SegmentId| !rewriting.is_partial && !rewriting.unreadable.contains_key(id);
+                    |id: &SegmentId| !rewriting.is_partial && !rewriting.blocked.contains_key(id);
                 self.rewritten.extend(rewriting.sources().filter(is_emptied));
-                self.unreadable.extend(rewriting.unreadable);
+                self.blocked.extend(rewriting.blocked);
                 // The sources are dead now; the next measurement finds them.
                 report.unfinished = true;
             }
@@ -326,19 +394,6 @@ impl Reclaimer {
             tracing::debug!(%error, "could not remove an incomplete copy; the next start removes it");
         }
     }
-}
-
-/// Takes the next segment that awaits sorting. It stays as it is if the disk has no room for the copy.
-fn begin_sorting(call: &ReclaimRequest<'_>, space: &SpaceUsage) -> Result<Option<Rewrite>, ReclaimError> {
-    let Some(unsorted) = call.shared.unsorted.take() else { return Ok(None) };
-    // Producers come first, and need a segment or two.
-    let needed_bytes = unsorted.scattered.bytes + 2 * call.shared.options.segment_bytes;
-    if copying_room_bytes(call.shared, false)? < needed_bytes {
-        return Ok(None);
-    }
-    let sorting = Rewrite::sorting(call.shared, unsorted, call.committed, &space.expendable);
-    (call.sync)()?;
-    Ok(Some(sorting))
 }
 
 /// The space that copies may use. If little else is free they may use the reserve, but then only for one

@@ -6,23 +6,26 @@
 //!
 //! Sorting is a rewrite that may leave some groups where they are.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
 use crate::cache::page_release::release_copy;
 use crate::copies::{CopyWriter, found_no_space};
 use crate::disk::is_out_of_files;
-use crate::entry_index::{EntryIndex, Range as LogRange, StateRef};
+use crate::entry_index::StateRef;
 use crate::error::{ReadError, ReclaimError};
 use crate::format::frame::FrameHeader;
 use crate::format::meta::{EntryMeta, STATE_BYTES};
 use crate::format::segment::Segment;
+use crate::paging::lookup::ranges_within;
+use crate::range::Range as LogRange;
 use crate::reader;
 use crate::reclaim::sorting::Unsorted;
 use crate::reclaim::space_usage::{each_group, stored_bytes};
 use crate::record::StoredRecord;
 use crate::recovered::DamagedRange;
+use crate::recovery::scan::directory_of;
 use crate::segment_reader::{ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
@@ -39,6 +42,10 @@ enum Survivor {
 }
 
 impl Survivor {
+    fn is_committed(&self, committed: &dyn Fn(GroupId) -> LogIndex) -> bool {
+        !matches!(self, Self::Entries(range) if range.last > committed(range.run.group))
+    }
+
     fn segment(&self) -> SegmentId {
         match self {
             Self::State(state) => state.segment,
@@ -55,11 +62,19 @@ impl Survivor {
 }
 
 /// The record that has ended the rewrite of a segment.
-pub(crate) struct Unreadable(Survivor);
+pub(crate) struct Obstacle {
+    record: Survivor,
+    /// Otherwise it is not committed.
+    is_damaged: bool,
+}
 
-impl Unreadable {
-    pub(crate) fn is_live(&self, index: &EntryIndex) -> bool {
-        match &self.0 {
+impl Obstacle {
+    pub(crate) fn remains(&self, shared: &WalShared, committed: &dyn Fn(GroupId) -> LogIndex) -> bool {
+        if !self.is_damaged && self.record.is_committed(committed) {
+            return false;
+        }
+        let index = shared.index.read();
+        match &self.record {
             Survivor::State(state) => {
                 index.deleted.get(&state.meta.group) == Some(state)
                     || index
@@ -96,7 +111,7 @@ pub(crate) enum RewriteProgress {
 
 /// A rewrite of some segments.
 pub(crate) struct Rewrite {
-    sources: HashMap<SegmentId, Arc<Segment>>,
+    sources: BTreeMap<SegmentId, Arc<Segment>>,
     repair: bool,
     survivors: VecDeque<Survivor>,
     /// What is left of the first survivor, if part of it has been copied.
@@ -104,11 +119,13 @@ pub(crate) struct Rewrite {
     target: Option<CopyWriter>,
     /// Bytes of the survivors in the target.
     target_bytes: u64,
-    /// Sources with unreadable live records. These stay where they are until they are repaired.
-    pub(crate) unreadable: HashMap<SegmentId, Unreadable>,
+    /// Sources whose records stay where they are.
+    pub(crate) blocked: HashMap<SegmentId, Obstacle>,
     pub(crate) copied_bytes: u64,
     /// Some live records stay in the sources.
     pub(crate) is_partial: bool,
+    /// Some of them, because they are not committed yet.
+    pub(crate) is_early: bool,
     /// Keeps the pages of the source until it is sorted.
     sorted: Option<Unsorted>,
 }
@@ -120,48 +137,43 @@ impl Rewrite {
         shared: &WalShared,
         sources: &[SegmentId],
         repair: bool,
+        committed: &dyn Fn(GroupId) -> LogIndex,
         expendable: &HashSet<GroupId>,
-    ) -> Self {
-        let mut survivors: BTreeMap<GroupId, Vec<Survivor>> = BTreeMap::new();
-        let mut groups: Vec<GroupId> = Vec::new();
-        let mut segments = HashMap::new();
-        {
-            let index = shared.index.read();
-            for source in sources {
-                let Some(entry) = index.segments.get(source) else { continue };
-                segments.insert(*source, Arc::clone(&entry.segment));
-                groups.extend_from_slice(entry.sealed_groups());
-            }
-            groups.sort_unstable();
-            groups.dedup();
-            for group in &groups {
-                let tombstone = index.deleted.get(group).filter(|it| segments.contains_key(&it.segment));
-                if let Some(tombstone) = tombstone.filter(|_| !expendable.contains(group)) {
-                    survivors.insert(*group, vec![Survivor::State(*tombstone)]);
-                }
-            }
-        }
-        each_group(shared, groups, |group, log| {
-            let states = log.states().copied().map(Survivor::State);
-            let ranges = log.ranges.iter().copied().map(Survivor::Entries);
-            let found = states.chain(ranges).filter(|survivor| segments.contains_key(&survivor.segment()));
-            let found: Vec<Survivor> = found.collect();
-            if !found.is_empty() {
-                survivors.insert(group, found);
-            }
-        });
-        Self {
-            sources: segments,
+    ) -> Result<Self, ReadError> {
+        let mut rewrite = Self::of_all(shared, sources, repair, expendable)?;
+        // A measurement doesn't see these in pages.
+        let (ready, open): (VecDeque<_>, _) =
+            rewrite.survivors.into_iter().partition(|it| it.is_committed(committed));
+        rewrite.blocked.extend(
+            open.into_iter().map(|record| (record.segment(), Obstacle { record, is_damaged: false })),
+        );
+        rewrite.survivors =
+            ready.into_iter().filter(|it| !rewrite.blocked.contains_key(&it.segment())).collect();
+        Ok(rewrite)
+    }
+
+    fn of_all(
+        shared: &WalShared,
+        sources: &[SegmentId],
+        repair: bool,
+        expendable: &HashSet<GroupId>,
+    ) -> Result<Self, ReadError> {
+        let segment =
+            |id: &SegmentId| Some((*id, Arc::clone(&shared.index.read().segments.get(id)?.segment)));
+        let sources = sources.iter().filter_map(segment).collect();
+        Ok(Self {
+            survivors: survivors_of(shared, &sources, expendable)?,
+            sources,
             repair,
-            survivors: survivors.into_values().flatten().collect(),
             rest: None,
             target: None,
             target_bytes: 0,
-            unreadable: HashMap::new(),
+            blocked: HashMap::new(),
             copied_bytes: 0,
             is_partial: false,
+            is_early: false,
             sorted: None,
-        }
+        })
     }
 
     /// Copies the scattered groups of a segment. Entries that may still be replaced stay where they are.
@@ -170,16 +182,21 @@ impl Rewrite {
         unsorted: Unsorted,
         committed: &dyn Fn(GroupId) -> LogIndex,
         expendable: &HashSet<GroupId>,
-    ) -> Self {
-        let mut rewrite = Self::of(shared, &[unsorted.id], false, expendable);
+    ) -> Result<Self, ReadError> {
+        let mut rewrite = Self::of_all(shared, &[unsorted.id], false, expendable)?;
         let all = rewrite.survivors.len();
+        rewrite.is_early = rewrite.survivors.iter().any(|it| !it.is_committed(committed));
         rewrite.survivors.retain(|survivor| match survivor {
             Survivor::State(_) => unsorted.scattered.is_most(),
             Survivor::Entries(LogRange { run, last, .. }) => {
                 unsorted.scattered.is_copied(run.group) && *last <= committed(run.group)
             }
         });
-        Self { is_partial: rewrite.survivors.len() < all, sorted: Some(unsorted), ..rewrite }
+        Ok(Self { is_partial: rewrite.survivors.len() < all, sorted: Some(unsorted), ..rewrite })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.survivors.is_empty()
     }
 
     pub(crate) fn is_sorting(&self) -> bool {
@@ -299,7 +316,7 @@ impl Rewrite {
         let segment = survivor.segment();
         tracing::warn!(%error, %segment, "a segment keeps its disk space until it is repaired");
         self.survivors.retain(|survivor| survivor.segment() != segment);
-        self.unreadable.insert(segment, Unreadable(survivor));
+        self.blocked.insert(segment, Obstacle { record: survivor, is_damaged: true });
     }
 
     /// Completes the copy and points the index to it.
@@ -318,6 +335,46 @@ impl Rewrite {
         release_copy(shared, id);
         Ok(())
     }
+}
+
+/// The live records of the sources, by group and index.
+fn survivors_of(
+    shared: &WalShared,
+    sources: &BTreeMap<SegmentId, Arc<Segment>>,
+    expendable: &HashSet<GroupId>,
+) -> Result<VecDeque<Survivor>, ReadError> {
+    let (mut groups, mut survivors, mut listed) = (BTreeSet::new(), Vec::new(), HashSet::new());
+    for (id, segment) in sources {
+        if !shared.index.read().paging.covered.contains_key(id) {
+            groups.extend(
+                shared.index.read().segments.get(id).into_iter().flat_map(|it| it.sealed_groups()).copied(),
+            );
+            listed.insert(*id);
+            continue;
+        }
+        let directory = directory_of(segment)?;
+        groups.extend(directory.groups());
+        for run in directory.runs {
+            let live = ranges_within(shared, &LogRange::new(*id, run))?;
+            survivors.extend(live.into_iter().filter(|range| range.segment == *id).map(Survivor::Entries));
+        }
+    }
+    let needed = groups.iter().filter(|group| !expendable.contains(group));
+    survivors.extend(
+        needed.filter_map(|group| shared.index.read().deleted.get(group).copied()).map(Survivor::State),
+    );
+    each_group(shared, groups, |_, log| {
+        survivors.extend(log.states().copied().map(Survivor::State));
+        survivors.extend(
+            log.ranges.iter().filter(|it| listed.contains(&it.segment)).copied().map(Survivor::Entries),
+        );
+    });
+    survivors.retain(|survivor| sources.contains_key(&survivor.segment()));
+    survivors.sort_by_key(|survivor| match survivor {
+        Survivor::State(state) => (state.meta.group, None),
+        Survivor::Entries(range) => (range.run.group, Some(range.first)),
+    });
+    Ok(survivors.into())
 }
 
 impl Remainder {

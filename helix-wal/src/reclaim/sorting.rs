@@ -17,7 +17,7 @@ use crate::options::WalOptions;
 use crate::types::{GroupId, SegmentId};
 
 /// A group in fewer pieces gains little.
-const MIN_PIECES: u64 = 4;
+pub(super) const MIN_PIECES: u64 = 4;
 /// A group that fills one part in this many of the bytes around it is read with them.
 const DENSE_PARTS: u64 = 4;
 /// A segment is worth sorting with one piece for this many of its bytes. Fewer cost a reader no more requests
@@ -27,7 +27,7 @@ const BYTES_PER_PIECE: u64 = 512 << 10;
 const MIN_QUEUED: usize = 4;
 
 /// The pieces that make a segment worth sorting.
-fn enough_pieces(options: &WalOptions) -> u64 {
+pub(super) fn enough_pieces(options: &WalOptions) -> u64 {
     (options.segment_bytes / BYTES_PER_PIECE).max(MIN_PIECES)
 }
 
@@ -97,13 +97,14 @@ fn scattered_pieces(run: &Run, options: &WalOptions) -> u64 {
     let apart =
         run.entries.windows(2).filter(|pair| pair[0].position + pair[0].frame_bytes() < pair[1].position);
     let pieces = apart.count() as u64 + 1;
-    let is_thin = last.position + last.frame_bytes() - first.position > DENSE_PARTS * run.bytes;
+    let is_thin =
+        (last.position + last.frame_bytes()).saturating_sub(first.position) > DENSE_PARTS * run.bytes;
     if pieces >= MIN_PIECES && is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
 }
 
 /// A segment that waits. It does not keep its file: a reclaim may retire it first.
 pub(crate) struct Unsorted {
-    segment: Weak<Segment>,
+    pub(super) segment: Weak<Segment>,
     pub(crate) id: SegmentId,
     pub(crate) scattered: Scattered,
 }
@@ -116,8 +117,8 @@ impl Drop for Unsorted {
     }
 }
 
-/// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones stay as
-/// they are.
+/// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones lose their
+/// pages, and are sorted later.
 pub(crate) struct SortQueue {
     max_segments: usize,
     waiting: Mutex<VecDeque<Unsorted>>,

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use crate::entry_index::{EntryIndex, GroupLog, Range, SegmentContents, StateRef};
+use crate::entry_index::{EntryIndex, GroupLog, SegmentContents, StateRef};
 use crate::format::footer::TRAILER_BYTES;
 use crate::format::meta::{ENTRY_BYTES, RUN_BYTES, STATE_BYTES};
 use crate::format::segment::SEGMENT_HEADER_BYTES;
+use crate::range::Range;
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
@@ -81,6 +82,9 @@ pub(crate) struct TombstonePins(HashMap<GroupId, Option<SegmentId>>);
 
 impl TombstonePins {
     fn is_needed(&mut self, index: &EntryIndex, group: GroupId, tombstone: &StateRef) -> bool {
+        if index.paging.mentions.0.contains_key(&group) {
+            return true;
+        }
         let needs_it = |segment: SegmentId| {
             segment != tombstone.segment
                 && index.segments.get(&segment).is_some_and(|entry| entry.has_group(group))
@@ -134,6 +138,7 @@ impl SpaceUsage {
         pins: &mut TombstonePins,
     ) -> Self {
         let mut space = Self::default();
+        let mut covered = Vec::new();
         let groups: Vec<GroupId> = {
             let index = shared.index.read();
             for (id, entry) in &index.segments {
@@ -147,6 +152,8 @@ impl SpaceUsage {
                     space.usage.insert(*id, usage);
                 }
             }
+            covered
+                .extend(index.paging.covered.iter().map(|(id, it)| (*id, it.paged_bytes, it.extent.max_lsn)));
             index.groups.keys().copied().collect()
         };
         let now = shared.synced_lsn();
@@ -157,6 +164,11 @@ impl SpaceUsage {
         each_group(shared, groups, |group, log| {
             space.count_group(log, committed.get(&group).copied().unwrap_or_default(), now);
         });
+        // Pages don't tell whose bytes these are, so the oldest are expected to die first.
+        let oldest = now.0.saturating_sub(space.span);
+        for (segment, bytes, lsn) in covered {
+            space.count(segment, bytes, lsn.0.saturating_sub(oldest).max(1));
+        }
         space
     }
 

@@ -1,15 +1,20 @@
 //! Opens a log: lists its files, reads their contents, determines the live records, and writes missing
 //! footers.
 //!
-//! Of a sealed segment only the header and the directory are read. The log continues in a fresh segment, so
+//! Of a sealed segment at most the header and the directory are read. The log continues in a fresh segment, so
 //! no frame is ever written after a torn one.
 
+mod by_group;
 pub(crate) mod classify;
+mod indexing;
 pub(crate) mod resolve;
 pub(crate) mod scan;
 
+use crate::format::fields::damaged;
+use crate::paging::catalog::{self, Catalog};
 use crate::planted::planted;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use crate::recovery::indexing::Indexing;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -19,13 +24,13 @@ use crate::error::OpenError;
 use crate::format::footer::{Directory, Footer, load_entries};
 use crate::format::meta::{DamageOf, EntryMeta, RunSummary};
 use crate::format::segment::{
-    FORMAT_VERSION, FileName, HeaderFound, LOCK_NAME, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
+    FileName, HeaderFound, LOCK_NAME, SEGMENT_HEADER_BYTES, Segment, SegmentHeader,
 };
 use crate::options::WalOptions;
 use crate::record::StoredRecord;
 use crate::recovered::{Damage, DamageScope, DamagedRange, Recovered, RecoveredGroup};
 use crate::recovery::classify::{Classified, SegmentEvidence, classify};
-use crate::recovery::resolve::{Evidence, Rejected, Resolved, SegmentView, resolve};
+use crate::recovery::resolve::Evidence;
 use crate::recovery::scan::{Scan, read_header, scan};
 use crate::segment_pool::SpareFile;
 use crate::segment_reader::read_state;
@@ -42,29 +47,29 @@ pub(crate) fn recover(
 ) -> Result<(RecoveredState, Recovered), OpenError> {
     let lock = take_lock(disk)?;
     let mut files = Files::list(disk)?;
-    let mut loaded = files.load(disk, options.trust_unsynced)?;
-    let synced_lsn = loaded.values().map(LoadedSegment::claimed_lsn).max().unwrap_or_default();
-    let mut recovered = Recovered::default();
-    if !planted("failed-sync-forgotten") {
-        write_unsynced_again(&loaded, synced_lsn)?;
+    let mut found = None;
+    match Catalog::load(disk) {
+        Ok(catalog) => found = read_log(disk, options, &files.segments, Some(catalog))?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(%error, "rebuilding the index from the footers"),
     }
-    let unknown_damage = classify_all(&mut loaded, synced_lsn, options.trust_unsynced, &mut recovered);
-    let evidence = Evidence { synced_lsn, trust_unsynced: options.trust_unsynced, unknown_damage };
-    let max_lsn = loaded.values().map(LoadedSegment::max_lsn).max().unwrap_or_default();
-    let resolved = resolve_all(&mut loaded, evidence, &mut recovered);
-    recovered.possibly_truncated = possibly_truncated(&loaded, &resolved);
-    let last_lsn = max_lsn.max(synced_lsn);
+    let FoundLog { mut loaded, mut index, mut recovered, last_lsn } = match found {
+        Some(found) => found,
+        None => read_log(disk, options, &files.segments, None)?.ok_or_else(|| indexing_failed(damaged()))?,
+    };
+    catalog::remove_unused(disk, index.paging.file.as_deref()).map_err(indexing_failed)?;
+    // The catalog may name segments that are gone.
+    files.highest = index.paging.covered.keys().copied().fold(files.highest, SegmentId::max);
+    recovered.possibly_truncated = possibly_truncated(&loaded, &index);
     let previous = last_written(&loaded);
-    let mut index =
-        EntryIndex { groups: resolved.groups, deleted: resolved.deleted, ..EntryIndex::default() };
     // Remove empty segments first: a later footer would vouch for records that are not there any more.
     files.retired.extend(take_empty(&mut loaded).into_iter().map(FileName::Segment));
     let next_segment = SegmentId(files.highest.0 + 1);
     let spares = files.keep_spares(disk, options)?;
     disk.sync_dir().map_err(|error| failed("syncing the directory", error))?;
+    index.unsorted.retain(|id| loaded.contains_key(id));
     seal_all(loaded, &mut index)?;
-    recovered.missing = resolved.missing;
-    recovered.inconsistent = resolved.inconsistent;
+
     let concerns_nobody = |damage: &Damage| match &damage.scope {
         DamageScope::Entries(ranges) => ranges.iter().all(|range| !index.needs(damage.segment, range)),
         _ => false,
@@ -73,6 +78,43 @@ pub(crate) fn recover(
     collect_groups(&index, &mut recovered)?;
     let foundation = RecoveredState { index, spares, next_segment, last_lsn, previous, lock };
     Ok((foundation, recovered))
+}
+
+struct FoundLog {
+    loaded: BTreeMap<SegmentId, LoadedSegment>,
+    index: EntryIndex,
+    recovered: Recovered,
+    last_lsn: Lsn,
+}
+
+/// Changes the content of no segment. `None` if the catalog does not fit them.
+fn read_log(
+    disk: &dyn Disk,
+    options: &WalOptions,
+    segments: &[SegmentId],
+    catalog: Option<Catalog>,
+) -> Result<Option<FoundLog>, OpenError> {
+    catalog::remove_unused(disk, catalog.as_ref().and_then(|it| it.paging.file.as_deref()))
+        .map_err(indexing_failed)?;
+    let mut indexing = Indexing::load(disk, options, segments, catalog)?;
+    let (loaded, mut recovered) = (&mut indexing.loaded, Recovered::default());
+    let synced_lsn = loaded.values().map(LoadedSegment::claimed_lsn).max().unwrap_or_default();
+    if !planted("failed-sync-forgotten") {
+        write_unsynced_again(loaded, synced_lsn)?;
+    }
+    let unknown_damage = classify_all(loaded, synced_lsn, options.trust_unsynced, &mut recovered);
+    let evidence = Evidence { synced_lsn, trust_unsynced: options.trust_unsynced, unknown_damage };
+    let last_lsn = loaded.values().map(LoadedSegment::max_lsn).fold(synced_lsn, Lsn::max);
+    indexing.resolve(evidence, &mut recovered).map_err(indexing_failed)?;
+    let found = indexing.finish().map(|(loaded, index)| FoundLog { loaded, index, recovered, last_lsn });
+    if found.is_none() {
+        tracing::warn!("the index on disk does not fit the segments; rebuilding it from their footers");
+    }
+    Ok(found)
+}
+
+fn indexing_failed(source: io::Error) -> OpenError {
+    failed("building the index", source)
 }
 
 fn failed(operation: impl Into<String>, source: io::Error) -> OpenError {
@@ -114,26 +156,6 @@ impl Files {
         Ok(files)
     }
 
-    /// Reads the directories of sealed segments and all frames of the others.
-    fn load(
-        &self,
-        disk: &dyn Disk,
-        trust_unsynced: bool,
-    ) -> Result<BTreeMap<SegmentId, LoadedSegment>, OpenError> {
-        let mut loaded = BTreeMap::new();
-        for id in &self.segments {
-            let name = FileName::Segment(*id).to_string();
-            let reading = |error| failed(format!("reading {name}"), error);
-            let file = disk.open(&name).map_err(reading)?;
-            let one = load(Segment::new(*id, file), trust_unsynced).map_err(reading)?;
-            if let HeaderFound::OtherVersion(found) = one.header {
-                return Err(OpenError::Version { segment: *id, found, supported: FORMAT_VERSION });
-            }
-            loaded.insert(*id, one);
-        }
-        Ok(loaded)
-    }
-
     /// Keeps as many retired files as configured, and removes the others.
     ///
     /// After a crash of the machine it keeps none. One may have been in use under the name of a newer
@@ -165,16 +187,20 @@ struct LoadedSegment {
     header: HeaderFound,
     file_bytes: u64,
     contents: LoadedContents,
+    /// Those of a sealed segment, unless it is covered.
+    groups: Option<Box<[GroupId]>>,
+    /// The catalog vouches for it.
+    is_durable: bool,
 }
 
 enum LoadedContents {
+    /// Without its runs and states.
     Sealed(Directory),
     Scanned(Scan),
     Classified(Classified),
 }
 
 fn load(segment: Arc<Segment>, trust_unsynced: bool) -> io::Result<LoadedSegment> {
-    segment.close_when_idle();
     let header = read_header(&segment)?;
     let file_bytes = segment.file.len_bytes()?;
     let contents = match Directory::load(&*segment.file, segment.id, file_bytes)? {
@@ -185,7 +211,7 @@ fn load(segment: Arc<Segment>, trust_unsynced: bool) -> io::Result<LoadedSegment
         }
         None => LoadedContents::Scanned(scan(&segment)?),
     };
-    Ok(LoadedSegment { segment, header, file_bytes, contents })
+    Ok(LoadedSegment { segment, header, file_bytes, contents, groups: None, is_durable: false })
 }
 
 impl LoadedSegment {
@@ -235,10 +261,7 @@ impl LoadedSegment {
     }
 
     fn valid_header(&self) -> Option<SegmentHeader> {
-        match self.header {
-            HeaderFound::Valid(header) => Some(header),
-            _ => None,
-        }
+        self.header.valid()
     }
 }
 
@@ -318,7 +341,9 @@ fn classify_all(
 
 fn report_damage(id: SegmentId, one: &LoadedSegment, recovered: &mut Recovered) {
     let (damage, seen) = match &one.contents {
-        LoadedContents::Sealed(directory) => (&directory.damage, directory.groups()),
+        LoadedContents::Sealed(directory) => {
+            (&directory.damage, one.groups.as_deref().unwrap_or_default().to_vec())
+        }
         LoadedContents::Classified(classified) => {
             (&classified.index.damage, classified.index.groups.keys().copied().collect())
         }
@@ -342,31 +367,6 @@ fn report_damage(id: SegmentId, one: &LoadedSegment, recovered: &mut Recovered) 
     }
 }
 
-fn views(loaded: &BTreeMap<SegmentId, LoadedSegment>) -> Vec<SegmentView> {
-    let view = |(id, one): (&SegmentId, &LoadedSegment)| match &one.contents {
-        LoadedContents::Sealed(directory) => SegmentView {
-            id: *id,
-            scanned: false,
-            repair: one.is_repair(),
-            runs: directory.runs.clone(),
-            states: directory.states.clone(),
-        },
-        LoadedContents::Classified(classified) => {
-            let groups = &classified.index.groups;
-            let runs = groups
-                .iter()
-                .flat_map(|(group, contents)| contents.runs.iter().map(|run| run.summary(*group)));
-            let states = groups.values().flat_map(|contents| contents.states.iter().copied());
-            let (runs, states) = (runs.collect(), states.collect());
-            SegmentView { id: *id, scanned: true, repair: one.is_repair(), runs, states }
-        }
-        LoadedContents::Scanned(_) => {
-            SegmentView { id: *id, scanned: true, repair: false, runs: Vec::new(), states: Vec::new() }
-        }
-    };
-    loaded.iter().map(view).collect()
-}
-
 fn meta_at(loaded: &LoadedSegment, run: &RunSummary, index: LogIndex) -> Option<EntryMeta> {
     match &loaded.contents {
         LoadedContents::Classified(classified) => {
@@ -382,54 +382,9 @@ fn meta_at(loaded: &LoadedSegment, run: &RunSummary, index: LogIndex) -> Option<
     }
 }
 
-/// Determines the live records. Records that follow a lost one are dropped as if they had never been written:
-/// they supersede nothing and are left out of the footers, so the next recovery does not see them.
-fn resolve_all(
-    loaded: &mut BTreeMap<SegmentId, LoadedSegment>,
-    evidence: Evidence,
-    recovered: &mut Recovered,
-) -> Resolved {
-    let mut cut = BTreeSet::new();
-    loop {
-        let resolved = resolve(&views(loaded), evidence, &|segment, run, index| {
-            meta_at(loaded.get(&segment)?, run, index)
-        });
-        if resolved.rejected.is_empty() {
-            recovered.truncated = cut.into_iter().collect();
-            return resolved;
-        }
-        let mut rejected: BTreeMap<SegmentId, HashSet<Lsn>> = BTreeMap::new();
-        for one in &resolved.rejected {
-            let (segment, group, first) = match one {
-                Rejected::Run(segment, group, first) => (segment, group, first),
-                Rejected::Checkpoint(segment, lsn) => {
-                    rejected.entry(*segment).or_default().insert(*lsn);
-                    continue;
-                }
-            };
-            cut.insert(*group);
-            let Some(LoadedContents::Classified(classified)) = loaded.get(segment).map(|one| &one.contents)
-            else {
-                continue;
-            };
-            if let Some(run) = classified.index.run_of(*group, *first) {
-                recovered.truncated_bytes += run.bytes;
-                rejected.entry(*segment).or_default().extend(run.entries.iter().map(|entry| entry.lsn));
-            }
-        }
-        for (segment, rejected) in &rejected {
-            if let Some(LoadedContents::Classified(classified)) =
-                loaded.get_mut(segment).map(|one| &mut one.contents)
-            {
-                classified.leave_out(rejected);
-            }
-        }
-    }
-}
-
 /// Groups that may have lost the end of their log to damage of unknown scope: they have no newer record.
 /// Losses in the middle of a log show as holes.
-fn possibly_truncated(loaded: &BTreeMap<SegmentId, LoadedSegment>, resolved: &Resolved) -> Vec<GroupId> {
+fn possibly_truncated(loaded: &BTreeMap<SegmentId, LoadedSegment>, index: &EntryIndex) -> Vec<GroupId> {
     let Some(damaged) = loaded.iter().rev().find(|(_, one)| one.has_unknown_damage()).map(|(id, _)| *id)
     else {
         return Vec::new();
@@ -443,7 +398,7 @@ fn possibly_truncated(loaded: &BTreeMap<SegmentId, LoadedSegment>, resolved: &Re
         let of_entries = log.ranges.back().map(|range| range.run.last_lsn);
         of_entries.max(log.snapshot.map(|snapshot| snapshot.meta.lsn)).unwrap_or_default()
     };
-    let groups = resolved.groups.iter().filter(|(_, log)| newest(log) < lost_before);
+    let groups = index.groups.iter().filter(|(_, log)| newest(log) < lost_before);
     let mut groups: Vec<GroupId> = groups.map(|(group, _)| *group).collect();
     groups.sort_unstable();
     groups
@@ -478,15 +433,19 @@ fn seal_all(loaded: BTreeMap<SegmentId, LoadedSegment>, index: &mut EntryIndex) 
     // Everything that a footer vouches for must be durable before it, in its own segment and in earlier ones.
     // After a crash of the process, existing footers may not be durable either. Syncing a clean file costs
     // next to nothing.
-    for (id, one) in &loaded {
+    for (id, one) in loaded.iter().filter(|(_, one)| !one.is_durable) {
         one.segment.file.sync_data().map_err(sealing(*id))?;
     }
     for (id, one) in loaded {
         let (mut file_bytes, repair) = (one.file_bytes, one.is_repair());
+        if !one.is_durable && one.valid_header().is_none_or(|header| !header.rewritten) {
+            index.unsorted.insert(id);
+        }
         let contents = match one.contents {
-            LoadedContents::Sealed(directory) => {
-                SegmentContents::Sealed(SealedContents::of(&directory, repair))
-            }
+            LoadedContents::Sealed(directory) => SegmentContents::Sealed(SealedContents {
+                groups: one.groups,
+                ..SealedContents::of(&directory, repair)
+            }),
             LoadedContents::Classified(classified) => {
                 if one.header == HeaderFound::Invalid {
                     write_header(&one.segment, &classified).map_err(sealing(id))?;

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::entry_index::{GroupLog, Hole, LogStart, Range, StateRef};
+use crate::entry_index::{GroupLog, Hole, LogStart, StateRef};
 use crate::format::meta::{EntryMeta, RunSummary, StateKind, StateMeta};
+use crate::range::Range;
 use crate::recovered::DamagedRange;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId, Term};
 
@@ -66,43 +67,43 @@ pub(crate) struct Resolved {
     pub(crate) inconsistent: Vec<GroupId>,
 }
 
-#[derive(Default)]
-struct Candidates {
-    runs: Vec<(SegmentId, bool, RunSummary)>,
+/// The records of one group.
+#[derive(Clone, Default)]
+pub(crate) struct Candidates {
+    /// Each with whether its segment has no footer.
+    pub(super) runs: Vec<(Range, bool)>,
     repairs: Vec<(SegmentId, RunSummary)>,
-    states: Vec<StateRef>,
+    pub(super) states: Vec<StateRef>,
     /// The states in segments without a footer.
     scanned: Vec<StateRef>,
 }
 
-/// `meta_at` looks up one index entry of a run; `None` if it is unreadable.
-pub(crate) fn resolve(
-    segments: &[SegmentView],
-    evidence: Evidence,
-    meta_at: &dyn Fn(SegmentId, &RunSummary, LogIndex) -> Option<EntryMeta>,
-) -> Resolved {
-    let mut candidates: BTreeMap<GroupId, Candidates> = BTreeMap::new();
-    for segment in segments {
-        for run in &segment.runs {
-            let candidates = candidates.entry(run.group).or_default();
-            if segment.repair {
-                candidates.repairs.push((segment.id, *run));
+impl Candidates {
+    pub(super) fn extend(&mut self, other: Self) {
+        self.runs.extend(other.runs);
+        self.repairs.extend(other.repairs);
+        self.states.extend(other.states);
+        self.scanned.extend(other.scanned);
+    }
+}
+
+impl SegmentView {
+    pub(super) fn add_to(&self, all: &mut BTreeMap<GroupId, Candidates>) {
+        for run in &self.runs {
+            let candidates = all.entry(run.group).or_default();
+            if self.repair {
+                candidates.repairs.push((self.id, *run));
             } else {
-                candidates.runs.push((segment.id, segment.scanned, *run));
+                candidates.runs.push((Range::new(self.id, *run), self.scanned));
             }
         }
-        for meta in &segment.states {
-            let state = StateRef { segment: segment.id, meta: *meta };
-            let candidates = candidates.entry(meta.group).or_default();
+        for meta in &self.states {
+            let state = StateRef { segment: self.id, meta: *meta };
+            let candidates = all.entry(meta.group).or_default();
             candidates.states.push(state);
-            candidates.scanned.extend(segment.scanned.then_some(state));
+            candidates.scanned.extend(self.scanned.then_some(state));
         }
     }
-    let mut resolved = Resolved::default();
-    for (group, candidates) in candidates {
-        resolve_group(group, candidates, evidence, meta_at, &mut resolved);
-    }
-    resolved
 }
 
 fn newest(states: &[StateRef], kind: StateKind) -> Option<StateRef> {
@@ -110,7 +111,8 @@ fn newest(states: &[StateRef], kind: StateKind) -> Option<StateRef> {
     of_kind.max_by_key(|state| (state.meta.lsn, state.segment)).copied()
 }
 
-fn resolve_group(
+/// `meta_at` looks up one index entry of a run; `None` if it is unreadable.
+pub(super) fn resolve_group(
     group: GroupId,
     candidates: Candidates,
     evidence: Evidence,
@@ -123,19 +125,21 @@ fn resolve_group(
     }
     let snapshot = newest(&candidates.states, StateKind::Snapshot);
     let mut runs = candidates.runs;
-    runs.sort_by_key(|(segment, _, run)| (run.last_lsn, run.first, *segment));
-    let start = match (snapshot, runs.iter().map(|(_, _, run)| run).find(|run| run.first == LogIndex(1))) {
-        (Some(state), _) => {
-            LogStart { index: state.meta.index, term: state.meta.term, offset: state.meta.base_offset }
-        }
-        (None, Some(run)) => LogStart { index: LogIndex(0), term: run.prev_term, offset: run.base_offset },
-        (None, None) => LogStart::default(),
-    };
+    runs.sort_by_key(|(range, _)| range.replay_order());
+    let start =
+        match (snapshot, runs.iter().map(|(range, _)| &range.run).find(|run| run.first == LogIndex(1))) {
+            (Some(state), _) => {
+                LogStart { index: state.meta.index, term: state.meta.term, offset: state.meta.base_offset }
+            }
+            (None, Some(run)) => {
+                LogStart { index: LogIndex(0), term: run.prev_term, offset: run.base_offset }
+            }
+            (None, None) => LogStart::default(),
+        };
     let mut replay =
         Replay { log: GroupLog::new(start), evidence, meta_at, rejected: None, inconsistent: false };
     replay.log.snapshot = snapshot;
-    for (segment, scanned, run) in runs {
-        let range = Range::new(segment, run);
+    for (range, scanned) in runs {
         match after_snapshot(range, snapshot.as_ref()) {
             Some(range) => replay.take_in(range, scanned),
             None if scanned && replay.is_of_lost_log(&range) => replay.reject(&range),
@@ -147,7 +151,9 @@ fn resolve_group(
     finish(&mut log, &candidates.states, meta_at);
     let rejected = rejected.map(|(segment, first)| Rejected::Run(segment, group, first));
     let rejected = rejected.or_else(|| beyond_log(&log, &candidates.scanned, evidence));
-    for (segment, run) in candidates.repairs {
+    let mut repairs = candidates.repairs;
+    repairs.sort_by_key(|(segment, _)| *segment);
+    for (segment, run) in repairs {
         if let Some(patch) = after_snapshot(Range::new(segment, run), snapshot.as_ref()) {
             apply_repair(&mut log, &patch, meta_at);
         }
@@ -298,9 +304,12 @@ fn finish(
         state.meta.kind == StateKind::Checkpoint
             && state.meta.lsn > snapshot_lsn
             && (log.start.index..=log.last_index).contains(&state.meta.index)
-            && lsn_at(log, state.meta.index, meta_at).is_none_or(|lsn| lsn < state.meta.lsn)
     });
-    log.checkpoint = usable.max_by_key(|state| (state.meta.lsn, state.segment)).copied();
+    let mut usable = Vec::from_iter(usable.copied());
+    usable.sort_by_key(|state| (state.meta.lsn, state.segment));
+    log.checkpoint = usable
+        .into_iter()
+        .rfind(|state| lsn_at(log, state.meta.index, meta_at).is_none_or(|lsn| lsn < state.meta.lsn));
 }
 
 /// The LSN of the current entry at `index`. `None` if there is none or it is unknown.

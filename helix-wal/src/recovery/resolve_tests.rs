@@ -298,3 +298,16 @@ fn the_newest_tombstone_ends_a_group() {
     assert!(resolved.groups.is_empty());
     assert_eq!(resolved.deleted[&GROUP].segment, SegmentId(2));
 }
+
+fn resolve(
+    segments: &[SegmentView],
+    evidence: Evidence,
+    meta_at: &dyn Fn(SegmentId, &RunSummary, LogIndex) -> Option<EntryMeta>,
+) -> Resolved {
+    let (mut all, mut resolved) = Default::default();
+    segments.iter().for_each(|segment| segment.add_to(&mut all));
+    for (group, candidates) in all {
+        resolve_group(group, candidates, evidence, meta_at, &mut resolved);
+    }
+    resolved
+}

@@ -3,10 +3,12 @@
 use std::io;
 
 use crate::disk::DiskFile;
+use crate::format::footer::{Directory, Footer};
 use crate::format::frame::{
     FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, frame_bytes, looks_like_header,
 };
 use crate::format::segment::{HeaderFound, SEGMENT_HEADER_BYTES, Segment, SegmentHeader};
+use crate::format::segment_index::SegmentIndex;
 
 const WINDOW_BYTES: usize = 1 << 20;
 
@@ -174,6 +176,16 @@ impl Window<'_> {
         let at = usize::try_from(position - self.from).unwrap_or(usize::MAX).min(self.bytes.len());
         Ok(&self.bytes[at..])
     }
+}
+
+/// The runs and states of a sealed segment: from its footer or, if that is damaged, from its frames.
+pub(crate) fn directory_of(segment: &Segment) -> io::Result<Directory> {
+    if let Some(directory) = Directory::load(&*segment.file, segment.id, segment.file.len_bytes()?)? {
+        return Ok(directory);
+    }
+    let (scan, mut index) = (scan(segment)?, SegmentIndex::default());
+    scan.frames().for_each(|frame| index.add(&frame.header, frame.position));
+    Ok(Footer::of(&index, segment.id, scan.end).directory)
 }
 
 #[cfg(test)]

@@ -424,7 +424,7 @@ impl Writer {
                 return Ok(Some(meta.lsn));
             }
             // If the segment is gone, a reclaim has moved the entry.
-            if self.shared.index.read().segments.contains_key(&range.segment) {
+            if range.is_paged() || self.shared.index.read().segments.contains_key(&range.segment) {
                 let reason = "the index of the entry after it is damaged; start after another index";
                 return Err(AppendError::Invalid { group, index: start_index, reason });
             }

@@ -8,6 +8,7 @@ mod large_records;
 mod layout;
 mod open_files;
 mod opening;
+mod paging;
 mod reading;
 mod reclaiming;
 mod rewriting;

@@ -22,6 +22,16 @@ pub(crate) fn correct(file: &mut [u8], segment: u64) {
 }
 
 /// Returns the size of the frame, if there is one.
+/// The same for the catalog, which is one block, and for the rows of a page file.
+pub(crate) fn correct_index(file: &mut [u8], name: &str) {
+    let generation = name.strip_suffix(".pages").and_then(|number| number.parse::<u32>().ok());
+    let block_bytes = if generation.is_some() { 148 } else { file.len().max(4) };
+    for (row, block) in (0..).zip(file.chunks_exact_mut(block_bytes)) {
+        let checksum = crc32fast::hash(&block[..block_bytes - 4]) ^ generation.unwrap_or(0) << 24 ^ row;
+        put_u32(block, block_bytes - 4, checksum);
+    }
+}
+
 fn correct_frame(file: &mut [u8], segment: u64, position: usize) -> Option<usize> {
     let header = &file[position..position + FRAME_HEADER_BYTES];
     if header[15] != FRAME_MARK {

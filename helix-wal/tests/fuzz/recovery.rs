@@ -31,6 +31,7 @@ const MAX_READS: u64 = 40;
 const TRUST_UNSYNCED: u8 = 1;
 const CORRECT_CHECKSUMS: u8 = 2;
 const MACHINE_CRASH: u8 = 4;
+const PAGED: u8 = 8;
 
 const APPEND: u8 = 0;
 const IDLE: u8 = 1;
@@ -118,7 +119,9 @@ impl Log {
 
     fn recover(&self) -> Option<(Wal, Recovered)> {
         let trust_unsynced = self.flags & TRUST_UNSYNCED != 0;
-        let options = WalOptions { segment_bytes: 4096, trust_unsynced, ..WalOptions::default() };
+        let footer_cache_bytes = if self.flags & PAGED != 0 { 0 } else { 1 << 26 };
+        let options =
+            WalOptions { segment_bytes: 4096, footer_cache_bytes, trust_unsynced, ..WalOptions::default() };
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         match within(self.fair_share(), || Wal::open_stepped(disk, options)) {
             Ok(opened) => Some(opened),
@@ -174,7 +177,11 @@ impl Log {
         let segment = name.split_once('.').and_then(|(number, _)| u64::from_str_radix(number, 16).ok());
         let (Some(segment), Some(mut bytes)) = (segment, self.disk.contents(name)) else { return };
         if self.flags & CORRECT_CHECKSUMS != 0 {
-            checksums::correct(&mut bytes, segment);
+            if name.ends_with(".wal") {
+                checksums::correct(&mut bytes, segment);
+            } else {
+                checksums::correct_index(&mut bytes, name);
+            }
             self.disk.open(name).unwrap().write_at(&bytes, 0).unwrap();
         }
     }
@@ -284,7 +291,7 @@ fn seeds() -> Vec<Vec<u8>> {
         .collect();
     let damage =
         [OVERWRITE, 0, 100, 0, 4, 1, 2, 3, 4, OVERWRITE, 1, 0xb8, 0x0f, 8, 0xff, 0, 0, 0, 0, 0, 0, 1];
-    for flags in 0..8 {
+    for flags in 0..16 {
         seeds.push([&[flags][..], &write, &[IDLE, CLOSE, RECLAIM, 3], &damage].concat());
         seeds.extend(segments().into_iter().map(|(number, bytes)| {
             let length = u16::try_from(bytes.len()).unwrap().to_le_bytes();

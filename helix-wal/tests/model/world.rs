@@ -66,7 +66,7 @@ pub(crate) struct World {
     has_large: bool,
 }
 
-fn options(trust_unsynced: bool, has_large: bool) -> WalOptions {
+fn options(trust_unsynced: bool, has_large: bool, footer_cache_bytes: u64) -> WalOptions {
     WalOptions {
         segment_bytes: if has_large { LARGE_SEGMENT_BYTES } else { 4096 },
         large_record_bytes: LARGE_RECORD_BYTES,
@@ -74,7 +74,7 @@ fn options(trust_unsynced: bool, has_large: bool) -> WalOptions {
         background_sync_bytes: 3000,
         recycled_segments: 2,
         reserve_bytes: 0,
-        footer_cache_bytes: 2000,
+        footer_cache_bytes,
         sort_below_bytes: 1000,
         trust_unsynced,
         ..WalOptions::default()
@@ -107,7 +107,9 @@ impl World {
     pub(crate) fn open(&mut self) -> bool {
         let trust_unsynced = !self.machine_crashed;
         let disk: Arc<dyn helix_wal::disk::Disk> = Arc::new(self.disk.clone());
-        match Wal::open_stepped(disk, options(trust_unsynced, self.has_large)) {
+        // All segments are paged out, all but the newest, or none.
+        let index_bytes = [2000, 2000, 200_000, 1 << 26][self.random.random_range(0..4)];
+        match Wal::open_stepped(disk, options(trust_unsynced, self.has_large, index_bytes)) {
             Ok(_) if self.disk.is_stopped() => false,
             Ok((wal, recovered)) => {
                 self.check(&wal, &recovered);
@@ -467,7 +469,7 @@ impl World {
         let open = |trust_unsynced| {
             once.crash(Crash::Process);
             let opened =
-                Wal::open_stepped(Arc::new(once.clone()), options(trust_unsynced, has_large)).unwrap();
+                Wal::open_stepped(Arc::new(once.clone()), options(trust_unsynced, has_large, 2000)).unwrap();
             let (wal, recovered) = opened;
             check_lookups(&wal, &observe(&wal, &recovered));
             assert_eq!(recovered.damage, []);

@@ -252,6 +252,12 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "helix_wal_sorted_bytes_total",
                 "If writes are the disk's limit, consider `helix.wal.sort.below.bytes=0`.",
             ),
+            ("helix_wal_unsorted_segments", "If it keeps growing, the disk lacks the time or the space."),
+            ("helix_wal_index_bytes", "If it keeps growing, look for a full disk."),
+            (
+                "helix_wal_scrubbed_bytes_total",
+                "Should grow by the size of the log in `helix.wal.scrub.interval.ms`.",
+            ),
             ("helix_damaged_places", ""),
             ("helix_entries_repaired_total", "If it rises, the disk loses data: replace it."),
         ],
@@ -302,6 +308,7 @@ fn exported() -> String {
     metrics.request_error(ApiKey::Produce, 19);
     metrics.started(1000);
     metrics.watch_wal(WalStats::default);
+    metrics.watch_history(Default::default);
     metrics.watch_disk(|| Some(DiskSpace::default()));
     metrics.listener_opened(&"PLAINTEXT".into());
     metrics.watch_certificates(|| vec![CertificateInUse { listener: "SSL".into(), expires_s: 1 }]);

@@ -134,6 +134,37 @@ impl Collector for NodeCollector {
     }
 }
 
+/// The work on the old part of the log.
+#[derive(Debug, Default)]
+pub(crate) struct HistorySample {
+    pub(crate) index_bytes: u64,
+    pub(crate) unsorted_segments: u64,
+    pub(crate) scrubbed_bytes: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct HistoryCollector(pub(super) Source<HistorySample>);
+
+impl Collector for HistoryCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (Some(sample), bytes) = (self.0.read(), Some(&Unit::Bytes)) else { return Ok(()) };
+        let gauges = [
+            ("wal_index", "Memory that the index of the log takes", bytes, sample.index_bytes),
+            ("wal_unsorted_segments", "Segments that wait for sorting", None, sample.unsorted_segments),
+        ];
+        for (name, help, unit, value) in gauges {
+            gauge(value).encode(encoder.encode_descriptor(name, help, unit, MetricType::Gauge)?)?;
+        }
+        let help = "Bytes of the log checked for damage in the background";
+        ConstCounter::new(sample.scrubbed_bytes).encode(encoder.encode_descriptor(
+            "wal_scrubbed",
+            help,
+            bytes,
+            MetricType::Counter,
+        )?)
+    }
+}
+
 impl Collector for DiskCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(space) = self.0.read().flatten() else { return Ok(()) };

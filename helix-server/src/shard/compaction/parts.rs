@@ -19,6 +19,9 @@ use crate::shard::mailbox::{HeadCause, NewHead};
 /// A step ends with the batch that takes it beyond this many unpacked bytes.
 pub(super) const STEP_UNPACKED_BYTES: u64 = 64 << 20;
 
+/// Each one holds a decompressor, and more would only wait for the disk.
+const MAX_PASSES: usize = 8;
+
 /// On a full disk, work waits for the space of the pieces that it has replaced, this often ...
 const SPACE_CHECKS: u32 = 30;
 /// ... for this long.
@@ -48,6 +51,11 @@ pub(crate) struct CompactionParts {
 }
 
 impl CompactionParts {
+    /// How many passes may run side by side. They share the memory for keys.
+    pub(super) fn max_passes(&self) -> usize {
+        self.shards.count().div_ceil(2).min(MAX_PASSES)
+    }
+
     /// Lends `state` to a blocking thread for one step. After an error it is dropped there, with its files.
     pub(super) async fn step<S: Send + 'static, T: Send + 'static>(
         &self,

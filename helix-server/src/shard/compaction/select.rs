@@ -73,8 +73,8 @@ pub(super) struct Selection {
 
 impl Selection {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, shares: u64) -> Self {
-        let capacity =
-            (parts.config.get().memory().key_bytes / RECORD_BYTES).min((plan.end - plan.start) as usize);
+        let capacity = (parts.config.get().memory().key_bytes / parts.max_passes() / RECORD_BYTES)
+            .min((plan.end - plan.start) as usize);
         let mut counts = vec![Count::default(); plan.head.pieces.len() + 1];
         counts[plan.head.piece_at(plan.start)].records = plan.purges.into();
         Self {

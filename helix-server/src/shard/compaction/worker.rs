@@ -1,10 +1,11 @@
-//! The task that runs a node's passes, one at a time and the dirtiest partition first.
+//! The task that runs a node's passes, a few at a time and the dirtiest partition first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use helix_raft::GroupId;
 use helix_wal::SpaceClass;
 use tokio::time::Instant;
@@ -16,6 +17,7 @@ use super::fill::Fills;
 use super::holds::{FindUnread, Holds, Unread};
 use super::parts::CompactionParts;
 use super::pass;
+use crate::config::compaction::ByteRate;
 use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
 use crate::shard::repair::Repairs;
@@ -77,16 +79,33 @@ impl Worker {
         due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
         let groups = Vec::from_iter(due.iter().map(|plan| plan.view.group));
         let (mut held, mut asked_at) = (BTreeMap::new(), None::<Instant>);
+        let mut running = FuturesUnordered::new();
         for (number, earlier) in due.into_iter().enumerate() {
+            while !self.has_room_beside(running.len())
+                && let Some(ended) = running.next().await
+            {
+                self.finish(ended);
+            }
             // The passes before it may have taken long.
             if asked_at.is_none_or(|at| at.elapsed() > MAX_ANSWER_AGE) {
                 held = self.find_held(&groups[number..]).await;
                 asked_at = Some(Instant::now());
             }
             if let Some(plan) = self.due(vec![earlier.view], held.get(&groups[number]).copied()).await.pop() {
-                self.compact(plan).await;
+                running.push(compact(self.parts.clone(), plan, self.is_disk_short()));
             }
         }
+        while let Some(ended) = running.next().await {
+            self.finish(ended);
+        }
+    }
+
+    /// Each pass would take the whole of a limited rate, or of the last free space.
+    fn has_room_beside(&self, passes: usize) -> bool {
+        let needed_bytes = (passes as u64 + 1) * SHORT_PIECES * self.parts.sizes.piece_bytes;
+        passes < self.parts.max_passes()
+            && self.parts.config.get().cleaner_rate == ByteRate::UNLIMITED
+            && self.parts.wal.check_space(needed_bytes, SpaceClass::Normal).is_ok()
     }
 
     fn note_copied(&self, view: &PartitionView) {
@@ -146,11 +165,8 @@ impl Worker {
             .unwrap_or_default()
     }
 
-    async fn compact(&mut self, plan: PassPlan) {
-        let (group, end, begun) = (plan.view.group, plan.end, Instant::now());
-        let (view, is_overdue) = (Arc::clone(&plan.view), plan.is_overdue);
-        view.compaction_status().begin(Activity::Running, self.parts.env.unix_ms());
-        let outcome = pass::run(&self.parts, plan, self.is_disk_short()).await;
+    fn finish(&mut self, Ended { view, end, is_overdue, begun, outcome }: Ended) {
+        let group = view.group;
         // The replica may have been released or reset during the pass.
         let is_open = self.parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
         let outcome = outcome.map_err(|error| if is_open { error } else { CompactionError::Overtaken });
@@ -180,6 +196,20 @@ impl Worker {
             }
         }
     }
+}
+
+struct Ended {
+    view: Arc<PartitionView>,
+    end: i64,
+    is_overdue: bool,
+    begun: Instant,
+    outcome: Result<(), CompactionError>,
+}
+
+async fn compact(parts: CompactionParts, plan: PassPlan, is_urgent: bool) -> Ended {
+    let (view, end, is_overdue, begun) = (Arc::clone(&plan.view), plan.end, plan.is_overdue, Instant::now());
+    view.compaction_status().begin(Activity::Running, parts.env.unix_ms());
+    Ended { view, end, is_overdue, begun, outcome: pass::run(&parts, plan, is_urgent).await }
 }
 
 fn state_of(view: &PartitionView) -> (u64, i64) {

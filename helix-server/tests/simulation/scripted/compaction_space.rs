@@ -127,3 +127,20 @@ fn a_pass_needs_no_room_for_all_keys() {
         assert_eq!(world.witness.verdict(), None);
     });
 }
+
+#[test]
+fn damage_that_nobody_reads_is_found_and_repaired() {
+    block_on(async {
+        let world = cluster().await;
+        let _table = table(&world).await;
+        put(&world, &[("a", Some("in a head"))]).await;
+        write(&world, &partition(), 150, 1, 900).await;
+        let (follower, values) = (&world.machines[2], [&b"in a head"[..], b"\x0817-0"]);
+        values.iter().for_each(|value| follower.damage_bytes(value));
+        for (interval_ms, is_repaired) in [("-1", false), ("20000", true)] {
+            admin::configure(&world.nodes, None, &[("helix.wal.scrub.interval.ms", interval_ms)]).await;
+            tokio::time::sleep(60 * SETTLED).await;
+            assert_eq!(values.map(|value| follower.has_bytes(value)), [is_repaired; 2]);
+        }
+    });
+}

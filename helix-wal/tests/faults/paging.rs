@@ -1,0 +1,257 @@
+//! A long history: the index on disk, and the work that visits old segments.
+
+use std::ops::RangeInclusive;
+
+use helix_wal::{Lsn, ScrubCursor};
+use rand::rngs::SmallRng;
+use rand::{Rng, RngCore, SeedableRng};
+
+use super::*;
+
+const CATALOG: &str = "0000000000000000.tmp";
+const GROUPS: u64 = 8;
+const SMALL_BYTES: u64 = 256 << 10;
+
+fn reopen(disk: &FaultyDisk, footer_cache_bytes: u64) -> Wal {
+    disk.crash(Crash::Process);
+    Wal::open_stepped(Arc::new(disk.clone()), WalOptions { footer_cache_bytes, ..options() }).unwrap().0
+}
+
+fn record(group: u64, index: u64) -> Record {
+    let (term, prev_term) = (Term(index.div_ceil(37)), Term((index - 1).div_ceil(37)));
+    let payload = Payload::from_chunks(vec![format!("<{group} {index:05}>").into()]);
+    Record {
+        term,
+        prev_term,
+        max_timestamp_ms: (index * 7 % 101) as i64,
+        payload,
+        ..entry(GroupId(group), index, 0)
+    }
+}
+
+fn reclaim(wal: &Wal) {
+    wal.reclaim(&|_| LogIndex(u64::MAX)).unwrap();
+}
+
+fn write(wal: &Wal, indexes: RangeInclusive<u64>) {
+    for index in indexes {
+        append(wal, (0..GROUPS).map(|group| record(group, index)).collect(), Durability::PageCache).unwrap();
+        if index % 10 == 0 {
+            reclaim(wal);
+        }
+    }
+}
+
+fn trim(wal: &Wal, group: u64, index: u64) {
+    let snapshot = Record {
+        kind: RecordKind::Snapshot,
+        base_offset: Offset(index),
+        offset_count: 0,
+        ..record(group, index)
+    };
+    append(wal, vec![snapshot], Durability::Synced).unwrap();
+}
+
+fn history(entries: u64) -> (FaultyDisk, Wal) {
+    let disk = FaultyDisk::new(1);
+    let wal = reopen(&disk, SMALL_BYTES);
+    write(&wal, 1..=entries);
+    (disk, wal)
+}
+
+fn assert_log(wal: &Wal, number: u64, indexes: RangeInclusive<u64>) {
+    let (group, first, last) = (GroupId(number), *indexes.start(), *indexes.end());
+    let read = wal.read(group, LogIndex(first), ALL).unwrap();
+    assert!(
+        read.iter().map(|it| it.record.clone()).eq(indexes.map(|index| record(number, index))),
+        "group {group}"
+    );
+    let frame_bytes = 112;
+    assert_eq!(bounds(wal, group).bytes, frame_bytes * read.len() as u64);
+    for stored in read.iter().step_by(7) {
+        let Record { index, term, base_offset, max_timestamp_ms, .. } = stored.record;
+        assert_eq!(wal.term_at(group, index).unwrap(), Some(term));
+        assert_eq!(wal.index_at_offset(group, base_offset).unwrap(), Some(index));
+        assert_eq!(wal.first_offset_after(group, Lsn(stored.lsn.0 - 1)).unwrap(), Some(base_offset));
+        assert_eq!(wal.index_keeping(group, (last + 1 - index.0) * frame_bytes).unwrap(), Some(index));
+        let earliest = read.iter().map(|it| &it.record).find(|it| it.max_timestamp_ms >= max_timestamp_ms);
+        assert_eq!(
+            wal.index_at_timestamp(group, LogIndex(0), max_timestamp_ms).unwrap(),
+            earliest.map(|it| it.index)
+        );
+    }
+    let latest = read.iter().rev().map(|it| &it.record).max_by_key(|it| it.max_timestamp_ms);
+    assert_eq!(wal.index_of_max_timestamp(group, Offset(last)).unwrap(), latest.map(|it| it.index));
+}
+
+/// The memory of the index after a start, and the bytes that the start has read.
+fn start_cost(disk: &FaultyDisk) -> (u64, u64) {
+    let before = disk.bytes_read();
+    (reopen(disk, SMALL_BYTES).index_bytes(), disk.bytes_read() - before)
+}
+
+#[test]
+fn ten_times_the_history_costs_little_more_memory_and_few_more_reads() {
+    let [young, old] = [30, 300].map(|segments| {
+        let disk = FaultyDisk::new(1);
+        let options = WalOptions { segment_bytes: 64 << 10, footer_cache_bytes: SMALL_BYTES, ..options() };
+        let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+        for index in 1..=segments {
+            append(
+                &wal,
+                (0..200).map(|group| entry(GroupId(group), index, 64)).collect(),
+                Durability::Synced,
+            )
+            .unwrap();
+            reclaim(&wal);
+        }
+        let (running, (started, read)) = (wal.index_bytes(), start_cost(&disk));
+        disk.remove(CATALOG).unwrap();
+        [running, started, read, start_cost(&disk).0]
+    });
+    assert!(young.iter().zip(old).all(|(young, old)| old < 2 * young), "{young:?} {old:?}");
+}
+
+#[test]
+fn logs_stay_whole_through_trims_rewrites_and_any_loss_of_the_index() {
+    for seed in 0..6 {
+        let (mut random, (disk, mut wal)) = (SmallRng::seed_from_u64(seed), history(100));
+        let (mut starts, mut catalog) = ([0; GROUPS as usize], disk.contents(CATALOG).unwrap());
+        for last in (110..=300).step_by(10) {
+            write(&wal, last - 9..=last);
+            let group = random.random_range(0..starts.len());
+            starts[group] = random.random_range(starts[group] + 1..last);
+            trim(&wal, group as u64, starts[group]);
+            let name = if random.random() {
+                CATALOG.to_owned()
+            } else {
+                names(&disk, ".pages").pop().unwrap_or_default()
+            };
+            if let Ok(file) = disk.open(&name) {
+                let position = random.next_u64() % file.len_bytes().unwrap().max(1);
+                match random.random_range(0..8) {
+                    0 => disk.remove(&name).unwrap(),
+                    1 => file.set_len(position).unwrap(),
+                    2 | 3 => _ = disk.flip_bit(&name, position, 0),
+                    4 if name == CATALOG => {
+                        let outdated = std::mem::replace(&mut catalog, disk.contents(CATALOG).unwrap());
+                        file.set_len(0).and_then(|()| file.write_at(&outdated, 0)).unwrap();
+                    }
+                    _ => {}
+                }
+            }
+            if random.random() {
+                reclaim(&wal);
+            }
+            if random.random_ratio(1, 3) {
+                wal = reopen(&disk, random.random_range(0..2) * SMALL_BYTES);
+            }
+            assert_log(&wal, group as u64, starts[group] + 1..=last);
+        }
+        (0..).zip(starts).for_each(|(group, start)| assert_log(&wal, group, start + 1..=300));
+    }
+}
+
+#[test]
+fn a_start_needs_no_rebuild_after_retention_rewrites_and_deletions() {
+    let (disk, mut wal) = history(400);
+    let delete = |wal: &Wal, group| {
+        append(wal, vec![Record { kind: RecordKind::Delete, ..record(group, 1) }], Durability::Synced)
+            .unwrap();
+    };
+    (0..GROUPS).for_each(|group| trim(&wal, group, 10));
+    for group in 0..GROUPS {
+        reclaim(&wal);
+        wal = reopen(&disk, SMALL_BYTES);
+        assert_eq!((names(&disk, CATALOG).len(), wal.groups().len() as u64), (1, GROUPS - group));
+        let without = disk.duplicate(2);
+        without.remove(CATALOG).unwrap();
+        assert_eq!(
+            reopen(&without, SMALL_BYTES).groups().len() as u64,
+            GROUPS - group,
+            "a tombstone is gone"
+        );
+        assert_log(&wal, group, 11..=400);
+        delete(&wal, group);
+    }
+    (0..5).for_each(|_| reclaim(&wal));
+    assert!(disk.used_bytes() < 5 * options().segment_bytes, "{:?}", disk.list());
+}
+
+#[test]
+fn a_full_disk_starts_without_its_index_and_frees_space() {
+    let (disk, _) = history(200);
+    [CATALOG, &names(&disk, ".pages")[0]].iter().for_each(|name| disk.remove(name).unwrap());
+    let full_bytes = disk.used_bytes();
+    disk.set_capacity_bytes(full_bytes + 1000);
+    let wal = reopen(&disk, 2000);
+    (0..GROUPS).for_each(|group| trim(&wal, group, 150));
+    (0..2).for_each(|_| reclaim(&wal));
+    assert!(disk.used_bytes() < full_bytes / 2 && disk.contents(CATALOG).is_some());
+    assert_log(&reopen(&disk, 2000), 3, 151..=200);
+}
+
+#[test]
+fn paged_entries_are_not_copied_before_their_commit() {
+    let (_disk, wal) = history(100);
+    (1..GROUPS).for_each(|group| trim(&wal, group, 50));
+    let copied = [0, 100].map(|committed| wal.reclaim(&|_| LogIndex(committed)).unwrap().copied_bytes > 0);
+    assert_eq!(copied, [false, true]);
+}
+
+#[test]
+fn scrubbing_finds_damaged_live_entries_across_restarts_until_they_are_repaired() {
+    let (disk, wal) = history(60);
+    trim(&wal, 1, 30);
+    for text in [b"<1 00020>", b"<2 00020>"] {
+        for name in names(&disk, ".wal") {
+            let at = disk.contents(&name).unwrap().windows(text.len()).position(|it| it == text);
+            at.map(|at| disk.flip_bit(&name, at as u64, 0));
+        }
+    }
+    let mut cursor = ScrubCursor::default();
+    assert_eq!(wal.scrub(&mut cursor).unwrap().bytes, 0);
+    let mut round = || {
+        let steps = std::iter::repeat_with(|| reopen(&disk, SMALL_BYTES).scrub(&mut cursor).unwrap());
+        Vec::from_iter(steps.take_while(|it| it.bytes > 0).flat_map(|it| it.damaged))
+    };
+    assert_eq!(round(), [DamagedRange { group: GroupId(2), first: LogIndex(20), last: LogIndex(20) }]);
+    let wal = reopen(&disk, SMALL_BYTES);
+    assert_eq!(wal.repair(&[record(2, 20)]).unwrap(), 1);
+    assert_log(&wal, 2, 1..=60);
+    assert_eq!(round(), []);
+    write(&reopen(&disk, SMALL_BYTES), 61..=100);
+    assert_log(&reopen(&disk, SMALL_BYTES), 2, 1..=100);
+}
+
+#[test]
+fn sorting_catches_up_after_a_full_queue_and_restarts_and_copies_nothing_twice() {
+    for restarts in [false, true] {
+        let disk = FaultyDisk::new(1);
+        let open = || {
+            disk.crash(Crash::Process);
+            let options = WalOptions {
+                segment_bytes: 16 << 10,
+                sort_below_bytes: 1000,
+                page_cache_bytes: 0,
+                footer_cache_bytes: SMALL_BYTES,
+                ..options()
+            };
+            Wal::open_stepped(Arc::new(disk.clone()), options).unwrap().0
+        };
+        let mut wal = open();
+        (1..=300).for_each(|index| {
+            append(&wal, (0..GROUPS).map(|group| record(group, index)).collect(), Durability::Synced)
+                .unwrap();
+        });
+        wal.reclaim(&|_| LogIndex(0)).unwrap();
+        if restarts {
+            wal = open();
+        }
+        (0..9).for_each(|_| reclaim(&wal));
+        let all_bytes = GROUPS * bounds(&wal, GROUP).bytes;
+        assert!((all_bytes * 9 / 10..=all_bytes).contains(&wal.stats().sorted_bytes));
+        assert_eq!(wal.unsorted_segments(), 0);
+        assert_log(&open(), 1, 1..=300);
+    }
+}
