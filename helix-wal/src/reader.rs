@@ -14,7 +14,7 @@ use crate::format::frame::FrameHeader;
 use crate::format::meta::{EntryMeta, RunSummary};
 use crate::format::segment::Segment;
 use crate::format::segment_index::SegmentIndex;
-use crate::paging::lookup::{first_range, in_page, ranges_within};
+use crate::paging::lookup::{first_range, in_memory, in_page, ranges_within};
 use crate::paging::page::Wanted;
 use crate::range::Range;
 use crate::record::{StoredRecord, written_ms};
@@ -716,6 +716,21 @@ pub(crate) fn index_keeping(
     })
 }
 
+pub(crate) fn log_bytes(shared: &WalShared, group: GroupId) -> Result<u64, ReadError> {
+    let (mut bytes, mut from) = (0, LogIndex(0));
+    while let Some(range) = in_memory(shared, group, from, Wanted::ALL)? {
+        let mut range = Range { first: range.first.max(from), ..range };
+        if range.is_paged() && range.count() < range.run.count {
+            let Some(page) = in_page(shared, &range, |page, file| page.narrowed(file, &range))? else {
+                continue;
+            };
+            range = page.range;
+        }
+        (bytes, from) = (bytes + range.live_bytes(), range.last.next());
+    }
+    Ok(bytes)
+}
+
 /// Goes back from `end`, past the ranges with which `kept` stays below `bytes`. The size of a run is an upper
 /// bound, so their entries need not be read.
 fn range_keeping(
@@ -733,7 +748,8 @@ fn range_keeping(
         else {
             continue;
         };
-        if *kept + range.run.bytes >= bytes {
+        // The size of a page that was cut is only a guess.
+        if *kept + range.run.bytes >= bytes || range.is_paged() && range.count() < range.run.count {
             return Ok(Some(range));
         }
         (*kept, *end) = (*kept + range.live_bytes(), range.first);

@@ -14,6 +14,7 @@ use crate::format::frame::FrameHeader;
 use crate::format::meta::EntryMeta;
 use crate::paging::lookup::first_range;
 use crate::paging::page::Wanted;
+use crate::paging::{Pages, page_at};
 use crate::range::Range;
 use crate::reader;
 use crate::record::{Record, RecordKind, StoredRecord};
@@ -97,7 +98,6 @@ pub(crate) fn repair(
     let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(0) };
     let group = first.group;
     check_chain(records)?;
-    let rounds = shared.index.read().paging.rounds;
     let mut planned = Vec::new();
     for record in records {
         let found = look(shared, group, record.index)?;
@@ -126,10 +126,10 @@ pub(crate) fn repair(
     };
     let mut index = shared.index.write();
     let (segment, directory) = copy.enter(&mut index);
-    let has_same_pages = index.paging.rounds == rounds;
+    let pages = index.paging.pages.get(&group).cloned().unwrap_or_default();
     let Some(log) = index.groups.get_mut(&group) else { return Ok(0) };
     for run in &directory.runs {
-        install(log, &Range::new(segment, *run), &planned, has_same_pages);
+        install(log, &Range::new(segment, *run), &planned, &pages);
     }
     shared.repaired.store(true, Ordering::Release);
     Ok(planned.len() as u64)
@@ -143,13 +143,16 @@ struct PlannedEntry<'a> {
 }
 
 /// Points the log to the copies, where it has not changed since.
-fn install(log: &mut GroupLog, patch: &Range, planned: &[PlannedEntry<'_>], has_same_pages: bool) {
+fn install(log: &mut GroupLog, patch: &Range, planned: &[PlannedEntry<'_>], pages: &Pages) {
     let was = |index: LogIndex| planned.iter().find(|planned| planned.record.index == index);
+    let term_at = |index| page_at(pages, index)?.term_at(index);
     let is_same = |range: &Range, first: LogIndex, last: LogIndex| {
         [first, last].into_iter().all(|index| {
             was(index).is_some_and(|planned| {
                 matches!(&planned.found, Found::Entry(before, _) if before.segment == range.segment)
-                    || range.is_paged() && has_same_pages
+                    || range.is_paged()
+                        && range.run.first_lsn <= planned.lsn
+                        && term_at(index).is_none_or(|term| term == planned.record.term)
             })
         })
     };

@@ -199,6 +199,11 @@ impl Wal {
         self.shared().index.read().groups.get(&group).map(crate::entry_index::GroupLog::bounds)
     }
 
+    /// Like [`Bounds::bytes`], which can be far off between a trim and the next reclaim. May block on the disk.
+    pub fn log_bytes(&self, group: GroupId) -> Result<u64, ReadError> {
+        reader::log_bytes(self.shared(), group)
+    }
+
     /// All groups that have a log, in no order.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {

@@ -337,12 +337,7 @@ impl Faults {
             Fault::Death => self.let_die(world, place),
             Fault::Drain => self.drain(world, place),
             // Not possible at the moment.
-            Fault::Power
-            | Fault::PowerEverywhere
-            | Fault::SyncFails
-            | Fault::DiskLost
-            | Fault::Damage
-            | Fault::Release => {}
+            Fault::Power | Fault::PowerEverywhere | Fault::SyncFails | Fault::DiskLost | Fault::Release => {}
         }
     }
 

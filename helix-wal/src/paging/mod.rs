@@ -49,8 +49,6 @@ pub(crate) struct Paging {
     pub(crate) pages: BTreeMap<GroupId, Pages>,
     pub(crate) covered: BTreeMap<SegmentId, Covered>,
     pub(crate) mentions: Mentions,
-    /// How often ranges have been paged out.
-    pub(crate) rounds: u64,
     /// The catalog must be written before the next segment is retired, or a start would reject it.
     pub(crate) is_outdated: bool,
 }

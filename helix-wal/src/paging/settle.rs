@@ -19,7 +19,8 @@ use crate::types::{GroupId, LogIndex};
 pub(crate) fn settle(index: &RwLock<EntryIndex>) -> io::Result<usize> {
     let Some(file) = index.read().paging.file.clone() else { return Ok(0) };
     let groups = Vec::from_iter(index.read().paging.pages.keys().copied());
-    groups.into_iter().map(|group| settle_group(index, &file, group)).sum()
+    // One damaged page must not keep the other groups from freeing space.
+    Vec::from_iter(groups.into_iter().map(|group| settle_group(index, &file, group))).into_iter().sum()
 }
 
 fn settle_group(index: &RwLock<EntryIndex>, file: &PageFile, group: GroupId) -> io::Result<usize> {

@@ -1,7 +1,6 @@
 //! Shortens the mentions of deleted groups, until their tombstones can go.
 
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::io;
 use std::sync::Arc;
 
 use super::mentions::Spans;
@@ -20,7 +19,7 @@ pub(super) struct Sweeper {
 }
 
 impl Sweeper {
-    pub(super) fn sweep(&mut self, shared: &WalShared) -> io::Result<()> {
+    pub(super) fn sweep(&mut self, shared: &WalShared) {
         let deleted: Vec<(GroupId, Spans)> = {
             let index = shared.index.read();
             self.found.retain(|_, segment| index.segments.contains_key(segment));
@@ -40,7 +39,7 @@ impl Sweeper {
         };
         let mut footers = BTreeMap::new();
         for (group, mut spans) in deleted {
-            self.shorten(shared, group, &mut spans, &mut footers)?;
+            self.shorten(shared, group, &mut spans, &mut footers);
             let mentions = &mut shared.index.write().paging.mentions.0;
             if spans.is_empty() {
                 mentions.remove(&group)
@@ -48,7 +47,6 @@ impl Sweeper {
                 mentions.insert(group, spans)
             };
         }
-        Ok(())
     }
 
     fn shorten(
@@ -56,8 +54,8 @@ impl Sweeper {
         shared: &WalShared,
         group: GroupId,
         spans: &mut Spans,
-        footers: &mut BTreeMap<SegmentId, Vec<GroupId>>,
-    ) -> io::Result<()> {
+        footers: &mut BTreeMap<SegmentId, Option<Vec<GroupId>>>,
+    ) {
         while let Some((first, last)) = spans.first_mut() {
             let next = {
                 let index = shared.index.read();
@@ -76,14 +74,14 @@ impl Sweeper {
             let groups = match footers.entry(segment.id) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(_) if is_spent => break,
-                Entry::Vacant(new) => new.insert(directory_of(&segment)?.groups()),
+                Entry::Vacant(new) => new.insert(directory_of(&segment).ok().map(|it| it.groups())),
             };
-            if groups.binary_search(&group).is_ok() {
+            // An unreadable segment may have any group.
+            if groups.as_ref().is_none_or(|groups| groups.binary_search(&group).is_ok()) {
                 self.found.insert(group, segment.id);
                 break;
             }
             *first = SegmentId(segment.id.0 + 1);
         }
-        Ok(())
     }
 }

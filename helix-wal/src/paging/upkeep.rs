@@ -17,6 +17,7 @@ use crate::types::{GroupId, SegmentId};
 
 /// The catalog is written again once one in this many of its segments is gone.
 const RETIRED_PARTS: usize = 16;
+const PAUSED_CALLS: u32 = 8;
 
 #[derive(Default)]
 pub(crate) struct Upkeep {
@@ -25,7 +26,8 @@ pub(crate) struct Upkeep {
     dead_ranges: usize,
     retired_segments: usize,
     needs_recount: bool,
-    has_failed: bool,
+    /// After a failure: the free bytes then, and the calls until the next attempt without more of them.
+    pause: Option<(u64, u32)>,
 }
 
 /// The segments that can be covered, newest first, each with the weight up to it.
@@ -50,11 +52,10 @@ impl Upkeep {
         let outcome = self.try_run(shared, sync);
         if let Err(error) = &outcome {
             self.needs_recount |= error.kind() == io::ErrorKind::InvalidData;
-            if !self.has_failed {
+            if self.pause.replace((shared.space.free_bytes.get(), PAUSED_CALLS)).is_none() {
                 tracing::warn!(%error, "cannot write the index to disk; it grows in memory until the disk has space and works");
             }
         }
-        self.has_failed = outcome.is_err();
         let index_bytes = shared.index.read().memory_bytes();
         shared.stats.index_bytes.set(index_bytes);
         shared.footers.leave_room(index_bytes);
@@ -70,10 +71,10 @@ impl Upkeep {
             _ => {
                 self.needs_recount = true;
                 recount(shared)?;
-                self.needs_recount = false;
+                (self.needs_recount, self.pause) = (false, None);
             }
         }
-        if !self.is_catalog_due(shared) {
+        if self.is_paused(shared) || !self.is_catalog_due(shared) {
             return Ok(());
         }
         let stored = self.store(shared, sync);
@@ -86,7 +87,15 @@ impl Upkeep {
         if let Some(pages) = file.filter(|_| stored.is_err()) {
             pages.file.set_len(end_row * ROW_BYTES)?;
         }
-        stored
+        stored.inspect(|()| self.pause = None)
+    }
+
+    /// An attempt that runs out of space takes it from producers for a moment.
+    fn is_paused(&mut self, shared: &WalShared) -> bool {
+        self.pause.as_mut().is_some_and(|(free_bytes, calls)| {
+            *calls = calls.saturating_sub(1);
+            *calls > 0 && shared.space.free_bytes.get() / 2 <= *free_bytes
+        })
     }
 
     fn is_catalog_due(&mut self, shared: &WalShared) -> bool {
@@ -101,7 +110,7 @@ impl Upkeep {
 
     fn store(&mut self, shared: &WalShared, sync: &dyn Fn() -> Result<(), AppendError>) -> io::Result<()> {
         (self.dead_ranges, self.retired_segments) = (0, 0);
-        self.sweeper.sweep(shared)?;
+        self.sweeper.sweep(shared);
         page_out(shared)?;
         let lsn = shared.written_lsn();
         let bytes = catalog::encode(&shared.index.read(), lsn);
@@ -144,7 +153,6 @@ fn page_out(shared: &WalShared) -> io::Result<()> {
     writer.file.file.sync_data()?;
     let mut index = shared.index.write();
     (index.paging.file, index.paging.end_row) = (Some(writer.file), writer.end_row);
-    index.paging.rounds += 1;
     index.paging.add_shares(shares);
     written.into_iter().for_each(|(group, pages)| index.use_pages(group, pages, true));
     Ok(())

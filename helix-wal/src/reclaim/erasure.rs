@@ -87,13 +87,17 @@ impl Erasure {
     fn segments_with_dead_entries(&self, shared: &WalShared) -> io::Result<BTreeSet<SegmentId>> {
         let all = Vec::from_iter(shared.index.read().segments.keys().copied());
         let mut found = BTreeSet::new();
-        let spans: Spans = {
+        let mut spans: Spans = {
             let index = shared.index.read();
             let mentions = index.paging.mentions.0.iter().filter(|(group, _)| self.covers(&index, **group));
-            mentions.flat_map(|(_, spans)| spans).copied().collect()
+            // Mentions may leave out the segment of the tombstone.
+            let own = index.deleted.values().map(|it| (it.segment, it.segment));
+            mentions.flat_map(|(_, spans)| spans).copied().chain(own).collect()
         };
+        spans.sort_unstable_by_key(|span| std::cmp::Reverse(*span));
         for id in all {
-            let is_mentioned = spans.iter().any(|(first, last)| (*first..=*last).contains(&id));
+            while spans.pop_if(|(_, last)| *last < id).is_some() {}
+            let is_mentioned = spans.last().is_some_and(|(first, _)| *first <= id);
             let (segment, file_bytes) = {
                 let index = shared.index.read();
                 let Some(entry) = index.segments.get(&id) else { continue };

@@ -352,7 +352,13 @@ fn survivors_of(
             listed.insert(*id);
             continue;
         }
-        let directory = directory_of(segment)?;
+        let directory = match directory_of(segment) {
+            Err(error) if !is_out_of_files(&error) => {
+                tracing::warn!(%error, segment = %id, "a segment cannot be read, and keeps its disk space");
+                continue;
+            }
+            other => other?,
+        };
         groups.extend(directory.groups());
         for run in directory.runs {
             let live = ranges_within(shared, &LogRange::new(*id, run))?;

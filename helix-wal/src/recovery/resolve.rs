@@ -126,38 +126,43 @@ pub(super) fn resolve_group(
     let snapshot = newest(&candidates.states, StateKind::Snapshot);
     let mut runs = candidates.runs;
     runs.sort_by_key(|(range, _)| range.replay_order());
-    let start =
-        match (snapshot, runs.iter().map(|(range, _)| &range.run).find(|run| run.first == LogIndex(1))) {
-            (Some(state), _) => {
-                LogStart { index: state.meta.index, term: state.meta.term, offset: state.meta.base_offset }
-            }
-            (None, Some(run)) => {
-                LogStart { index: LogIndex(0), term: run.prev_term, offset: run.base_offset }
-            }
-            (None, None) => LogStart::default(),
-        };
+    let repairs = candidates.repairs.into_iter().map(|(segment, run)| Range::new(segment, run));
+    let mut repairs = Vec::from_iter(repairs.filter_map(|range| after_snapshot(range, snapshot.as_ref())));
+    repairs.sort_by_key(|patch| patch.segment);
+    let start = match (
+        snapshot,
+        runs.iter()
+            .map(|(range, _)| range)
+            .chain(&repairs)
+            .map(|range| &range.run)
+            .find(|run| run.first == LogIndex(1)),
+    ) {
+        (Some(state), _) => {
+            LogStart { index: state.meta.index, term: state.meta.term, offset: state.meta.base_offset }
+        }
+        (None, Some(run)) => LogStart { index: LogIndex(0), term: run.prev_term, offset: run.base_offset },
+        (None, None) => LogStart::default(),
+    };
     let mut replay =
         Replay { log: GroupLog::new(start), evidence, meta_at, rejected: None, inconsistent: false };
     replay.log.snapshot = snapshot;
     for (range, scanned) in runs {
+        if scanned {
+            replay.append_repairs(&repairs, range.first);
+        }
         match after_snapshot(range, snapshot.as_ref()) {
             Some(range) => replay.take_in(range, scanned),
             None if scanned && replay.is_of_lost_log(&range) => replay.reject(&range),
             None => {}
         }
     }
+    replay.append_repairs(&repairs, LogIndex(u64::MAX));
     let inconsistent = replay.is_inconsistent();
     let Replay { mut log, rejected, .. } = replay;
     finish(&mut log, &candidates.states, meta_at);
     let rejected = rejected.map(|(segment, first)| Rejected::Run(segment, group, first));
     let rejected = rejected.or_else(|| beyond_log(&log, &candidates.scanned, evidence));
-    let mut repairs = candidates.repairs;
-    repairs.sort_by_key(|(segment, _)| *segment);
-    for (segment, run) in repairs {
-        if let Some(patch) = after_snapshot(Range::new(segment, run), snapshot.as_ref()) {
-            apply_repair(&mut log, &patch, meta_at);
-        }
-    }
+    repairs.iter().for_each(|patch| apply_repair(&mut log, patch, meta_at));
     let missing = |hole: Hole| DamagedRange { group, first: hole.first, last: hole.last };
     resolved.missing.extend(log.holes().into_iter().map(missing));
     resolved.inconsistent.extend(inconsistent.then_some(group));
@@ -211,6 +216,28 @@ impl Replay<'_> {
     fn is_inconsistent(&self) -> bool {
         self.inconsistent
             && self.log.ranges.iter().any(|range| self.continuation(range) == Continuation::Mismatch)
+    }
+
+    /// The damaged originals of the last entries may be gone. Their repairs are live if they are newer than the
+    /// end of the log: whatever had superseded them would be newer still.
+    fn append_repairs(&mut self, repairs: &[Range], below: LogIndex) {
+        while let Some(rest) =
+            repairs.iter().find_map(|patch| self.continued_by(patch).filter(|it| it.first < below))
+        {
+            self.log.ranges.push_back(rest);
+        }
+    }
+
+    fn continued_by(&self, patch: &Range) -> Option<Range> {
+        let back = self.log.ranges.back();
+        let first = back.map_or(self.log.start.index, |it| it.last).next();
+        let rest = (patch.first..=patch.last).contains(&first).then_some(Range { first, ..*patch })?;
+        let lowest = match back {
+            Some(back) => lsn_at(&self.log, back.last, self.meta_at)?.next(),
+            None => self.log.snapshot.map_or(Lsn(0), |it| it.meta.floor_lsn),
+        };
+        let is_newer = (self.meta_at)(patch.segment, &patch.run, first)?.lsn >= lowest;
+        (is_newer && self.continuation(&rest) == Continuation::Follows).then_some(rest)
     }
 
     fn take_in(&mut self, range: Range, scanned: bool) {

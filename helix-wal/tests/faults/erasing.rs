@@ -102,3 +102,18 @@ fn damage_holds_up_an_erasure_only_while_its_entry_is_live() {
         trim(&wal, OTHER);
     }
 }
+
+#[test]
+fn a_deleted_group_leaves_the_paged_segment_of_its_tombstone() {
+    let disk = FaultyDisk::new(1);
+    let (wal, _) =
+        Wal::open_stepped(Arc::new(disk.clone()), WalOptions { footer_cache_bytes: 0, ..options() }).unwrap();
+    let secret = Record { payload: Payload::from_chunks(vec![SECRET.into()]), ..entry(ERASED, 1, 0) };
+    let tombstone = Record { kind: RecordKind::Delete, ..entry(ERASED, 1, 0) };
+    append(&wal, vec![secret, tombstone, entry(OTHER, 1, 2500), entry(OTHER, 2, 2500)], Durability::Synced)
+        .unwrap();
+    reclaim(&wal);
+    assert!(has_secret(&disk));
+    erase(&wal);
+    assert!(!has_secret(&disk));
+}

@@ -52,6 +52,14 @@ fn trim(wal: &Wal, group: u64, index: u64) {
     append(wal, vec![snapshot], Durability::Synced).unwrap();
 }
 
+fn damage(disk: &FaultyDisk, group: u64, index: u64) {
+    let text = record(group, index).payload.to_bytes();
+    for name in names(disk, ".wal") {
+        let at = disk.contents(&name).unwrap().windows(text.len()).position(|it| it == text);
+        at.map(|at| disk.flip_bit(&name, at as u64, 0));
+    }
+}
+
 fn history(entries: u64) -> (FaultyDisk, Wal) {
     let disk = FaultyDisk::new(1);
     let wal = reopen(&disk, SMALL_BYTES);
@@ -203,12 +211,8 @@ fn paged_entries_are_not_copied_before_their_commit() {
 fn scrubbing_finds_damaged_live_entries_across_restarts_until_they_are_repaired() {
     let (disk, wal) = history(60);
     trim(&wal, 1, 30);
-    for text in [b"<1 00020>", b"<2 00020>"] {
-        for name in names(&disk, ".wal") {
-            let at = disk.contents(&name).unwrap().windows(text.len()).position(|it| it == text);
-            at.map(|at| disk.flip_bit(&name, at as u64, 0));
-        }
-    }
+    damage(&disk, 1, 20);
+    damage(&disk, 2, 20);
     let mut cursor = ScrubCursor::default();
     assert_eq!(wal.scrub(&mut cursor).unwrap().bytes, 0);
     let mut round = || {
@@ -254,4 +258,46 @@ fn sorting_catches_up_after_a_full_queue_and_restarts_and_copies_nothing_twice()
         assert_eq!(wal.unsorted_segments(), 0);
         assert_log(&open(), 1, 1..=300);
     }
+}
+
+#[test]
+fn a_repaired_last_entry_outlasts_its_original_but_not_a_newer_entry() {
+    for (index_bytes, is_continued) in [(0, false), (0, true), (1 << 26, false), (1 << 26, true)] {
+        let (disk, _) = history(10);
+        let wal = reopen(&disk, index_bytes);
+        damage(&disk, 0, 10);
+        assert_eq!(wal.repair(&[record(0, 10)]).unwrap(), 1);
+        (1..GROUPS).for_each(|group| trim(&wal, group, 10));
+        reclaim(&wal);
+        if is_continued {
+            append(&wal, vec![record(0, 11)], Durability::Synced).unwrap();
+        }
+        disk.crash(Crash::Machine);
+        let (wal, _) = open(&disk, false);
+        assert_log(&wal, 0, 1..=10 + u64::from(is_continued));
+        append(&wal, vec![record(0, 9)], Durability::Synced).unwrap();
+        assert_log(&reopen(&disk, index_bytes), 0, 1..=9);
+    }
+}
+
+#[test]
+fn sizes_are_right_in_a_page_that_was_just_cut() {
+    let disk = FaultyDisk::new(1);
+    let wal = reopen(&disk, 0);
+    let large = |index| Record { payload: entry(GROUP, index, 2904).payload, ..record(1, index) };
+    append(
+        &wal,
+        (1..=10).map(large).chain((11..=100).map(|index| record(1, index))).collect(),
+        Durability::Synced,
+    )
+    .unwrap();
+    let wal = reopen(&disk, 0);
+    reclaim(&wal);
+    (101..=120).for_each(|index| append(&wal, vec![large(index)], Durability::Synced).unwrap());
+    damage(&disk, 1, 40);
+    wal.repair(&[record(1, 40)]).unwrap();
+    let small_bytes = 90 * 112;
+    assert_eq!(wal.index_keeping(GROUP, 30 * 3000 + small_bytes + 1).unwrap(), None);
+    trim(&wal, 1, 9);
+    assert_eq!(wal.log_bytes(GROUP).unwrap(), 21 * 3000 + small_bytes);
 }

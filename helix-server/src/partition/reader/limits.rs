@@ -124,7 +124,10 @@ fn first_of_newest_in_head(
     head: &Head,
     bytes: u64,
 ) -> Result<i64, ReadError> {
-    let mut left_bytes = bytes.saturating_sub(wal.bounds(view.group.to_wal()).map_or(0, |log| log.bytes));
+    let mut left_bytes = match wal.log_bytes(view.group.to_wal()) {
+        Err(ReadError::UnknownGroup(_)) => bytes,
+        log_bytes => bytes.saturating_sub(log_bytes?),
+    };
     for piece in head.pieces.iter().rev() {
         if left_bytes <= piece.bytes {
             return in_piece(wal, view, piece, |piece| {

@@ -127,8 +127,16 @@ impl Mending<'_> {
         if let Some(node) = silent {
             return Err(CompactionError::Silent(node));
         }
-        let end =
-            readable_from(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end)).await?;
+        let search = || readable_from(offsets.clone(), |from| self.is_readable_elsewhere(from..offsets.end));
+        let mut end = search().await?;
+        while !self.others.is_empty() && end > offsets.start + 1 {
+            // A refusal may have been for a moment only.
+            tokio::time::sleep(SECOND_CHANCE / 4).await;
+            match search().await? {
+                earlier if earlier < end => end = earlier,
+                _ => break,
+            }
+        }
         self.damaged.push((offsets.start..end, None));
         Ok((HeadPart { gone: 0, through: 0, stamp: 0, batches: Default::default() }, end))
     }
