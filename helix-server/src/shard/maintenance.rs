@@ -1,6 +1,8 @@
 //! Periodic work of a shard: checkpoints, retention and the expiry of idle producers; and stopping the shard.
 
-use helix_raft::GroupId;
+use std::sync::Arc;
+
+use helix_raft::{GroupId, planted};
 use helix_wal::Durability;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -110,20 +112,19 @@ impl Shard {
         self.released.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
-        // A crash must not bring the group back without its pieces.
-        let durability = if obsolete.is_empty() { Durability::PageCache } else { Durability::Synced };
-        self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| match result {
-            Ok(()) if obsolete.is_empty() => {}
-            Ok(()) => shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete })),
-            Err(error) => {
-                tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
-            }
-        });
-        self.context.votes.remove(group, move |result| {
-            if let Err(error) = result {
-                tracing::warn!(%group, %error, "the vote of a deleted group was not removed");
-            }
-        });
+        let votes = Arc::clone(&self.context.votes);
+        // A crash must not bring the group back without its pieces or its vote.
+        let durability =
+            if planted("vote-removed-first") { Durability::PageCache } else { Durability::Synced };
+        self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| {
+if let Err(error) = result {
+return tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
+}
+if !obsolete.is_empty() { shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete })); }
+votes.remove(group, move |result| {
+if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a deleted group was not removed"); }
+});
+});
     }
 
     /// Whether the local metadata is newer than the start of this process. Metadata from disk may be long out

@@ -89,3 +89,25 @@ fn a_disk_that_registered_just_before_a_crash_stops_waiting() {
         assert_eq!(world.witness.verdict(), None);
     });
 }
+
+#[test]
+fn a_deleted_replica_does_not_return_without_its_vote() {
+    for after_ms in [20, 60, 200] {
+        block_on(async {
+            let mut world = super::calm_cluster(0).await;
+            world.witness.keep_deleted_votes();
+            // The checkpoint of this stop has the topic.
+            super::moves::stop(&mut world.machines[2]).await;
+            world.machines[2].start();
+            settle().await;
+            crate::clients::admin::delete(&world.nodes, super::TOPIC).await;
+            tokio::time::sleep(std::time::Duration::from_millis(after_ms)).await;
+            world.machines[2].lose_power();
+            settle().await;
+            world.machines[2].power_up();
+            world.machines[2].start();
+            settle().await;
+            assert_eq!(world.witness.verdict(), None);
+        });
+    }
+}

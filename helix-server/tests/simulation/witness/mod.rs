@@ -107,6 +107,8 @@ struct Inner {
     fingerprint: u64,
     processes: HashMap<Place, u64>,
     deleted: BTreeSet<GroupId>,
+    /// No node will apply the metadata again from its start, so a deleted replica returns only with its vote.
+    keeps_deleted_votes: bool,
     replicas: BTreeMap<(Place, GroupId), Replica>,
     /// The replicas and votes on the disk that each machine had before.
     away: BTreeMap<Place, (OfDisk<Replica>, OfDisk<HardState>)>,
@@ -171,6 +173,7 @@ impl Witness {
             fingerprint: 0,
             processes: HashMap::new(),
             deleted: BTreeSet::new(),
+            keeps_deleted_votes: false,
             replicas: BTreeMap::new(),
             away: BTreeMap::new(),
             founders: BTreeMap::new(),
@@ -307,6 +310,11 @@ impl Witness {
         }
     }
 
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn keep_deleted_votes(&self) {
+        self.inner.lock().keeps_deleted_votes = true;
+    }
+
     /// Whether the machine has crashed since the node last started.
     pub(crate) fn has_crashed(&self, place: Place) -> bool {
         let inner = self.inner.lock();
@@ -388,7 +396,7 @@ impl Inner {
                 self.holdings.runs(place, me, incarnation);
                 self.check(self.judge_mark(place, group, last, recovering));
                 self.on_opened(place, group, last, applied, recovering);
-                if !self.deleted.contains(&group) {
+                if self.keeps_deleted_votes || !self.deleted.contains(&group) {
                     self.check(self.votes.find(place, group, promised));
                 }
             }
@@ -451,7 +459,9 @@ impl Inner {
             Event::Deleted => {
                 self.deleted.insert(group);
                 self.replicas.remove(&(place, group));
-                self.votes.forget(place, group);
+                if !self.keeps_deleted_votes {
+                    self.votes.forget(place, group);
+                }
             }
         }
     }
