@@ -166,7 +166,7 @@ const SCRUB_INTERVAL: Property = Property {
     dynamic: true,
     set: |config, text, range| {
         i64::read(text, range).map(|ms| {
-            config.topic_defaults.scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS)
+            config.topic_defaults.scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS);
         })
     },
     show: |config| config.scrub_interval_ms().show(),

@@ -97,7 +97,7 @@ impl Groups {
         for group in self.groups.values().filter(|group| !group.is_empty()) {
             let mut read = BTreeMap::new();
             if group.for_each_topic(|topic| read.extend(topics.get_key_value(topic))).is_none() {
-                read.extend(group.offsets.iter().filter_map(|(key, _)| topics.get_key_value(&key.topic)));
+                read.extend(group.offsets.keys().filter_map(|key| topics.get_key_value(&key.topic)));
             }
             for (topic, partitions) in read {
                 for partition in (0..).take(*partitions) {
