@@ -345,7 +345,7 @@ impl Wal {
     }
 
     /// Has the next reclaims remove from all files the dead entries of these groups and of deleted ones. They
-    /// copy whatever is live in the same segments. Waits for a reclaim that is running.
+    /// copy the live records of the same segments. Waits for a reclaim that is running.
     pub fn begin_erasure(&self, groups: &[GroupId]) {
         self.handle.reclaimer.lock().erasure.begin(groups);
     }
@@ -385,8 +385,8 @@ impl Wal {
         self.shared().stats.index_bytes.get() + self.shared().footers.bytes()
     }
 
-    /// Checks the next few megabytes of the sealed segments, and leaves them out of the page cache. After an error,
-    /// the cursor is at the next segment. Blocks on the disk.
+    /// Checks the next few megabytes of the sealed segments, and leaves them out of the page cache. After an
+    /// error, the cursor is at the next segment. Blocks on the disk.
     pub fn scrub(&self, cursor: &mut ScrubCursor) -> Result<ScrubReport, ReadError> {
         scrub::step(self.shared(), cursor)
             .inspect(|report| self.shared().stats.scrubbed_bytes.add(report.bytes))

@@ -404,8 +404,8 @@ properties! {
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
     /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
-    /// Number of tasks that process partitions; `0` means one per core. Compaction and the checks of compressed batches
-    /// grow with it.
+    /// Number of tasks that process partitions; `0` means one per core. Compaction and the checks of
+    /// compressed batches grow with it.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
     /// How often a node sends heartbeats to the others.
     "helix.heartbeat.interval.ms" => heartbeat_interval_ms: u64 = 100, "ms", Some(5..=60_000);

@@ -1,4 +1,5 @@
-//! How far the WAL has been scrubbed. Any numbers are safe, so the file has no checksum and needs no feature level.
+//! How far the WAL has been scrubbed. Any numbers are safe, so the file has no checksum and needs no
+//! feature level.
 
 use std::io;
 

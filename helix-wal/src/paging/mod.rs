@@ -2,7 +2,7 @@
 //!
 //! The ranges of old segments become rows of the page file. In a group's log, one *paged* range stands for a
 //! *page* of consecutive rows. The catalog lists the pages and the segments that they *cover*, whose footers a
-//! start then skips. Footers stay the truth: whatever is lost here is rebuilt from them.
+//! start then skips. The log rebuilds a lost page or catalog from the footers.
 //!
 //! Only reclaims and recovery write pages. Everybody else just cuts paged ranges, as they cut other ranges.
 
@@ -45,7 +45,7 @@ pub(crate) type Pages = Vec<Arc<Page>>;
 pub(crate) struct Paging {
     pub(crate) file: Option<Arc<PageFile>>,
     pub(crate) end_row: u64,
-    /// They include what was cut from the logs since the last settling.
+    /// They keep dead ranges until the next settling.
     pub(crate) pages: BTreeMap<GroupId, Pages>,
     pub(crate) covered: BTreeMap<SegmentId, Covered>,
     pub(crate) mentions: Mentions,

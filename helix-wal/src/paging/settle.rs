@@ -1,4 +1,4 @@
-//! Takes what was cut from the logs out of the pages and off their segments. It reads only the rows that died.
+//! Removes dead ranges from the pages, and subtracts their bytes from their segments.
 
 use std::collections::HashMap;
 use std::io;

@@ -139,7 +139,8 @@ fn cover_oldest(shared: &WalShared) {
     }
 }
 
-/// Pages out all ranges of covered segments. The index changes only at the end, so a failure leaves it as it is.
+/// Pages out all ranges of covered segments. The index changes only at the end, so a failure
+/// leaves it as it is.
 fn page_out(shared: &WalShared) -> io::Result<()> {
     let (from, groups) = {
         let paging = &shared.index.read().paging;

@@ -117,8 +117,8 @@ impl Drop for Unsorted {
     }
 }
 
-/// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones lose their
-/// pages, and are sorted later.
+/// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones
+/// lose their pages, and are sorted later.
 pub(crate) struct SortQueue {
     max_segments: usize,
     waiting: Mutex<VecDeque<Unsorted>>,

@@ -136,8 +136,9 @@ impl<'a> Indexing<'a> {
         Ok(one)
     }
 
-    /// Determines the live records. Records that follow a lost one are dropped as if they had never been written:
-    /// they supersede nothing and are left out of the footers, so the next recovery does not see them.
+    /// Determines the live records. Records that follow a lost one are dropped as if they had never been
+    /// written: they supersede nothing and are left out of the footers, so the next recovery does not see
+    /// them.
     pub(super) fn resolve(&mut self, evidence: Evidence, recovered: &mut Recovered) -> io::Result<()> {
         let mut scanned = self.scanned();
         let mut open = BTreeSet::from_iter(scanned.keys().chain(self.sealed.in_memory.keys()).copied());
