@@ -53,19 +53,23 @@ pub(crate) struct CopyWriter {
 impl CopyWriter {
     /// Returns `None` if there is no space.
     pub(crate) fn begin(shared: &WalShared) -> Result<Option<Self>, ReclaimError> {
+        match Self::create(shared) {
+            Err(error) if found_no_space(&error) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    pub(crate) fn create(shared: &WalShared) -> Result<Self, ReclaimError> {
         let id = shared.allocate_segment_id();
-        let file = match shared.disk.create(&FileName::Temporary(id).to_string(), 0) {
-            Err(error) if is_out_of_space(&error) => return Ok(None),
-            other => other.map_err(failed(id))?,
-        };
-        Ok(Some(Self {
+        let file = shared.disk.create(&FileName::Temporary(id).to_string(), 0).map_err(failed(id))?;
+        Ok(Self {
             segment: Segment::new(id, file),
             index: SegmentIndex::default(),
             position: SEGMENT_HEADER_BYTES,
             buffer: vec![0; SEGMENT_HEADER_BYTES as usize],
             buffer_position: 0,
             synced_position: 0,
-        }))
+        })
     }
 
     pub(crate) fn is_empty(&self) -> bool {

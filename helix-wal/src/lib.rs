@@ -11,7 +11,7 @@
 //! - on-disk format: `format`;
 //! - threads that change files: `write`, `sealer` and `housekeeper`, which share `shared` and `segment_pool`;
 //! - location of every record: `entry_index`, with its old part on disk in `paging`;
-//! - reads: `reader`, through `segment_reader` and `cache`;
+//! - reads: `reader`, `search` and `damage`, through `segment_reader` and `cache`;
 //! - opening a log: `recovery`;
 //! - disk space: `reclaim`;
 //! - finding and replacing damaged entries: `scrub` and `repair`;
@@ -56,6 +56,7 @@
 mod cache;
 mod concurrent;
 mod copies;
+mod damage;
 pub mod disk;
 mod entry_index;
 mod error;
@@ -78,6 +79,7 @@ mod repair;
 mod scratch;
 mod scrub;
 mod sealer;
+mod search;
 mod segment_names;
 mod segment_pool;
 mod segment_reader;

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use crate::copies::{CopyWriter, found_no_space};
+use crate::damage;
 use crate::entry_index::{GroupLog, Hole, Location};
 use crate::error::{AppendError, ReadError, ReclaimError, RepairError};
 use crate::format::frame::FrameHeader;
@@ -48,7 +49,7 @@ pub(crate) fn find(
     let damaged = match found {
         None => Vec::new(),
         Some(Location::Hole(hole, _)) => vec![hole],
-        Some(Location::Entry(range)) => reader::damaged_in(shared, &range, from)?,
+        Some(Location::Entry(range)) => damage::damaged_in(shared, &range, from)?,
     };
     Ok(damaged.into_iter().map(|Hole { first, last }| DamagedRange { group, first, last }).collect())
 }
@@ -182,7 +183,7 @@ fn check_chain(records: &[Record]) -> Result<(), RepairError> {
 fn lsn_for(shared: &WalShared, record: &Record, found: &Found) -> Result<Option<Lsn>, RepairError> {
     match found {
         Found::Entry(range, Some(meta)) => {
-            if reader::is_whole(shared, range.segment, meta)? {
+            if damage::is_whole(shared, range.segment, meta)? {
                 return Ok(None);
             }
             let same = meta.term == record.term

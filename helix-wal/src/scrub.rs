@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::damage::damaged_in;
 use crate::entry_index::{Hole, SegmentContents};
 use crate::error::ReadError;
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::segment::{SEGMENT_HEADER_BYTES, Segment};
 use crate::paging::lookup::ranges_within;
 use crate::range::Range;
-use crate::reader::damaged_in;
 use crate::recovered::DamagedRange;
 use crate::recovery::scan::directory_of;
 use crate::shared::WalShared;

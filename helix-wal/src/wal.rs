@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::concurrent::Schedule;
 use crate::disk::{Disk, is_out_of_space};
 use crate::error::{
     AppendError, CloseError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
@@ -23,6 +24,7 @@ use crate::recovery::recover;
 use crate::repair;
 use crate::scratch::Scratch;
 use crate::scrub::{self, ScrubCursor, ScrubReport};
+use crate::search;
 use crate::shared::{AppendUnit, WalShared, WriterCommand};
 use crate::stats::WalStats;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
@@ -201,7 +203,7 @@ impl Wal {
 
     /// Like [`Bounds::bytes`], which can be far off between a trim and the next reclaim. May block on the disk.
     pub fn log_bytes(&self, group: GroupId) -> Result<u64, ReadError> {
-        reader::log_bytes(self.shared(), group)
+        search::log_bytes(self.shared(), group)
     }
 
     /// All groups that have a log, in no order.
@@ -259,6 +261,12 @@ impl Wal {
         reader::base_offset_at(self.shared(), group, index)
     }
 
+    /// [`WalStats::bytes`], without a look at the index.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        self.shared().stats.bytes.get()
+    }
+
     /// The LSN of the last record that has been written.
     #[must_use]
     pub fn written_lsn(&self) -> Lsn {
@@ -272,7 +280,7 @@ impl Wal {
 
     /// The first entry that ends above `offset`; `None` if there is none.
     pub fn index_at_offset(&self, group: GroupId, offset: Offset) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_at_offset(self.shared(), group, offset)
+        search::index_at_offset(self.shared(), group, offset)
     }
 
     /// When the first entry that ends above `offset` was written, in milliseconds since 1970: its largest
@@ -280,7 +288,7 @@ impl Wal {
     /// [`without_timestamps`](crate::without_timestamps)). `None` if there is no such entry. May block on the
     /// disk.
     pub fn written_at(&self, group: GroupId, offset: Offset) -> Result<Option<i64>, ReadError> {
-        reader::written_at(self.shared(), group, offset)
+        search::written_at(self.shared(), group, offset)
     }
 
     /// The first entry from `from` on that covers offsets and has a largest timestamp of at least
@@ -291,7 +299,7 @@ impl Wal {
         from: LogIndex,
         timestamp_ms: i64,
     ) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_at_timestamp(self.shared(), group, from, timestamp_ms)
+        search::index_at_timestamp(self.shared(), group, from, timestamp_ms)
     }
 
     /// The first entry that covers offsets and is not older than `oldest_ms`, by its largest timestamp or,
@@ -307,18 +315,18 @@ impl Wal {
         from: LogIndex,
         oldest_ms: i64,
     ) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_written_since(self.shared(), group, from, oldest_ms)
+        search::index_written_since(self.shared(), group, from, oldest_ms)
     }
 
     /// Of the entries that cover offsets and end at or below `end`, the first one with the largest timestamp.
     pub fn index_of_max_timestamp(&self, group: GroupId, end: Offset) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_of_max_timestamp(self.shared(), group, end)
+        search::index_of_max_timestamp(self.shared(), group, end)
     }
 
     /// The index at which the group's log could begin and still keep at least its newest `bytes`. `None` if
     /// the log has fewer. May read the index of a segment.
     pub fn index_keeping(&self, group: GroupId, bytes: u64) -> Result<Option<LogIndex>, ReadError> {
-        reader::index_keeping(self.shared(), group, bytes)
+        search::index_keeping(self.shared(), group, bytes)
     }
 
     /// Reclaims all space of superseded records. Partly dead segments are rewritten if all their live entries
@@ -341,7 +349,29 @@ impl Wal {
     ) -> Result<ReclaimReport, ReclaimError> {
         let undeleted = std::mem::take(&mut *self.shared().undeleted.lock());
         self.delete_eventually(undeleted);
-        reclaim::reclaim(self.shared(), &self.handle.reclaimer, committed, &|| self.sync_now(), limits)
+        let schedule = match self.handle.engine {
+            Engine::Threads(_) => Schedule::Concurrent,
+            Engine::Stepped(_) => Schedule::NewestFirst,
+        };
+        reclaim::reclaim(
+            self.shared(),
+            &self.handle.reclaimer,
+            committed,
+            &|| self.sync_now(),
+            limits,
+            schedule,
+        )
+    }
+
+    /// Lets reclaims copy on up to this many threads; by default they use the caller's alone.
+    pub fn set_copy_threads(&self, count: usize) {
+        self.handle.reclaimer.lock().copy_threads = count;
+    }
+
+    /// Has the next reclaims sort what is written, without waiting for more. For the end of a load: frequent
+    /// calls leave small segments.
+    pub fn sort_written(&self) {
+        reclaim::sort_written(self.shared());
     }
 
     /// Has the next reclaims remove from all files the dead entries of these groups and of deleted ones. They
@@ -360,16 +390,18 @@ impl Wal {
     /// Whether a reclaim has segments to sort; see [`WalOptions::sort_below_bytes`].
     #[must_use]
     pub fn has_unsorted(&self) -> bool {
-        !self.shared().unsorted.is_empty()
+        self.shared().unsorted.is_due()
     }
 
-    /// The segments that wait for sorting, or for a look at whether they need it.
+    /// The segments that wait for sorting, or for a look at whether they need it. Those that wait for later
+    /// segments don't count.
     #[must_use]
     pub fn unsorted_segments(&self) -> usize {
         if self.shared().options.sort_below_bytes == 0 {
             0
         } else {
-            self.shared().index.read().unsorted.len()
+            let held_back = self.shared().unsorted.held_back();
+            self.shared().index.read().unsorted.len().saturating_sub(held_back)
         }
     }
 

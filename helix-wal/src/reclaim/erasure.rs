@@ -92,7 +92,10 @@ impl Erasure {
             let mentions = index.paging.mentions.0.iter().filter(|(group, _)| self.covers(&index, **group));
             // Mentions may leave out the segment of the tombstone.
             let own = index.deleted.values().map(|it| (it.segment, it.segment));
-            mentions.flat_map(|(_, spans)| spans).copied().chain(own).collect()
+            let is_forgotten =
+                |group| !index.groups.contains_key(group) && !index.deleted.contains_key(group);
+            let any = self.groups.iter().any(is_forgotten).then_some((SegmentId(0), SegmentId(u64::MAX)));
+            mentions.flat_map(|(_, spans)| spans).copied().chain(own).chain(any).collect()
         };
         spans.sort_unstable_by_key(|span| std::cmp::Reverse(*span));
         for id in all {

@@ -5,11 +5,13 @@
 //! records that supersede them are durable. Only then are segments removed. A tombstone is kept until the
 //! removal of the last other segment with a record of its group is durable.
 
+mod copier;
 mod erasure;
 mod missed;
 pub(crate) mod rewrite;
 pub(crate) mod sorting;
 pub(crate) mod space_usage;
+mod survivor;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -17,13 +19,17 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use crate::cache::page_release::release_sealed;
+use crate::concurrent::Schedule;
+use crate::entry_index::EntryIndex;
 use crate::error::{AppendError, ReclaimError};
 use crate::housekeeper::{make_room, release_spare, retire};
+use crate::paging::max_weight;
 use crate::paging::upkeep::Upkeep;
-use crate::reclaim::rewrite::{Obstacle, Rewrite, RewriteProgress};
-use crate::reclaim::sorting::Unsorted;
+use crate::reclaim::rewrite::{Rewrite, RewriteProgress};
+use crate::reclaim::sorting::{Scattered, Unsorted};
 use crate::reclaim::space_usage::{RewriteLimits, SpaceUsage, TombstonePins};
-use crate::shared::WalShared;
+use crate::reclaim::survivor::Obstacle;
+use crate::shared::{WalShared, WriterCommand};
 use crate::types::{GroupId, LogIndex, SegmentId};
 
 /// Segments of copies made in one rewrite, if there is room. The more there are, the fewer groups share a
@@ -33,6 +39,8 @@ const SEGMENTS_AT_ONCE: u64 = 4;
 const IDLE_LOOKS: u32 = 2;
 const EXAMINED_AT_ONCE: usize = 16;
 const EARLY_PAUSE_LOOKS: u32 = 4;
+/// A segment that ends early has at least one part in this many of its size.
+const EARLY_END_PARTS: u64 = 16;
 
 /// Limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +95,8 @@ pub(crate) struct Reclaimer {
     /// Segments that cannot be rewritten until a record is repaired, committed or dead.
     blocked: HashMap<SegmentId, Obstacle>,
     pins: TombstonePins,
+    /// How many segments of copies may be written at the same time.
+    pub(crate) copy_threads: usize,
     upkeep: Upkeep,
     /// Sorting catches up from the newest segment down, and has come to this one.
     catching_up: Option<SegmentId>,
@@ -109,6 +119,7 @@ struct ReclaimRequest<'a> {
     committed: &'a dyn Fn(GroupId) -> LogIndex,
     sync: &'a dyn Fn() -> Result<(), AppendError>,
     limits: ReclaimLimits,
+    schedule: Schedule,
 }
 
 /// Reclaims as much as `limits` allow.
@@ -118,6 +129,7 @@ pub(crate) fn reclaim(
     committed: &dyn Fn(GroupId) -> LogIndex,
     sync: &dyn Fn() -> Result<(), AppendError>,
     limits: ReclaimLimits,
+    schedule: Schedule,
 ) -> Result<ReclaimReport, ReclaimError> {
     let Some(mut reclaimer) = reclaimer.try_lock() else { return Err(ReclaimError::AlreadyRunning) };
     if shared.is_closed() {
@@ -130,7 +142,7 @@ pub(crate) fn reclaim(
     reclaimer.blocked.retain(|_, record| record.remains(shared, committed));
     reclaimer.upkeep.run(shared, sync);
     let mut report = ReclaimReport::default();
-    reclaimer.run(&ReclaimRequest { shared, committed, sync, limits }, &mut report)?;
+    reclaimer.run(&ReclaimRequest { shared, committed, sync, limits, schedule }, &mut report)?;
     shared.space.refresh(&*shared.disk);
     Ok(report)
 }
@@ -140,7 +152,7 @@ impl Reclaimer {
         self.retire_dead(call, report)?;
         self.continue_rewrite(call, report)?;
         report.unfinished |= !self.condemned.is_empty() || self.rewriting.is_some();
-        report.unfinished |= !call.shared.unsorted.is_empty() || self.is_catching_up;
+        report.unfinished |= call.shared.unsorted.is_due() || self.is_catching_up;
         // Readers move on without a seal, too.
         release_sealed(call.shared);
         if *report == ReclaimReport::default() {
@@ -163,6 +175,7 @@ impl Reclaimer {
             }
             self.begin_measurement(call.shared);
             let space = SpaceUsage::of(call.shared, call.committed, &mut self.pins);
+            forget_tombstones(call.shared, &space.expendable);
             let is_source = |id| self.rewriting.as_ref().is_some_and(|rewriting| rewriting.has_source(id));
             let dead: Vec<SegmentId> = space.dead().filter(|id| !is_source(*id)).collect();
             if dead.is_empty() {
@@ -287,21 +300,11 @@ impl Reclaimer {
         let shared = call.shared;
         self.early_looks = self.early_looks.saturating_sub(1);
         self.is_catching_up = false;
-        // Producers come first, and need a segment or two.
-        let has_room = |bytes| {
-            copying_room_bytes(shared, false).map(|room| room >= bytes + 2 * shared.options.segment_bytes)
-        };
-        let unsorted = match shared.unsorted.take() {
-            Some(queued) => has_room(queued.scattered.bytes)?.then_some(queued),
-            None if self.early_looks == 0
-                && shared.options.sort_below_bytes > 0
-                && has_room(shared.options.segment_bytes)? =>
-            {
-                self.next_missed(shared)
-            }
-            None => None,
-        };
-        let Some(unsorted) = unsorted else { return Ok(None) };
+        let unsorted = self.next_unsorted(call)?;
+        if unsorted.is_empty() {
+            return Ok(None);
+        }
+        unsorted.iter().for_each(Unsorted::load);
         let sorting = Rewrite::sorting(shared, unsorted, call.committed, &space.expendable)?;
         if sorting.is_early && sorting.is_empty() {
             // Its groups have yet to learn of their commits, and each look reads a whole segment.
@@ -312,24 +315,47 @@ impl Reclaimer {
         Ok(Some(sorting))
     }
 
+    fn next_unsorted(&mut self, call: &ReclaimRequest<'_>) -> Result<Vec<Unsorted>, ReclaimError> {
+        let (shared, segment_bytes) = (call.shared, call.shared.options.segment_bytes);
+        if shared.options.sort_below_bytes == 0 {
+            return Ok(Vec::new());
+        }
+        // Producers come first, and need a segment or two.
+        let room_bytes = copying_room_bytes(shared, false)?.saturating_sub(2 * segment_bytes);
+        let mut unsorted =
+            if shared.unsorted.is_due() || call.limits.thorough && shared.unsorted.oldest().is_some() {
+                shared.unsorted.take(self.copy_threads)
+            } else if self.early_looks == 0 && room_bytes >= segment_bytes {
+                self.next_missed(shared, (room_bytes / 2 / segment_bytes) as usize)
+            } else {
+                Vec::new()
+            };
+        let sizes = unsorted.iter().map(|it| it.scattered.bytes);
+        unsorted.truncate(affordable(sizes, room_bytes / 2, 0));
+        unsorted.retain(|it| it.scattered.bytes <= room_bytes);
+        Ok(unsorted)
+    }
+
     /// Looks at a few of the segments that a full queue, a full disk or a stop has left unsorted.
-    fn next_missed(&mut self, shared: &WalShared) -> Option<Unsorted> {
+    fn next_missed(&mut self, shared: &WalShared, max_count: usize) -> Vec<Unsorted> {
+        let mut found = Vec::new();
         for _ in 0..EXAMINED_AT_ONCE {
-            let below = shared
-                .index
-                .read()
-                .unsorted
-                .range(..self.catching_up.unwrap_or(SegmentId(u64::MAX)))
-                .next_back()
-                .copied();
+            let end = self.catching_up.or(shared.unsorted.oldest()).unwrap_or(SegmentId(u64::MAX));
+            let below = shared.index.read().unsorted.range(..end).next_back().copied();
             (self.catching_up, self.is_catching_up) = (below, below.is_some());
-            match missed::examine(shared, below?) {
-                Ok(Some(unsorted)) => return Some(unsorted),
-                Ok(None) => _ = shared.index.write().unsorted.remove(&below?),
+            let Some(id) = below else { break };
+            match missed::examine(shared, id) {
+                Ok(Some(unsorted)) => found.push(unsorted),
+                Ok(None) => _ = shared.index.write().unsorted.remove(&id),
                 Err(error) => tracing::debug!(%error, "cannot tell whether a segment needs sorting"),
             }
+            let wanted =
+                found.first().map(|first| shared.unsorted.together(first, self.copy_threads).min(max_count));
+            if wanted.is_some_and(|count| found.len() >= count) {
+                break;
+            }
         }
-        None
+        found
     }
 
     fn continue_rewrite(
@@ -339,7 +365,11 @@ impl Reclaimer {
     ) -> Result<(), ReclaimError> {
         let Some(mut rewriting) = self.rewriting.take() else { return Ok(()) };
         let before_bytes = rewriting.copied_bytes;
-        let outcome = rewriting.continue_copying(call.shared, call.limits.copied_bytes);
+        let outcome = rewriting.continue_copying(
+            call.shared,
+            call.limits.copied_bytes,
+            (call.schedule, self.copy_threads.max(1)),
+        );
         let copied_bytes = rewriting.copied_bytes - before_bytes;
         report.copied_bytes += copied_bytes;
         let stats = &call.shared.stats;
@@ -393,6 +423,30 @@ impl Reclaimer {
         {
             tracing::debug!(%error, "could not remove an incomplete copy; the next start removes it");
         }
+    }
+}
+
+/// A segment may outlive the need for its tombstones by years. A few stay, because they speed up an erasure.
+fn forget_tombstones(shared: &WalShared, expendable: &HashSet<GroupId>) {
+    if expendable.len() > max_weight(&shared.options) / 8 {
+        let EntryIndex { deleted, paging, .. } = &mut *shared.index.write();
+        // Covering a segment would mention the group again.
+        deleted.retain(|group, it| !expendable.contains(group) || !paging.covered.contains_key(&it.segment));
+    }
+}
+
+/// Has all that is written sorted soon. The active segment ends early if it is large enough to matter.
+pub(crate) fn sort_written(shared: &WalShared) {
+    let index = shared.index.read();
+    let Some((&id, active)) = index.segments.iter().rfind(|(_, it)| it.dense().is_some()) else { return };
+    let is_large =
+        active.file_bytes - active.unwritten_bytes() >= shared.options.segment_bytes / EARLY_END_PARTS;
+    let ends = is_large && active.dense().and_then(|it| Scattered::of(it, &shared.options)).is_some();
+    drop(index);
+    shared.unsorted.release(id);
+    if ends {
+        // A closed log sorts nothing.
+        let _queued = shared.enqueue(WriterCommand::RollBelow(SegmentId(id.0 + 1)));
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! Groups share the log in the order of arrival, so a reader of one group needs a disk request for each small
 //! entry. A reclaim copies such groups into a new segment, one after the other (see `rewrite`). Until then the
-//! pages of the segment stay in the page cache, so sorting reads nothing from the disk.
+//! pages of the segment stay in the page cache, so sorting reads nothing from the disk. With many groups, each has
+//! little in one segment, so several segments are sorted together.
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -20,6 +21,14 @@ use crate::types::{GroupId, SegmentId};
 pub(super) const MIN_PIECES: u64 = 4;
 /// A group that fills one part in this many of the bytes around it is read with them.
 const DENSE_PARTS: u64 = 4;
+/// The same for pieces of at least [`LARGE_PIECE_BYTES`], such as full batches of the Java client. Copying them
+/// saves few requests for its bytes.
+const DENSE_PARTS_OF_LARGE: u64 = 32;
+const LARGE_PIECE_BYTES: u64 = 8 << 10;
+/// Segments are sorted together until a group gets one part in this many of a segment, ...
+const GROUPS_PER_COPY: usize = 128;
+/// ... but no more than these.
+const MAX_TOGETHER: usize = 8;
 /// A segment is worth sorting with one piece for this many of its bytes. Fewer cost a reader no more requests
 /// than the whole file does.
 const BYTES_PER_PIECE: u64 = 512 << 10;
@@ -40,9 +49,16 @@ pub(crate) struct PieceCounter {
 }
 
 impl PieceCounter {
-    pub(crate) fn count(&mut self, header: &FrameHeader, segment: &Segment, options: &WalOptions) {
+    pub(crate) fn count(
+        &mut self,
+        header: &FrameHeader,
+        groups: usize,
+        segment: &Segment,
+        options: &WalOptions,
+    ) {
         let is_new_piece = self.last_group.replace(header.group) != Some(header.group);
-        if is_new_piece && header.frame_bytes() < options.sort_below_bytes {
+        let may_be_thin = header.frame_bytes() < LARGE_PIECE_BYTES || groups as u64 > DENSE_PARTS_OF_LARGE;
+        if is_new_piece && may_be_thin && header.frame_bytes() < options.sort_below_bytes {
             self.small_pieces += 1;
             if self.small_pieces == enough_pieces(options) / 4 {
                 segment.cache_state.awaits_sorting.store(true, Ordering::Relaxed);
@@ -97,8 +113,8 @@ fn scattered_pieces(run: &Run, options: &WalOptions) -> u64 {
     let apart =
         run.entries.windows(2).filter(|pair| pair[0].position + pair[0].frame_bytes() < pair[1].position);
     let pieces = apart.count() as u64 + 1;
-    let is_thin =
-        (last.position + last.frame_bytes()).saturating_sub(first.position) > DENSE_PARTS * run.bytes;
+    let parts = if run.bytes / pieces < LARGE_PIECE_BYTES { DENSE_PARTS } else { DENSE_PARTS_OF_LARGE };
+    let is_thin = (last.position + last.frame_bytes()).saturating_sub(first.position) > parts * run.bytes;
     if pieces >= MIN_PIECES && is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
 }
 
@@ -107,6 +123,18 @@ pub(crate) struct Unsorted {
     pub(super) segment: Weak<Segment>,
     pub(crate) id: SegmentId,
     pub(crate) scattered: Scattered,
+}
+
+impl Unsorted {
+    /// If its pages have left the cache, each piece would be a request to the disk.
+    pub(super) fn load(&self) {
+        if self.scattered.is_most
+            && let Some(segment) = self.segment.upgrade()
+            && let Err(error) = segment.file.len_bytes().and_then(|len| segment.file.will_read_parts(0, len))
+        {
+            tracing::debug!(%error, segment = %self.id, "reading ahead");
+        }
+    }
 }
 
 impl Drop for Unsorted {
@@ -121,13 +149,22 @@ impl Drop for Unsorted {
 /// lose their pages, and are sorted later.
 pub(crate) struct SortQueue {
     max_segments: usize,
+    /// Half of the page cache is for the segments that are being sorted.
+    max_together: usize,
+    /// Segments up to this one wait for no later ones.
+    released: AtomicU64,
     waiting: Mutex<VecDeque<Unsorted>>,
 }
 
 impl SortQueue {
     pub(crate) fn new(options: &WalOptions) -> Self {
         let cached = usize::try_from(options.page_cache_bytes / options.segment_bytes).unwrap_or(usize::MAX);
-        Self { max_segments: cached.max(MIN_QUEUED), waiting: Mutex::default() }
+        Self {
+            max_segments: cached.max(MIN_QUEUED),
+            max_together: (cached / 2).clamp(1, MAX_TOGETHER),
+            released: AtomicU64::new(0),
+            waiting: Mutex::default(),
+        }
     }
 
     /// A segment has been sealed.
@@ -141,15 +178,42 @@ impl SortQueue {
         }
     }
 
-    pub(crate) fn take(&self) -> Option<Unsorted> {
-        self.waiting.lock().pop_front()
+    /// How many segments like this one are best sorted together, with this many threads.
+    pub(crate) fn together(&self, first: &Unsorted, threads: usize) -> usize {
+        first.scattered.groups.len().div_ceil(GROUPS_PER_COPY).max(threads).min(self.max_together)
+    }
+
+    /// The segments that only wait for later ones.
+    pub(crate) fn held_back(&self) -> usize {
+        let waiting = self.waiting.lock();
+        if self.is_ready(&waiting) { 0 } else { waiting.len() }
+    }
+
+    pub(crate) fn is_due(&self) -> bool {
+        self.is_ready(&self.waiting.lock())
+    }
+
+    fn is_ready(&self, waiting: &VecDeque<Unsorted>) -> bool {
+        waiting.front().is_some_and(|first| {
+            first.id.0 <= self.released.load(Ordering::Relaxed) || waiting.len() >= self.together(first, 1)
+        })
+    }
+
+    pub(crate) fn release(&self, last: SegmentId) {
+        self.released.fetch_max(last.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn oldest(&self) -> Option<SegmentId> {
+        self.waiting.lock().front().map(|it| it.id)
+    }
+
+    pub(crate) fn take(&self, threads: usize) -> Vec<Unsorted> {
+        let mut waiting = self.waiting.lock();
+        let count = waiting.front().map_or(0, |first| self.together(first, threads)).min(waiting.len());
+        waiting.drain(..count).collect()
     }
 
     pub(crate) fn clear(&self) {
         self.waiting.lock().clear();
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.lock().is_empty()
     }
 }

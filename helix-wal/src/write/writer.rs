@@ -32,6 +32,7 @@ use crate::write::throttle::Throttle;
 
 /// Approximate limit of one vectored write, so that the first append in it does not wait for all others.
 const BATCH_BYTES: u64 = 8 << 20;
+const SURPLUS_TAILS: usize = 4096;
 
 /// The segment being written to.
 struct ActiveSegment {
@@ -365,7 +366,7 @@ impl Writer {
         }
         if let Some(active) = &mut self.active {
             active.add_to_footer(&header);
-            active.pieces.count(&header, &active.segment, &self.shared.options);
+            active.pieces.count(&header, active.groups.len(), &active.segment, &self.shared.options);
         }
         self.push(header, record.payload, false);
         // Imported groups come and go all the time, and nothing is appended to them.
@@ -513,7 +514,17 @@ impl Writer {
             pieces: PieceCounter::default(),
         });
         self.shared.push_job(HousekeeperJob::Prepare);
+        self.forget_deleted();
         Ok(())
+    }
+
+    /// Keeps the tails of deleted groups no longer than a start would, once there are many.
+    fn forget_deleted(&mut self) {
+        let index = self.shared.index.read();
+        if self.tails.len() > index.groups.len() + index.deleted.len() + SURPLUS_TAILS {
+            self.tails
+                .retain(|group, tail| tail.state != TailState::Deleted || index.deleted.contains_key(group));
+        }
     }
 
     fn no_segment(&mut self, error: io::Error) -> AppendError {

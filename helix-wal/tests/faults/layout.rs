@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
+use helix_wal::disk::Disk;
 use helix_wal::{ComingRead, ReclaimLimits};
 
 use super::cached_disk::{CachedDisk, Traffic};
 use super::*;
 
 const SEGMENT_BYTES: u64 = 4 << 20;
+const PACED: ReclaimLimits = ReclaimLimits { thorough: false, ..ReclaimLimits::NONE };
 const FETCH: ReadLimit = ReadLimit { max_bytes: 1 << 20, max_records: 4096 };
 const COMMITTED: &dyn Fn(GroupId) -> LogIndex = &|_| LogIndex(u64::MAX);
 
@@ -134,13 +136,14 @@ fn sorting_loses_nothing_and_brings_nothing_back_wherever_it_stops() {
         Wal::open_stepped(Arc::new(disk.clone()), options).unwrap()
     };
     let limits = ReclaimLimits { thorough: false, ..ReclaimLimits::NONE };
-    // The first group is copied alone, or with all others.
-    for sizes in [&[50, 3000][..], &[300; 8]] {
+    // The first group is copied alone, or with all others; from one segment, or from several at once.
+    for (sizes, threads) in [(&[50, 3000][..], 1), (&[300; 8], 1), (&[50, 8000], 3), (&[300; 16], 3)] {
         let turn = |index| (0..).zip(sizes).map(move |(group, size)| entry(GroupId(group), index, *size));
         for stop in 0.. {
             let disk = FaultyDisk::new(stop);
             let (wal, _) = open(&disk);
             append(&wal, (1..=30).flat_map(turn).collect(), Durability::Synced).unwrap();
+            wal.set_copy_threads(threads);
             disk.stop_after(stop);
             while wal.reclaim_some(COMMITTED, limits).is_ok_and(|report| report.unfinished) {}
             let (is_done, sorted_bytes) = (!disk.is_stopped(), wal.stats().sorted_bytes);
@@ -180,4 +183,57 @@ fn entries_that_may_still_be_replaced_are_not_sorted() {
     assert!(wal.has_unsorted());
     wal.reclaim(&|_| LogIndex(3)).unwrap();
     assert_eq!((wal.has_unsorted(), wal.stats().sorted_bytes), (false, 0));
+}
+
+#[test]
+fn full_batches_of_the_java_client_are_sorted_only_among_many_groups() {
+    let options = || WalOptions { sort_below_bytes: 24 << 10, ..sorting() };
+    let sorted_bytes =
+        |groups, turns| written(options(), &vec![16 << 10; groups], turns).1.stats().sorted_bytes;
+    assert_eq!(sorted_bytes(24, 12), 0);
+    assert!(sorted_bytes(48, 6) > SEGMENT_BYTES * 9 / 10);
+}
+
+#[test]
+fn with_many_groups_several_segments_are_sorted_together_and_once() {
+    // Eight segments, and less than two turns in the active one.
+    let (disk, wal, traffic) = written(sorting(), &[656; 500], 84);
+    assert!(traffic.requests == 0 && traffic.written_bytes < 17 * SEGMENT_BYTES, "{traffic:?}");
+    disk.empty_cache();
+    let read = consume(&disk, &wal, 7..8, 84);
+    assert!(read.requests <= 2 * 2 + 2, "{read:?}");
+}
+
+#[test]
+fn the_end_of_a_load_is_sorted_on_request() {
+    let (disk, wal, _) = written(sorting(), &[656; 500], 28);
+    assert_eq!((wal.stats().sorted_bytes, wal.unsorted_segments()), (0, 0));
+    for _ in 0..2 {
+        wal.sort_written();
+        wal.step_until_idle();
+        while wal.reclaim_some(COMMITTED, PACED).unwrap().unfinished {}
+        assert_eq!(wal.stats().seals, 3);
+    }
+    disk.empty_cache();
+    assert_eq!(consume(&disk, &wal, 7..8, 28).requests, 2);
+}
+
+#[test]
+fn each_thread_fills_a_segment_of_its_own() {
+    let disk = FaultyDisk::new(1);
+    let options = WalOptions { segment_bytes: 1 << 16, sort_below_bytes: 500, ..options() };
+    let turn = |index| (0..8).map(move |group| entry(GroupId(group), index, 300));
+    let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options.clone()).unwrap();
+    append(&wal, (1..=100).flat_map(turn).collect(), Durability::Synced).unwrap();
+    wal.close().unwrap();
+
+    let (wal, _) = Wal::open(Arc::new(disk.clone()), options).unwrap();
+    wal.set_copy_threads(3);
+    wal.reclaim_some(COMMITTED, ReclaimLimits { copied_bytes: 3000, ..PACED }).unwrap();
+    assert_eq!(disk.list().unwrap().iter().filter(|name| name.contains(".tmp")).count(), 3);
+    wal.reclaim(COMMITTED).unwrap();
+    assert_eq!(wal.stats().sorted_bytes, 800 * 400);
+    for expected in (1..=100).flat_map(turn) {
+        assert_eq!(wal.read(expected.group, expected.index, ALL).unwrap()[0].record, expected);
+    }
 }

@@ -301,3 +301,30 @@ fn sizes_are_right_in_a_page_that_was_just_cut() {
     trim(&wal, 1, 9);
     assert_eq!(wal.log_bytes(GROUP).unwrap(), 21 * 3000 + small_bytes);
 }
+
+#[test]
+fn tombstones_in_lasting_segments_are_forgotten_and_their_groups_can_still_be_erased() {
+    let (disk, marked) = (FaultyDisk::new(1), record(101, 1).payload.to_bytes());
+    let limits = helix_wal::ReclaimLimits { thorough: false, ..helix_wal::ReclaimLimits::NONE };
+    let options = WalOptions { footer_cache_bytes: 2000, segment_bytes: 1 << 18, ..options() };
+    let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+    for index in 1..=1000 {
+        let only = record(100 + index, 1);
+        let deletion = Record { kind: RecordKind::Delete, payload: Payload::empty(), ..only.clone() };
+        append(&wal, vec![only, deletion, entry(GROUP, index, 5000)], Durability::Synced).unwrap();
+        while wal.reclaim_some(&|_| LogIndex(u64::MAX), limits).unwrap().unfinished {}
+    }
+    assert!(wal.index_bytes() < 30_000, "{}", wal.index_bytes());
+    let is_stored = || {
+        names(&disk, ".wal")
+            .iter()
+            .any(|name| disk.contents(name).unwrap().windows(marked.len()).any(|it| it == marked))
+    };
+    assert!(is_stored());
+    wal.begin_erasure(&[GroupId(101)]);
+    while wal.is_erasing() {
+        wal.reclaim_some(&|_| LogIndex(u64::MAX), limits).unwrap();
+    }
+    assert!(!is_stored());
+    assert_eq!(reopen(&disk, 2000).groups(), [GROUP]);
+}

@@ -112,6 +112,7 @@ impl World {
         match Wal::open_stepped(disk, options(trust_unsynced, self.has_large, index_bytes)) {
             Ok(_) if self.disk.is_stopped() => false,
             Ok((wal, recovered)) => {
+                wal.set_copy_threads(self.random.random_range(1..=3));
                 self.check(&wal, &recovered);
                 self.adopt(&wal, &recovered);
                 self.wal = Some(wal);

@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::*;
 use crate::disk::FaultyDisk;
+use crate::reader::{ReadLimit, within};
 use crate::types::Lsn;
+use crate::types::Term;
 use crate::{Durability, Payload, Record, RecordKind, Wal, WalOptions};
 
 const GROUP: GroupId = GroupId(1);
