@@ -8,7 +8,10 @@ use crate::format::footer::{Directory, load_entries};
 use crate::format::frame::{FrameHeader, FrameKind};
 use crate::format::meta::{DamageMeta, DamageOf, EntryMeta, StateKind};
 use crate::format::segment::{FileName, HeaderFound, Segment};
+use crate::format::segment_index::SegmentIndex;
+use crate::gaps::Gaps;
 use crate::record::RecordKind;
+use crate::recovered::DamagedRange;
 use crate::recovery::scan::{Item, Scan, ScannedFrame, scan};
 use crate::types::{GroupId, Lsn, SegmentId};
 
@@ -226,7 +229,7 @@ fn frame_line(frame: &ScannedFrame) -> String {
 /// Reads and verifies the whole log. Reads only; the log should not be in use.
 pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
     let (segments, others) = list(disk)?;
-    let mut report = VerifyReport::default();
+    let (mut report, mut gaps) = (VerifyReport::default(), Gaps::default());
     for name in others.iter().filter(|name| matches!(name, FileName::Temporary(_))) {
         report.notes.push(format!("file {name} is an incomplete copy; the next start removes it"));
     }
@@ -241,6 +244,7 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
             report.bytes += frame.header.frame_bytes();
         }
         check_frames(one, synced_lsn, &mut report);
+        note_records(one, &mut gaps);
         match &one.directory {
             Some(directory) => check_footer(one, directory, &mut report)?,
             None if one.scan.items.is_empty() => {}
@@ -251,7 +255,23 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
             }
         }
     }
+    for DamagedRange { group, first, last } in gaps.missing() {
+        report.problems.push(format!("no segment has the entries {first} to {last} of group {group}"));
+    }
     Ok(report)
+}
+
+fn note_records(one: &Inspected, gaps: &mut Gaps) {
+    if let Some(directory) = &one.directory {
+        directory.runs.iter().for_each(|run| gaps.add_run(run, true));
+        return directory.states.iter().for_each(|state| gaps.add_state(state));
+    }
+    let mut index = SegmentIndex::default();
+    one.scan.frames().for_each(|frame| index.add(&frame.header, frame.position));
+    for (group, contents) in &index.groups {
+        contents.runs.iter().for_each(|run| gaps.add_run(&run.summary(*group), false));
+        contents.states.iter().for_each(|state| gaps.add_state(state));
+    }
 }
 
 fn synced_lsn(disk: &dyn Disk, name: FileName) -> io::Result<Lsn> {

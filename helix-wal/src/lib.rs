@@ -61,6 +61,7 @@ pub mod disk;
 mod entry_index;
 mod error;
 mod format;
+mod gaps;
 mod housekeeper;
 mod import;
 pub mod inspect;

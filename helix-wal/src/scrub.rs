@@ -1,19 +1,21 @@
 //! Reads all sealed segments in turn, to find damage before a reader needs the records.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::damage::damaged_in;
-use crate::entry_index::{Hole, SegmentContents};
+use crate::entry_index::{GroupLog, Hole, SegmentContents};
 use crate::error::ReadError;
+use crate::format::footer::Extent;
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::segment::{SEGMENT_HEADER_BYTES, Segment};
-use crate::paging::lookup::ranges_within;
-use crate::range::Range;
+use crate::paging::lookup::first_range;
+use crate::paging::page::Wanted;
 use crate::recovered::DamagedRange;
-use crate::recovery::scan::directory_of;
+use crate::segment_reader::read_state;
 use crate::shared::WalShared;
-use crate::types::SegmentId;
+use crate::types::{GroupId, LogIndex, SegmentId};
 
 const STEP_BYTES: u64 = 4 << 20;
 
@@ -37,35 +39,37 @@ pub struct ScrubReport {
     pub bytes: u64,
     /// Live entries that cannot be read.
     pub damaged: Vec<DamagedRange>,
+    /// Groups whose snapshot or checkpoint cannot be read.
+    pub damaged_states: Vec<GroupId>,
 }
 
 pub(crate) fn step(shared: &WalShared, cursor: &mut ScrubCursor) -> Result<ScrubReport, ReadError> {
-    let Some((segment, data_end, file_bytes)) = next_segment(shared, cursor) else {
+    let Some((segment, extent @ Extent { data_end, .. }, file_bytes)) = next_segment(shared, cursor) else {
         return Ok(ScrubReport::default());
     };
     let from = if segment.id == cursor.segment { cursor.position.min(data_end) } else { 0 };
     (cursor.segment, cursor.position) = (SegmentId(segment.id.0 + 1), 0);
-    let (end, damaged) = match sound_frames(&segment, from.max(SEGMENT_HEADER_BYTES), data_end) {
+    let (end, found) = match sound_frames(&segment, from.max(SEGMENT_HEADER_BYTES), data_end) {
         Some(end) if end < data_end => {
             (cursor.segment, cursor.position) = (segment.id, end);
-            (end, Vec::new())
+            (end, ScrubReport::default())
         }
-        Some(_) => (file_bytes, Vec::new()),
-        None => (file_bytes, damaged_entries(shared, &segment)?),
+        Some(_) => (file_bytes, ScrubReport::default()),
+        None => (file_bytes, find_damage(shared, &segment, extent)?),
     };
     if !segment.cache_state.listed.load(Ordering::Relaxed) {
         segment.file.drop_cached(u64::MAX)?;
     }
-    Ok(ScrubReport { bytes: end.saturating_sub(from), damaged })
+    Ok(ScrubReport { bytes: end.saturating_sub(from), ..found })
 }
 
 /// With the end of its frames and of its file. At the end of a round, it begins the next.
-fn next_segment(shared: &WalShared, cursor: &mut ScrubCursor) -> Option<(Arc<Segment>, u64, u64)> {
+fn next_segment(shared: &WalShared, cursor: &mut ScrubCursor) -> Option<(Arc<Segment>, Extent, u64)> {
     let index = shared.index.read();
     let mut left = index.segments.range(cursor.segment..).take_while(|(id, _)| **id <= cursor.last_segment);
     let found = left.find_map(|(_, entry)| match &entry.contents {
         SegmentContents::Sealed(sealed) => {
-            Some((Arc::clone(&entry.segment), sealed.extent.data_end, entry.file_bytes))
+            Some((Arc::clone(&entry.segment), sealed.extent, entry.file_bytes))
         }
         _ => None,
     });
@@ -96,23 +100,47 @@ fn sound_frames(segment: &Segment, from: u64, data_end: u64) -> Option<u64> {
     Some(position)
 }
 
-/// A bad frame may be a dead one, so the index decides.
-fn damaged_entries(shared: &WalShared, segment: &Segment) -> Result<Vec<DamagedRange>, ReadError> {
-    let mut damaged = Vec::new();
-    for run in directory_of(segment)?.runs {
-        for range in
-            ranges_within(shared, &Range::new(segment.id, run))?.iter().filter(|it| it.segment == segment.id)
-        {
-            let holes = match damaged_in(shared, range, range.first) {
-                Err(ReadError::UnknownGroup(_)) => break,
-                other => other?,
-            };
-            damaged.extend(holes.into_iter().map(|Hole { first, last }| DamagedRange {
-                group: run.group,
+/// A bad frame may be a dead one, and the footer may be lost too, so the index decides.
+fn find_damage(shared: &WalShared, segment: &Segment, extent: Extent) -> Result<ScrubReport, ReadError> {
+    let mut report = ScrubReport::default();
+    let groups = BTreeSet::from_iter(shared.index.read().groups.keys().copied());
+    for group in groups {
+        match damaged_entries(shared, group, segment.id, extent) {
+            Err(ReadError::UnknownGroup(_)) => continue,
+            holes => report.damaged.extend(holes?.into_iter().map(|Hole { first, last }| DamagedRange {
+                group,
                 first,
                 last,
-            }));
+            })),
+        }
+        let states = Vec::from_iter(
+            shared.index.read().groups.get(&group).into_iter().flat_map(GroupLog::states).copied(),
+        );
+        if states
+            .iter()
+            .any(|it| it.segment == segment.id && !matches!(read_state(segment, &it.meta), Ok(Some(_))))
+        {
+            report.damaged_states.push(group);
         }
     }
-    Ok(damaged)
+    Ok(report)
+}
+
+fn damaged_entries(
+    shared: &WalShared,
+    group: GroupId,
+    segment: SegmentId,
+    extent: Extent,
+) -> Result<Vec<Hole>, ReadError> {
+    let (mut holes, mut from) = (Vec::new(), LogIndex(0));
+    while let Some(range) =
+        first_range(shared, group, from, Wanted::From(&|it| it.run.last_lsn >= extent.min_lsn))?
+        && range.run.first_lsn <= extent.max_lsn
+    {
+        if range.segment == segment {
+            holes.extend(damaged_in(shared, &range, range.first)?);
+        }
+        from = range.last.next();
+    }
+    Ok(holes)
 }

@@ -77,7 +77,10 @@ fn keep_entries(shared: &WalShared, segment: &Segment, index: &SegmentIndex, foo
 fn publish(shared: &WalShared, segment: &Arc<Segment>, Sealed { footer, scattered }: Sealed) {
     let mut index = shared.index.write();
     index.seal(segment.id, &footer.directory, footer.end());
-    index.unsorted.extend(scattered.as_ref().map(|_| segment.id));
+    // Sorting may be turned on later.
+    index
+        .unsorted
+        .extend((scattered.is_some() || shared.options.sort_below_bytes == 0).then_some(segment.id));
     drop(index);
     shared.stats.seals.add(1);
     shared.page_cache.sealed(segment, footer.end());

@@ -328,3 +328,47 @@ fn tombstones_in_lasting_segments_are_forgotten_and_their_groups_can_still_be_er
     assert!(!is_stored());
     assert_eq!(reopen(&disk, 2000).groups(), [GROUP]);
 }
+
+#[test]
+fn a_segment_that_is_lost_whole_is_found_and_repaired() {
+    let (disk, wal) = history(20);
+    trim(&wal, 1, 1);
+    write(&wal, 21..=60);
+    assert_eq!(inspect::verify(&disk).unwrap().problems, [""; 0]);
+    let marks = [record(2, 10), record(1, 1)].map(|it| it.payload.to_bytes());
+    for name in names(&disk, ".wal") {
+        let bytes = disk.contents(&name).unwrap();
+        if bytes.windows(marks[0].len()).any(|it| marks.iter().any(|mark| mark == it)) {
+            disk.open(&name).unwrap().write_at(&vec![0; bytes.len()], 0).unwrap();
+        }
+    }
+    let problems = inspect::verify(&disk).unwrap().problems;
+    assert!(
+        problems.iter().any(|it| it.starts_with("no segment has") && it.ends_with("group 2")),
+        "{problems:?}"
+    );
+    let mut cursor = ScrubCursor::default();
+    let reports = Vec::from_iter(
+        std::iter::repeat_with(|| wal.scrub(&mut cursor).unwrap()).skip(1).take_while(|it| it.bytes > 0),
+    );
+    assert_eq!(Vec::from_iter(reports.iter().flat_map(|it| &it.damaged_states)), [&GroupId(1)]);
+    for DamagedRange { group, first, last } in reports.into_iter().flat_map(|it| it.damaged) {
+        wal.repair(&Vec::from_iter((first.0..=last.0).map(|index| record(group.0, index)))).unwrap();
+    }
+    assert_log(&wal, 2, 1..=60);
+}
+
+#[test]
+fn sorting_that_is_turned_on_catches_up_on_covered_segments() {
+    let disk = FaultyDisk::new(1);
+    let open = |sort_below_bytes| {
+        disk.crash(Crash::Process);
+        let options =
+            WalOptions { segment_bytes: 16 << 10, sort_below_bytes, footer_cache_bytes: 2000, ..options() };
+        Wal::open_stepped(Arc::new(disk.clone()), options).unwrap().0
+    };
+    write(&open(0), 1..=200);
+    let wal = open(1000);
+    reclaim(&wal);
+    assert!(wal.stats().sorted_bytes > 190 * GROUPS * 112, "{}", wal.stats().sorted_bytes);
+}
