@@ -297,7 +297,7 @@ pub(crate) struct Compare {
     /// MB to write and read back
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) fetch_mb: u64,
-    /// MB that are stored in the rows `cold-start` and `table`; the row `many-keys` writes twice as much.
+    /// MB that are stored in the rows `cold-start`, `history` and `table`; `many-keys` writes twice as much.
     /// The row `transactional-ids` uses a thousand ids for each
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) stored_mb: u64,

@@ -23,6 +23,9 @@ use crate::profile::Profile;
 use crate::progress::Progress;
 
 const NODES: u32 = 3;
+const WARMUP_PARTS: u32 = 4;
+/// A smaller change between two parts of the warm-up is noise.
+const FALLING: f64 = 0.97;
 const FAILED_WRITES: &str = "helix_wal_appends_failed_total";
 /// The number of partitions of a topic, unless a row needs another one.
 pub(super) const PARTITIONS: u32 = 12;
@@ -47,6 +50,8 @@ pub(super) struct Clusters {
     kafka: Option<KafkaCluster>,
     /// The payload that Apache Kafka got before its first measurement.
     kafka_warmup_gb: Option<f64>,
+    /// In each part of that load.
+    kafka_cpu_s_per_gb: Vec<f64>,
     /// What the Java client added to it.
     java_warmup_gb: Option<f64>,
     /// The transactions that Apache Kafka got before their row.
@@ -76,6 +81,7 @@ impl Clusters {
             helix_fsync: None,
             kafka: None,
             kafka_warmup_gb: None,
+            kafka_cpu_s_per_gb: Vec::new(),
             java_warmup_gb: None,
             transactions_warmup: None,
             large_group_rounds: BTreeMap::new(),
@@ -141,8 +147,10 @@ impl Clusters {
         let transactions =
             self.transactions_warmup.map(|count| format!(", and {count} transactions before their row"));
         let transactions = transactions.unwrap_or_default();
+        let costs =
+            Vec::from_iter(self.kafka_cpu_s_per_gb.iter().map(|cost| format!("{cost:.1}"))).join(", ");
         Some(format!(
-            "before its first measurement, Apache Kafka was given {gb:.0} GB of load{java}{transactions}"
+            "before its first measurement, Apache Kafka was given {gb:.0} GB of load, until its CPU s/GB stopped falling ({costs}){java}{transactions}"
         ))
     }
 
@@ -339,6 +347,27 @@ impl Clusters {
         }
     }
 
+    /// Gives it load for at least the time of the options, and until its CPU time per GB stops falling.
+    fn warm_kafka(&mut self, info: &ClusterInfo) -> Result<(), CompareError> {
+        loop {
+            let profile = profile("throughput", self.scale(), self.options.kafka_warmup / WARMUP_PARTS);
+            let mut load = self.producer_load(System::Kafka, profile);
+            load.topic.settings = SHORT_LIVED.map(|(name, value)| (name.into(), value.into())).into();
+            let report = load.run_on(info)?;
+            *self.kafka_warmup_gb.get_or_insert(0.0) += report.mb_per_s * report.seconds / 1000.0;
+            let cost = report
+                .brokers
+                .ok_or_else(|| CompareError::Invalid("Apache Kafka's CPU time is unknown".into()))?
+                .cpu_s_per_gb;
+            self.progress.note(&format!("warming Apache Kafka up: {cost:.1} CPU s/GB"));
+            let is_falling = self.kafka_cpu_s_per_gb.iter().all(|earlier| cost < earlier * FALLING);
+            self.kafka_cpu_s_per_gb.push(cost);
+            if !is_falling && self.kafka_cpu_s_per_gb.len() >= WARMUP_PARTS as usize {
+                return Ok(());
+            }
+        }
+    }
+
     fn kafka(&mut self) -> Result<ClusterInfo, CompareError> {
         if self.kafka.is_none() {
             let libs = self.kafka_libs()?.to_owned();
@@ -358,11 +387,7 @@ impl Clusters {
             })?;
             let info = ClusterInfo::of_kafka(&cluster);
             self.kafka = Some(cluster);
-            let profile = profile("throughput", self.scale(), self.options.kafka_warmup);
-            let mut load = self.producer_load(System::Kafka, profile);
-            load.topic.settings = SHORT_LIVED.map(|(name, value)| (name.into(), value.into())).into();
-            let report = load.run_on(&info)?;
-            self.kafka_warmup_gb = Some(report.mb_per_s * report.seconds / 1000.0);
+            self.warm_kafka(&info)?;
             self.settle()?;
         }
         self.kafka

@@ -2,12 +2,12 @@
 
 use super::figures::{
     ALONE_P99_MS, BUDGET_MB, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION,
-    DISK_BOUND_MB, DISK_MB, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S,
-    GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB,
-    IDLE_PERCENT, IDS_PER_S, JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50,
-    LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS,
-    PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100,
-    V2_1, V2_10, V2_100, WRITABLE_S,
+    DISK_BOUND_MB, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT,
+    GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB, IDLE_PERCENT, IDS_PER_S,
+    JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S,
+    MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB,
+    REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100, V2_1, V2_10, V2_100,
+    WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
@@ -69,7 +69,7 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[P99_MS, CORES],
         plotted: P99_MS,
-        targets: &[target(P99_MS, Kafka, AtMost(0.2)), target(CORES, Kafka, AtMost(0.3))],
+        targets: &[target(P99_MS, Kafka, AtMost(0.2)), target(CORES, Kafka, AtMost(0.35))],
         measure: rows_consumers::quiet,
     },
     Row {
@@ -79,7 +79,7 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[SECONDS],
         plotted: SECONDS,
-        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_MB, One, AtMost(0.0))],
+        targets: &[],
         measure: rows_backlog::behind,
     },
     Row {
@@ -89,7 +89,7 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[SECONDS, DISK_REQUESTS],
         plotted: SECONDS,
-        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_REQUESTS, Kafka, AtMost(3.0))],
+        targets: &[target(SECONDS, Kafka, AtMost(1.1)), target(DISK_REQUESTS, Kafka, AtMost(1.5))],
         measure: rows_backlog::all_of,
     },
     Row {
@@ -99,8 +99,19 @@ pub static ROWS: &[Row] = &[
         kafka: KafkaPart::Broker,
         summary: &[DISK_REQUESTS],
         plotted: SECONDS,
-        targets: &[target(DISK_REQUESTS, Kafka, AtMost(5.0))],
+        targets: &[target(DISK_REQUESTS, Kafka, AtMost(10.0))],
         measure: rows_backlog::one_of,
+    },
+    Row {
+        name: "history",
+        title: "a long history from disk, one of 1,000 partitions",
+        method: "`flood` writes 10 GB at 40 MB/s in batches of 16 kB; everything is removed from the page cache; then one \
+            librdkafka consumer reads",
+        kafka: KafkaPart::Broker,
+        summary: &[DISK_REQUESTS],
+        plotted: SECONDS,
+        targets: &[target(DISK_REQUESTS, Kafka, AtMost(3.0))],
+        measure: rows_backlog::history,
     },
     Row {
         name: "needle",

@@ -14,7 +14,7 @@ use super::rows_read::drop_page_cache;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
 use crate::cluster::DEADLINE;
-use crate::flood::{self, FloodOptions, Stream};
+use crate::flood::{self, Stream};
 use crate::process::usage_of_all;
 use crate::progress::Progress;
 use crate::reader::{self, ReadCounters};
@@ -30,6 +30,12 @@ const NEEDLES: Stream = Stream { connections: 1, in_flight: 64, messages: 1, byt
 /// 30 MB/s: each partition gets a batch of 3 kB every 10 ms.
 const SMALL_BATCHES: Stream =
     Stream { partitions: MANY_PARTITIONS, messages: 6, bytes: 500, rate: 300, ..BUSY };
+
+/// 40 MB/s in batches that are as large as the Java client's by default.
+const JAVA_BATCHES: Stream = Stream { partitions: 3, messages: 16, bytes: 1000, rate: 833, ..BUSY };
+const HISTORY_PARTITIONS: u32 = 1000;
+/// From the end of a load to the read.
+const REST: Duration = Duration::from_secs(10);
 
 pub(super) fn behind(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let (info, topic) = (clusters.three_nodes(system)?, clusters.topic(PARTITIONS, &[]));
@@ -47,6 +53,15 @@ pub(super) fn one_of(clusters: &mut Clusters, system: System) -> Result<Figures,
     small_batches(clusters, system, Some(7))
 }
 
+pub(super) fn history(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
+    let (info, scale) = (clusters.three_nodes(system)?, clusters.scale());
+    let topic = clusters.topic(HISTORY_PARTITIONS.min(scale.partitions), &[]);
+    let requests = scale.stored_bytes.div_ceil(JAVA_BATCHES.request_bytes());
+    flood::send(&info.bootstrap, &topic, JAVA_BATCHES, requests, clusters.progress)?;
+    rest_and_drop_cache(clusters)?;
+    read_back(&info, &topic, Some(0), &clusters.directory())
+}
+
 fn small_batches(
     clusters: &mut Clusters,
     system: System,
@@ -54,7 +69,7 @@ fn small_batches(
 ) -> Result<Figures, CompareError> {
     let (info, topic) = (clusters.three_nodes(system)?, clusters.topic(MANY_PARTITIONS, &[]));
     write(&info, &topic, SMALL_BATCHES, clusters.scale().measured * 3 / 2, clusters.progress)?;
-    drop_page_cache(&clusters.directory(), File::sync_data)?;
+    rest_and_drop_cache(clusters)?;
     read_back(&info, &topic, only, &clusters.directory())
 }
 
@@ -67,12 +82,18 @@ pub(super) fn needle(clusters: &mut Clusters, system: System) -> Result<Figures,
         write(&info, &quiet, NEEDLES, time, progress)?;
         beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
-    drop_page_cache(&clusters.directory(), File::sync_data)?;
+    rest_and_drop_cache(clusters)?;
     let figures = read_back(&info, &quiet, None, &clusters.directory())?;
     ClusterClient::new(&info.bootstrap)?.delete_topic(&busy.name)?;
     Ok(figures)
 }
 
+fn rest_and_drop_cache(clusters: &Clusters) -> Result<(), CompareError> {
+    std::thread::sleep(REST.min(clusters.scale().measured));
+    drop_page_cache(&clusters.directory(), File::sync_data)
+}
+
+/// Both systems get the same amount, also if one takes longer than `duration`.
 fn write(
     info: &ClusterInfo,
     topic: &TopicSpec,
@@ -80,21 +101,8 @@ fn write(
     duration: Duration,
     progress: Progress,
 ) -> Result<(), CompareError> {
-    let options = FloodOptions {
-        bootstrap: info.bootstrap.clone(),
-        tls: None,
-        topic: topic.clone(),
-        streams: vec![stream],
-        // New leaders may refuse the first requests.
-        warmup: duration / 10,
-        duration: duration - duration / 10,
-        broker_pids: Vec::new(),
-        floor_directory: None,
-    };
-    match flood::run(&options, &progress)?.streams[0].failed {
-        0 => Ok(()),
-        failed => Err(CompareError::Invalid(format!("{failed} requests to {} failed", topic.name))),
-    }
+    let requests = (duration.as_secs_f64() * f64::from(stream.rate)) as u64;
+    Ok(flood::send(&info.bootstrap, topic, stream, requests, progress)?)
 }
 
 /// Reads a topic or one of its partitions with one consumer, and deletes the topic.

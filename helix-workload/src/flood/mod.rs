@@ -108,9 +108,19 @@ pub fn run(options: &FloodOptions, progress: &Progress) -> Result<FloodReport, F
 
 /// Writes at least `bytes` to a topic, without measuring anything. Creates the topic if it does not exist.
 pub fn fill(bootstrap: &str, topic: &TopicSpec, bytes: u64, progress: Progress) -> Result<(), FloodError> {
-    ClusterClient::new(bootstrap)?.ensure_topic(topic, TOPIC_TIMEOUT)?;
     let stream = Stream::default();
-    let requests = bytes.div_ceil(stream.request_bytes());
+    send(bootstrap, topic, stream, bytes.div_ceil(stream.request_bytes()), progress)
+}
+
+/// The same for a number of requests, however long they take.
+pub(crate) fn send(
+    bootstrap: &str,
+    topic: &TopicSpec,
+    stream: Stream,
+    requests: u64,
+    progress: Progress,
+) -> Result<(), FloodError> {
+    ClusterClient::new(bootstrap)?.ensure_topic(topic, TOPIC_TIMEOUT)?;
     runtime()?.block_on(async {
         let (stop, stopped) = watch::channel(false);
         let stats = Arc::new(Mutex::new(StreamStats::new()));
@@ -119,7 +129,7 @@ pub fn fill(bootstrap: &str, topic: &TopicSpec, bytes: u64, progress: Progress) 
         for connection_options in connection_options(&topic.name, stream, &leaders, None, &stats, &stopped)? {
             connections.spawn(connection::run(connection_options));
         }
-        let bar = progress.stage("filling", Some(bytes));
+        let bar = progress.stage("filling", Some(requests));
         let (mut most, mut moved) = (0, Instant::now());
         loop {
             let (responses, failed) = {
@@ -136,7 +146,7 @@ pub fn fill(bootstrap: &str, topic: &TopicSpec, bytes: u64, progress: Progress) 
                 let source = io::Error::other(format!("the broker returned error {code}"));
                 return Err(FloodError::Connection { operation: format!("filling {}", topic.name), source });
             }
-            bar.set(responses * stream.request_bytes());
+            bar.set(responses);
             if responses >= requests {
                 break;
             }
