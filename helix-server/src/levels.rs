@@ -37,8 +37,10 @@ impl Level {
     pub const MOVES: Self = Self(9);
     /// Adds settings that nodes share, healing, and partitions that stay where an operator has placed them.
     pub const HEALING: Self = Self(10);
+    /// Adds a metadata log that is trimmed, and checkpoints without old aborted transactions.
+    pub const HISTORY: Self = Self(11);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::HEALING;
+    pub const NEWEST: Self = Self::HISTORY;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -19,7 +19,7 @@ use super::leader_endpoints::leader_endpoints;
 use super::reading_pace::ReadingPace;
 use super::request::{PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
-use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together};
+use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together, with_aborted};
 use crate::broker::fetch_sessions::{PartitionSummary, RequestedPartition, TopicKey};
 use crate::broker::{Broker, Budgets};
 use crate::budget::{Pause, Permit};
@@ -379,15 +379,12 @@ async fn read_all(
     for (one, decided) in planned.iter().zip(decided) {
         let mut partition = FetchedPartition::new(one.requested.key.partition, options.read_committed);
         let max_bytes = limit.saturating_sub(round.bytes).min(one.requested.max_bytes.max(0) as usize);
-        let outcome = decided.transpose().unwrap_or_else(|| {
-            let view = one.view.as_ref().map_err(|error| *error)?;
-            after_reading(
-                view,
-                one.requested.fetch_offset,
-                results.next().unwrap_or(Err(FetchError::Stopping)),
-                options,
-            )
-        });
+        let outcome = match decided.transpose() {
+            Some(outcome) => outcome,
+            None => {
+                after_reading(broker, one, results.next().unwrap_or(Err(FetchError::Stopping)), options).await
+            }
+        };
         if let Ok(view) = &one.view {
             partition.last_stable_offset = view.last_stable();
             partition.high_watermark = view.high_watermark();
@@ -474,36 +471,30 @@ fn without_reading(
     Ok(has_nothing.then(Found::nothing))
 }
 
-fn after_reading(
-    view: &PartitionView,
-    offset: i64,
+async fn after_reading(
+    broker: &Broker,
+    one: &PlannedPartition,
     read: Result<Slice, FetchError>,
     options: &FetchOptions,
 ) -> Result<Found, ResponseError> {
-    let slice = read.map_err(|error| {
+    let (view, offset) = (one.view.as_ref().map_err(|error| *error)?, one.requested.fetch_offset);
+    let failed = |error: FetchError| {
         warn!(group = view.group.0, offset, %error, "fetch failed");
         ResponseError::KafkaStorageError
-    })?;
+    };
+    let slice = read.map_err(failed)?;
     let slice =
         (slice.bytes == 0 && !slice.cut).then(|| end_of_head(view, offset)).flatten().unwrap_or(slice);
     // Retention may have removed the offset during the read.
     if offset < view.log_start() && !planted("removed-while-read") {
         out_of_range(view)
     } else if options.read_committed {
-        Ok(with_aborted(view, offset, slice))
+        // If compaction has overtaken the read, the next one gets the records from the head.
+        let found = with_aborted(broker, view, offset, slice).await.map_err(failed)?;
+        Ok(found.map_or_else(Found::nothing, |(slice, aborted)| Found::Records(slice, aborted)))
     } else {
         Ok(Found::Records(slice, Vec::new()))
     }
-}
-
-/// Adds the aborted transactions. If compaction has overtaken the read, the next one gets the records from
-/// the head.
-fn with_aborted(view: &PartitionView, offset: i64, slice: Slice) -> Found {
-    let batches = slice.headers().filter(|header| header.needs_marker());
-    let offsets = batches.map(|header| header.base_offset.max(offset)..header.next_offset());
-    let offsets = offsets.reduce(|first, last| first.start..last.end);
-    let aborted = offsets.map_or(Some(Vec::new()), |offsets| view.transactions().aborted_in(offsets));
-    aborted.map_or_else(Found::nothing, |aborted| Found::Records(slice, aborted))
 }
 
 /// Reports an offset out of range, unless this node may be a deposed leader that does not know it yet:

@@ -6,8 +6,10 @@ use helix_wal::{ReadError, Wal};
 use thiserror::Error;
 
 use super::Broker;
+use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Stored, Wanted};
 use crate::partition::slices::Slice;
+use crate::partition::transactions::Aborted;
 use crate::partition::view::PartitionView;
 
 /// Why stored records could not be read.
@@ -96,6 +98,26 @@ pub(crate) async fn read_together(
         }
     }
     results
+}
+
+/// Adds the aborted transactions to records that were read; `None` if these have left the log since.
+pub(crate) async fn with_aborted(
+    broker: &Broker,
+    view: &Arc<PartitionView>,
+    from: i64,
+    slice: Slice,
+) -> Result<Option<(Slice, Vec<Aborted>)>, FetchError> {
+    let listed = aborted::offsets_of(&slice, from)
+        .map_or(Some(Vec::new()), |offsets| view.transactions().aborted_in(offsets));
+    if let Some(listed) = listed {
+        return Ok(Some((slice, listed)));
+    }
+    let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
+    let found = broker.env().spawn_blocking(move || aborted::among(&wal, &view, slice, from)).await;
+    found.map_err(|_| FetchError::Stopping)?.map_err(|source| {
+        broker.repairs().report_failed_read(&source);
+        FetchError::Wal { group, source }
+    })
 }
 
 /// Reads of which the first ones have their results.

@@ -105,6 +105,11 @@ impl LeaderTable {
         self.missed.lock().remove(&group);
     }
 
+    pub(crate) fn retain(&self, is_kept: impl Fn(GroupId) -> bool) {
+        self.known.write().retain(|group, _| is_kept(*group));
+        self.missed.lock().retain(|group| is_kept(*group));
+    }
+
     /// Records that a request has waited for leaders of these groups in vain.
     pub(crate) fn record_missing(&self, groups: impl Iterator<Item = GroupId>) {
         let missed: Vec<GroupId> = groups.filter(|group| !self.is_led(*group)).collect();

@@ -305,7 +305,8 @@ properties! {
     /// with each fetch.
     "max.incremental.fetch.session.cache.slots" => max_incremental_fetch_session_cache_slots: usize = 1000, "",
         Some(0..=100_000);
-    /// A partition forgets an idempotent producer that hasn't written to it for this long.
+    /// A partition forgets an idempotent producer that hasn't written to it for this long. From an hour after a
+    /// restart, the timestamp of its last batch before the restart counts too.
     "producer.id.expiration.ms" => producer_id_expiration_ms: i32 = 86_400_000, "ms", Some(1000..=I32_MAX), dynamic;
     /// Number of partitions of `__consumer_offsets`, the topic that stores consumer groups, when it is
     /// created.
@@ -404,7 +405,7 @@ properties! {
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
     /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
-    /// Number of tasks that process partitions; `0` means one per core. Compaction and the checks of
+    /// Number of tasks that process partitions; `0` means one per core. Compaction, sorting and the checks of
     /// compressed batches grow with it.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
     /// How often a node sends heartbeats to the others.
@@ -447,9 +448,10 @@ properties! {
     /// push other data out of memory.
     "helix.wal.page.cache.bytes" => wal_page_cache_bytes: Option<u64> = None, "bytes", Some(0..=16_384 * GIB);
     /// A partition whose records lie among those of others, in pieces below this size, is copied together when a
-    /// segment is full, if it has at least four pieces there. That writes these records twice, and saves a disk request for each piece that is read
-    /// later. `0` turns it off.
-    "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 8 << 10, "bytes", Some(0..=MIB);
+    /// segment is full, if it has at least four pieces there. Pieces from 8 KiB on are copied only where more than
+/// about 32 partitions write. That writes these records twice, and saves a disk request for each piece that is
+/// read later. `0` turns it off.
+    "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 24 << 10, "bytes", Some(0..=MIB);
     /// How often a node checks for log segments that it can delete or rewrite.
     "helix.wal.reclaim.interval.ms" => wal_reclaim_interval_ms: u64 = 10_000, "ms", Some(100..=86_400_000);
     /// Disk space that producers can't use. It leaves room for the cluster's metadata and for freeing space

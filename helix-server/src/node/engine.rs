@@ -163,8 +163,7 @@ pub(super) fn start(
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
-    let stored = disk.recovered.iter().map(|(group, found)| (*group, found.bounds.last_index.0 > 0));
-    let stored: Vec<(GroupId, bool)> = stored.collect();
+    let stored = stored_groups(&disk.recovered, &disk.loaded_votes);
     let recovered = split_by_shard(disk.recovered, &parts.shards);
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
     let reconciler = reconciler(parts, &me, founded, &cluster, suspect_log_updates);
@@ -192,6 +191,13 @@ pub(super) fn start(
         throttle,
         moves_due,
     })
+}
+
+/// The groups with a log or a vote here, and whether each has entries.
+fn stored_groups(recovered: &HashMap<GroupId, RecoveredGroup>, votes: &LoadedVotes) -> Vec<(GroupId, bool)> {
+    let logs = recovered.iter().map(|(group, found)| (*group, found.bounds.last_index.0 > 0));
+    let only_voted = votes.states().keys().filter(|group| !recovered.contains_key(group));
+    logs.chain(only_voted.map(|group| (*group, false))).collect()
 }
 
 fn reconciler(
@@ -268,6 +274,7 @@ fn start_reclaimer(
     let (env, partitions, fatal) = (parts.env.clone(), Arc::clone(&parts.partitions), parts.fatal.clone());
     let interval = parts.config.broker.wal_reclaim_interval();
     let segment_bytes = parts.config.broker.wal_segment_bytes;
+    wal.set_copy_threads(parts.shards.count().div_ceil(2).min(reclaim::MAX_THREADS));
     parts.env.spawn(reclaim::run(
         env,
         interval,
@@ -313,6 +320,7 @@ fn repair_and_compaction(
     }
     let worker = Worker::new(compaction, fills.clone(), repairs.clone(), Arc::clone(find_unread));
     let scrubber = Scrubber {
+        shards: parts.shards.clone(),
         env: parts.env.clone(),
         wal: wal.clone(),
         directory: Arc::clone(directory),

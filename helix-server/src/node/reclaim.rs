@@ -42,6 +42,44 @@ const HURRIED_BYTES: u64 = 8 << 20;
 /// ... unless the disk has yet to take this much from producers.
 const BUSY_BYTES: u64 = 128 << 20;
 
+/// More would fill the time of any disk.
+pub(super) const MAX_THREADS: usize = 8;
+/// The log rests while it grows by less than one part in this many of a segment in [`REST`].
+const RESTING_PARTS: u64 = 128;
+const REST: Duration = Duration::from_secs(2);
+/// A shorter load may be one of many bursts, and sorting each would leave small segments.
+const LOAD_SEGMENTS: u64 = 2;
+
+/// Notices the end of a load, after which nothing should wait for further writes to be sorted.
+struct Load {
+    segment_bytes: u64,
+    /// The bytes that had been written at the last look, and at the last rest.
+    looked: (Instant, u64),
+    rested_bytes: u64,
+}
+
+impl Load {
+    fn has_ended(&mut self, now: Instant, written_bytes: u64) -> bool {
+        if now < self.looked.0 + REST {
+            return false;
+        }
+        let (_, before_bytes) = std::mem::replace(&mut self.looked, (now, written_bytes));
+        written_bytes - before_bytes < self.segment_bytes / RESTING_PARTS
+            && written_bytes - std::mem::replace(&mut self.rested_bytes, written_bytes)
+                >= LOAD_SEGMENTS * self.segment_bytes
+    }
+
+    fn watch(&mut self, wal: &Wal) {
+        if self.has_ended(Instant::now(), wal.written_bytes()) {
+            wal.sort_written();
+        }
+    }
+
+    fn is_resting(&self) -> bool {
+        self.rested_bytes == self.looked.1
+    }
+}
+
 /// How much each step may remove and copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pace {
@@ -101,22 +139,24 @@ pub(super) async fn run(
     let mut clock = tokio::time::interval(interval);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pace = Pace::new(segment_bytes);
+    let mut load = Load { segment_bytes, looked: (Instant::now(), 0), rested_bytes: 0 };
     loop {
         tokio::select! {
             biased;
             _ = clock.tick() => {}
-            () = until_unsorted(&wal) => {}
+            () = until_unsorted(&wal, &mut load) => {}
         }
-        pace.begin(wal.stats().bytes);
+        pace.begin(wal.written_bytes());
         loop {
             erasures.begin_due(&wal, &partitions);
             erasures.store(&env).await;
             let nearly_full =
                 wal.check_space(NEARLY_FULL_SEGMENTS * segment_bytes, SpaceClass::Normal).is_err();
+            load.watch(&wal);
             let before = wal.stats();
             let backlog = wal.unsorted_segments();
             let hurries =
-                backlog > 1 && before.unsynced_bytes < BUSY_BYTES && before.queue_bytes < HURRIED_BYTES;
+                backlog > 0 && before.unsynced_bytes < BUSY_BYTES && before.queue_bytes < HURRIED_BYTES;
             let mut limits = pace.next_step(before.bytes, nearly_full);
             if hurries {
                 limits.copied_bytes = limits.copied_bytes.max(HURRIED_BYTES);
@@ -141,7 +181,9 @@ pub(super) async fn run(
             if !more_to_free(reclaimed.map(|(outcome, _)| outcome), &fatal) {
                 break;
             }
-            let pause = if hurries {
+            let pause = if hurries && load.is_resting() {
+                STEP / 25
+            } else if hurries {
                 (begun.elapsed() * 2 / backlog.min(8) as u32).clamp(STEP / 25, STEP)
             } else {
                 STEP
@@ -151,9 +193,10 @@ pub(super) async fn run(
     }
 }
 
-async fn until_unsorted(wal: &Wal) {
+async fn until_unsorted(wal: &Wal, load: &mut Load) {
     loop {
         tokio::time::sleep(SORT_CHECK_INTERVAL).await;
+        load.watch(wal);
         if wal.has_unsorted() || wal.is_index_full() {
             return;
         }
@@ -230,6 +273,15 @@ mod tests {
                 assert!(steps < 10_000, "the backlog never ends at {written_per_step} bytes per step");
             }
         }
+    }
+
+    #[test]
+    fn a_long_load_ends_once_and_bursts_never_do() {
+        let start = Instant::now();
+        let mut load = Load { segment_bytes: 1280, looked: (start, 0), rested_bytes: 0 };
+        let written = [2000, 2000, 4000, 4001, 5000, 7000, 7009, 7009];
+        let ends = (1..).zip(written).filter(|(at, bytes)| load.has_ended(start + REST * *at, *bytes));
+        assert_eq!(Vec::from_iter(ends), [(7, 7009)]);
     }
 
     /// The bytes per step that the estimate settles on for a disk of this speed.

@@ -15,6 +15,7 @@ use crate::env::Env;
 use crate::partition::head::PieceId;
 use crate::partition::reader::head::HEAD_INDEX;
 use crate::partition::table::PartitionTable;
+use crate::shard::Shards;
 use crate::shard::repair::Repairs;
 
 const TICK: Duration = Duration::from_secs(5);
@@ -28,6 +29,7 @@ pub(super) struct Scrubber {
     pub(super) config: Arc<LiveConfig>,
     pub(super) partitions: Arc<PartitionTable>,
     pub(super) repairs: Repairs,
+    pub(super) shards: Shards,
 }
 
 impl Scrubber {
@@ -74,6 +76,7 @@ impl Scrubber {
             .inspect_err(|error| warn!(%error, "can't read an old part of the log: check the disk"))
             .unwrap_or_default();
         report.damaged.iter().for_each(|range| self.report(range));
+        report.damaged_states.iter().for_each(|group| self.shards.state_damaged(group.to_raft()));
         tokio::time::sleep(begun.elapsed()).await;
         report.bytes
     }

@@ -35,6 +35,8 @@ const COMPACTED: u8 = 2;
 /// The version that an optional [`Compactable`] and the transactions follow. The state decides, not the
 /// feature level: a follower may apply a transaction before it learns of the level.
 const WITH_TRANSACTIONS: u8 = 3;
+/// The same, followed by the offset below which short aborted transactions are left out. From level 11 on.
+const WITH_UNLISTED: u8 = 4;
 
 /// The stored form.
 #[derive(Debug, Serialize, Deserialize)]
@@ -92,7 +94,13 @@ impl PartitionCheckpoint {
             epochs,
         };
         let encoded = versioned::encode(&stored);
+        let unlisted_below = self.transactions.unlisted_below;
         match self.compactable {
+            _ if unlisted_below > 0 && !planted("unlisted-aborts-forgotten") => versioned::extend(
+                &encoded,
+                WITH_UNLISTED,
+                &(self.compactable, &self.transactions, unlisted_below),
+            ),
             _ if !self.transactions.is_empty() && !planted("checkpoint-without-transactions") => {
                 versioned::extend(&encoded, WITH_TRANSACTIONS, &(self.compactable, &self.transactions))
             }
@@ -109,6 +117,12 @@ impl PartitionCheckpoint {
         let (stored, compactable, transactions): (Stored, _, TransactionTable) =
             match versioned::split(bytes)? {
                 (WITH_TRANSACTIONS, rest) => versioned::decode_rest(rest)?,
+                (WITH_UNLISTED, rest) => {
+                    let (stored, compactable, mut table, below): (_, _, TransactionTable, _) =
+                        versioned::decode_rest(rest)?;
+                    table.unlisted_below = below;
+                    (stored, compactable, table)
+                }
                 _ => versioned::decode_extended(bytes, COMPACTED)
                     .map(|(it, more)| (it, more, Default::default()))?,
             };

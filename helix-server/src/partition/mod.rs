@@ -16,6 +16,7 @@ pub mod epochs;
 pub(crate) mod head;
 pub(crate) mod last_record;
 pub mod log_start_request;
+mod marker_windows;
 pub(crate) mod partitioner;
 pub(crate) mod positions;
 pub mod producers;

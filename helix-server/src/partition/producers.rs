@@ -124,11 +124,16 @@ impl SequenceError {
     }
 }
 
+/// Timestamps may say anything. By this time after a start, a producer that is still there has repeated its batches.
+const TIMESTAMPS_COUNT_AFTER_MS: i64 = 3_600_000;
+
 /// The committed producer state and, on a leader, its uncommitted batches.
 #[derive(Debug, Clone, Default)]
 pub struct Producers {
     table: ProducerTable,
     overlay: HashMap<i64, VecDeque<PendingBatch>>,
+    /// When the table was read from a checkpoint.
+    restored_ms: i64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -140,7 +145,8 @@ struct PendingBatch {
 impl Producers {
     /// The state after a restart from a checkpoint.
     pub fn new(table: ProducerTable) -> Self {
-        Self { table, overlay: HashMap::new() }
+        let restored_ms = table.producers.values().map(|it| it.last_active_ms).min().unwrap_or(0);
+        Self { table, overlay: HashMap::new(), restored_ms }
     }
 
     /// The committed state.
@@ -246,6 +252,15 @@ impl Producers {
     /// Only the leader uses its clock, to propose their removal; all replicas then remove them alike.
     pub fn expired(&self, now_ms: i64, limit_ms: i64) -> Vec<i64> {
         let mut expired = self.table.expired(now_ms, limit_ms);
+        // A start resets the ages. If starts follow each other within the limit, only timestamps tell them.
+        if now_ms.saturating_sub(self.restored_ms) > TIMESTAMPS_COUNT_AFTER_MS {
+            let is_old =
+                |batch: &ProducerBatch| (0..now_ms.saturating_sub(limit_ms)).contains(&batch.timestamp_ms);
+            let silent = self.table.producers.iter().filter(|(_, it)| it.last_active_ms <= self.restored_ms);
+            expired.extend(silent.filter(|(_, it)| it.last_batch().is_some_and(is_old)).map(|(id, _)| *id));
+            expired.sort_unstable();
+            expired.dedup();
+        }
         expired.retain(|producer_id| !self.overlay.contains_key(producer_id));
         expired
     }

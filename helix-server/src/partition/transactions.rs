@@ -21,6 +21,9 @@ const ENDED_KEPT_MS: i64 = 86_400_000;
 const MAX_PRODUCERS: usize = 10_000;
 /// But not before this time, which outlasts every call between nodes.
 const LEAST_KEPT_MS: i64 = 60_000;
+/// An aborted transaction that spans more offsets stays listed, so that readers need not look far for markers.
+/// Checkpoints rely on this number.
+pub(super) const SHORT_OFFSETS: i64 = 4096;
 
 /// The coordinator's answer that a partition may take records of a producer's current transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,9 +106,21 @@ impl ProducerTransactions {
 pub(crate) struct Aborted {
     pub(crate) producer_id: i64,
     pub(crate) first_offset: i64,
-    marker_offset: i64,
+    pub(super) marker_offset: i64,
     /// The last stable offset after the marker. Transactions with later markers have no records below it.
     stable_offset: i64,
+}
+
+impl Aborted {
+    /// The transaction that the marker at this offset aborts.
+    pub(super) fn by(marker: &Marker, marker_offset: i64) -> Option<Self> {
+        let first_offset = marker.first_offset.filter(|_| !marker.is_commit)?;
+        Some(Self { producer_id: marker.producer.id, first_offset, marker_offset, stable_offset: 0 })
+    }
+
+    pub(super) const fn is_short(&self) -> bool {
+        self.marker_offset.saturating_sub(self.first_offset) <= SHORT_OFFSETS
+    }
 }
 
 /// The committed state.
@@ -114,6 +129,9 @@ pub struct TransactionTable {
     producers: BTreeMap<i64, ProducerTransactions>,
     /// In the order of their markers.
     aborted: VecDeque<Aborted>,
+    /// Of the markers below this offset, `aborted` lacks those of short transactions. Readers find them in the log.
+    #[serde(skip)]
+    pub(super) unlisted_below: i64,
 }
 
 impl TransactionTable {
@@ -138,7 +156,7 @@ impl TransactionTable {
             standing.ended.take_if(|ended| ended.offset >= next_offset);
             standing.open.is_some() || standing.ended.is_some()
         });
-        Self { aborted: VecDeque::new(), ..self }
+        Self { aborted: VecDeque::new(), unlisted_below: 0, ..self }
     }
 }
 
@@ -200,8 +218,26 @@ impl Transactions {
     }
 
     /// The aborted transactions that may have records at these offsets, by first offset. `None` if that is
-    /// not known any more: the records have left the log.
+    /// not in memory any more: the records have left the log, or `reader::aborted` has to find the markers.
     pub(crate) fn aborted_in(&self, offsets: std::ops::Range<i64>) -> Option<Vec<Aborted>> {
+        (offsets.start >= self.table.unlisted_below).then(|| self.listed_in(offsets))?
+    }
+
+    /// Keeps at least the newest `kept` aborted transactions in the list, and all long ones.
+    pub(crate) fn unlist_aborted(&mut self, kept: usize) {
+        let TransactionTable { aborted, unlisted_below, .. } = &mut self.table;
+        let newer = aborted.len() - aborted.partition_point(|it| it.marker_offset < *unlisted_below);
+        if newer > 2 * kept {
+            let mut old = aborted.range(aborted.len() - newer..aborted.len() - kept);
+            let Some(last) = old.rfind(|it| it.is_short()) else { return };
+            *unlisted_below = last.marker_offset + 1;
+            aborted.retain(|it| it.marker_offset >= *unlisted_below || !it.is_short());
+            aborted.shrink_to_fit();
+        }
+    }
+
+    /// The listed ones of [`Self::aborted_in`].
+    pub(super) fn listed_in(&self, offsets: std::ops::Range<i64>) -> Option<Vec<Aborted>> {
         let first = self.table.aborted.partition_point(|aborted| aborted.marker_offset < offsets.start);
         let mut found = Vec::new();
         for aborted in self.table.aborted.range(first..) {
@@ -324,15 +360,9 @@ impl Transactions {
             self.open.remove(&(open.first_offset, open.entry_offset));
         }
         *standing = ProducerTransactions { since_ms: now_ms, ..standing.after(marker, offset) };
-        if let Some(first_offset) = marker.first_offset.filter(|_| !marker.is_commit) {
-            let (producer_id, stable_offset) =
-                (marker.producer.id, self.first_unstable().unwrap_or(offset + 1));
-            self.table.aborted.push_back(Aborted {
-                producer_id,
-                first_offset,
-                marker_offset: offset,
-                stable_offset,
-            });
+        if let Some(aborted) = Aborted::by(marker, offset) {
+            let stable_offset = self.first_unstable().unwrap_or(offset + 1);
+            self.table.aborted.push_back(Aborted { stable_offset, ..aborted });
         }
     }
 

@@ -17,6 +17,7 @@ use super::compaction_status::CompactionStatus;
 use super::consumers::Consumers;
 use super::epochs::EpochCache;
 use super::head::Head;
+use super::marker_windows::MarkerWindows;
 use super::positions::Positions;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
@@ -82,6 +83,9 @@ pub struct PartitionView {
     consumers: Mutex<Consumers>,
     positions: Mutex<Positions>,
     transactions: Mutex<Transactions>,
+    marker_windows: Mutex<MarkerWindows>,
+    /// Held during a search for markers, so that readers of the same records share one.
+    pub(super) marker_search: Mutex<()>,
     empty_end: Mutex<Range<i64>>,
     traffic: TrafficCounters,
     waiters: Waiters,
@@ -137,6 +141,8 @@ impl PartitionView {
             consumers: Mutex::default(),
             positions: Mutex::default(),
             transactions: Mutex::default(),
+            marker_windows: Mutex::default(),
+            marker_search: Mutex::default(),
             empty_end: Mutex::default(),
             traffic: TrafficCounters::default(),
             waiters: Waiters::default(),
@@ -174,6 +180,10 @@ impl PartitionView {
     /// The transactions. Only the shard changes them. Hold the lock only briefly.
     pub(crate) fn transactions(&self) -> MutexGuard<'_, Transactions> {
         self.transactions.lock()
+    }
+
+    pub(crate) fn marker_windows(&self) -> MutexGuard<'_, MarkerWindows> {
+        self.marker_windows.lock()
     }
 
     /// The result of the last search for lag: the offsets from the last record to the high watermark.
@@ -394,6 +404,7 @@ impl PartitionView {
         let mut tail = self.tail.write();
         tail.clear();
         *self.empty_end() = Range::default();
+        *self.marker_windows() = MarkerWindows::default();
         self.log_start.store(log_start, Ordering::Release);
         self.high_watermark.store(high_watermark, Ordering::Release);
         drop(tail);

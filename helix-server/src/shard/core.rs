@@ -244,6 +244,7 @@ impl Shard {
                 self.guarded(group, |shard| shard.configure(group, &config));
             }
             ShardMessage::RelaxationRecorded => self.on_relaxation_recorded(),
+            ShardMessage::StateDamaged(group) => self.guarded(group, |shard| shard.rewrite_state(group)),
             ShardMessage::DeleteGroup(group) => self.delete_group(group),
             ShardMessage::Stored { positions, durability } => self.on_stored(positions, durability),
             ShardMessage::VotePersisted { group, state } => {

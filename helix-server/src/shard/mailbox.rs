@@ -66,6 +66,8 @@ pub(crate) enum ShardMessage {
     RelaxationRecorded,
     /// A committed command deleted a group.
     DeleteGroup(GroupId),
+    /// The stored snapshot or checkpoint of a group is unreadable.
+    StateDamaged(GroupId),
     /// The WAL has stored entries up to these positions, with this durability.
     Stored { positions: Vec<(GroupId, Index, Term)>, durability: Durability },
     /// The WAL did not store entries of a group, nor anything of that group that was handed to the WAL after
@@ -483,6 +485,10 @@ impl Shards {
         for (shard, groups) in parts.into_iter().enumerate().filter(|(_, part)| !part.is_empty()) {
             self.send_to(shard, ShardMessage::Sealed { groups });
         }
+    }
+
+    pub(crate) fn state_damaged(&self, group: GroupId) {
+        self.send(group, ShardMessage::StateDamaged(group));
     }
 
     /// Damaged entries of a group have been repaired.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use helix_raft::{GroupId, planted};
+use helix_raft::{GroupId, Index, planted};
 use helix_wal::Durability;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -36,6 +36,7 @@ impl Shard {
             self.publish_status();
             self.publish_digests();
             self.write_refused_starts();
+            self.trim_history();
         } else if !self.newly_led.is_empty() {
             self.publish_newly_led();
         }
@@ -50,6 +51,7 @@ impl Shard {
         if self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
             self.announce_all();
             self.remove_excess_producers();
+            self.forget_deleted_leaders();
         }
         if self.ticks.is_multiple_of(RECONCILE_TICKS) {
             self.reconcile_members();
@@ -58,7 +60,7 @@ impl Shard {
     }
 
     /// Writes checkpoints of the groups of a full segment. A partition with a large state, such as a million
-    /// aborted transactions, waits for more segments.
+    /// producers, waits for more segments.
     pub(super) fn checkpoint_after_segment(&mut self, mut groups: Vec<GroupId>) {
         let share_bytes = self.context.config.get().wal_segment_bytes / CHECKPOINT_SHARE;
         groups.retain(|&group| {
@@ -98,6 +100,23 @@ impl Shard {
         });
     }
 
+    /// Replaces a damaged snapshot or checkpoint, while the state is still in memory.
+    pub(super) fn rewrite_state(&mut self, group: GroupId) {
+        // During an installation, a new snapshot is on its way already.
+        let Some(replica) = self.replicas.get_mut(group).filter(|it| it.starts_after <= it.applied()) else {
+            return;
+        };
+        tracing::warn!(%group, "found a damaged state in an old part of the log: writing it again");
+        if replica.starts_after == Index::ZERO {
+            replica.checkpointed = Index::ZERO;
+            self.checkpoint_groups(&[group]);
+        } else if group == METADATA_GROUP {
+            self.trim_metadata_log();
+        } else {
+            self.refused_starts.insert(group);
+        }
+    }
+
     /// Writes a checkpoint of the metadata, before the node acts on a deletion.
     pub(super) fn checkpoint_metadata(&mut self, done: oneshot::Sender<()>) {
         self.checkpoint_groups(&[METADATA_GROUP]);
@@ -110,6 +129,7 @@ impl Shard {
         self.context.env.show(group, &Event::Deleted);
         self.remove_replica(group);
         self.released.remove(&group);
+        self.recovered.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
         let votes = Arc::clone(&self.context.votes);
@@ -117,8 +137,8 @@ impl Shard {
         let durability =
             if planted("vote-removed-first") { Durability::PageCache } else { Durability::Synced };
         self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| {
-if let Err(error) = result {
-return tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
+// The WAL refuses a second deletion: a crash after the first has left the vote.
+if let Err(error) = result && !matches!(error, helix_wal::AppendError::Invalid { .. }) { return tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
 }
 if !obsolete.is_empty() { shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete })); }
 votes.remove(group, move |result| {
@@ -230,6 +250,14 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
     /// Writes checkpoints of all groups, so that the next start is fast, and stops the shard.
     pub(super) fn stop(&mut self, done: oneshot::Sender<()>) {
         self.process_ready();
+        // Once more, away from the copies that may have been on the disk for months.
+        if let Some(metadata) = self
+            .replicas
+            .get_mut(METADATA_GROUP)
+            .filter(|it| it.starts_after > Index::ZERO && it.starts_after <= it.applied())
+        {
+            metadata.checkpointed = Index::ZERO;
+        }
         let groups = self.replicas.groups();
         self.checkpoint_groups(&groups);
         for (_, replica) in self.replicas.iter_mut() {

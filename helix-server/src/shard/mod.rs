@@ -14,6 +14,7 @@ mod force_election;
 mod given_up;
 mod given_up_file;
 pub(crate) mod head;
+mod history;
 mod leadership;
 mod log_start;
 pub(crate) mod mailbox;

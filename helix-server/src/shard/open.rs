@@ -174,6 +174,9 @@ impl Shard {
     /// before it.
     pub(super) fn on_not_repaired(&mut self, group: GroupId, index: Index) {
         self.fill_over_damage(group, index);
+        if group == METADATA_GROUP {
+            self.trim_over_damage(index);
+        }
         if let Some(Slot::AwaitsRepair(waiting)) = self.replicas.slot_mut(group)
             && waiting.damaged == index
         {

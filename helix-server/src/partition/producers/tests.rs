@@ -313,3 +313,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn producers_expire_although_their_node_restarts_daily() {
+    let start_ms = 10 * DAY_MS;
+    let stamped = |id, timestamp_ms| ProducerBatch { timestamp_ms, ..batch_of(&claim(id, 0, 0, 1), id) };
+    let (mut table, mut stored) = (ProducerTable::default(), Vec::new());
+    table.apply(1, &[stamped(1, 5), stamped(2, start_ms), stamped(3, -1), stamped(4, 5)], 0);
+    table.encode(&mut stored);
+    let mut producers = Producers::new(ProducerTable::decode(&stored, start_ms).unwrap());
+    producers.commit(2, &[stamped(4, 5)], start_ms + 1);
+    assert!(producers.expired(start_ms + 60_000, DAY_MS).is_empty());
+    assert_eq!(producers.expired(start_ms + DAY_MS / 2, DAY_MS), [1]);
+}

@@ -1,6 +1,7 @@
 //! Reads what a partition has stored: records, times and sizes. Nothing else asks the WAL about a partition's
 //! records. All of it may block on the disk, except [`stored_bytes`] and [`dirt`].
 
+pub(crate) mod aborted;
 pub(crate) mod by_time;
 pub(crate) mod dirt;
 pub(crate) mod head;

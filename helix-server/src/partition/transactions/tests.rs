@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use helix_raft::{GroupId, Index, Term};
 use helix_wal::Offset;
+use helix_wal::disk::{Disk, FaultyDisk};
 use proptest::prelude::{ProptestConfig, any, proptest};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -24,6 +25,8 @@ use crate::partition::batch::{ValidBatch, validate_produce};
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::producers::SequenceError;
+use crate::partition::reader::aborted::{among, within};
+use crate::partition::slices::Slice;
 use crate::partition::view::PartitionView;
 
 const TERM: Term = Term(3);
@@ -289,4 +292,90 @@ async fn a_forgotten_producer_continues_after_an_abort_without_a_batch() {
     leader.0.view().transactions().remove(&[A.id]);
     let sent = [leader.marker(A, 5, false), leader.record(A, 7, Some(6))];
     assert_eq!(leader.offsets(sent), [Ok(0), Ok(1)]);
+}
+
+/// A WAL with all that the leader has committed.
+fn stored(leader: &Leader, disk: &FaultyDisk) -> helix_wal::Wal {
+    let options = helix_wal::WalOptions { segment_bytes: 1 << 20, ..Default::default() };
+    let (wal, _) = helix_wal::Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
+    let records = (1..).map(Index).zip(&leader.1).map(|(index, command)| {
+        let entry = helix_raft::Entry {
+            index,
+            term: TERM,
+            prev_term: TERM,
+            body: helix_raft::Body::Data(command.clone()),
+        };
+        crate::entry::to_record(leader.0.view().group, &entry, command.base_offset)
+    });
+    wal.append(records.collect(), helix_wal::Durability::PageCache, Result::unwrap);
+    wal.step_until_idle();
+    wal
+}
+
+#[tokio::test]
+async fn old_aborts_leave_memory_and_checkpoints_and_readers_still_learn_of_them() {
+    let mut leader = Leader::new();
+    for number in 1..=9000 {
+        // B's first transaction is a long one, and its second barely short.
+        match number {
+            1 => drop(leader.record(B, 0, Some(1))),
+            3000 => drop([leader.marker(B, 1, false), leader.record(B, 1, Some(2))]),
+            5047 => drop(leader.marker(B, 2, false)),
+            _ => {}
+        }
+        drop([leader.record(A, number as i32 - 1, Some(number)), leader.marker(A, number, number % 3 == 0)]);
+        leader.commit();
+    }
+    let (wal, complete) = (stored(&leader, &FaultyDisk::new(1)), replica(leader.0.checkpoint()));
+    assert_eq!(aborted(&complete, 0..18_004).unwrap().len(), 6002);
+    leader.0.view().transactions().unlist_aborted(10);
+    let checkpoint = leader.0.checkpoint().encode();
+    assert!(checkpoint.len() < 1000, "{}", checkpoint.len());
+
+    let restarted = replica(PartitionCheckpoint::decode(&checkpoint, 0).unwrap());
+    assert_eq!(aborted(&restarted, 0..1), None);
+    for first in [6000, 17_900].into_iter().chain((0..18_000).step_by(37)) {
+        for offsets in [first..first + 1, first..18_004.min(first + 100)] {
+            let found = within(
+                &wal,
+                restarted.view(),
+                offsets.clone(),
+                &[A.id, B.id].map(|id| (id, offsets.end - 1)).into(),
+            )
+            .unwrap();
+            let found =
+                found.map(|all| Vec::from_iter(all.iter().map(|it| (it.producer_id, it.first_offset))));
+            assert_eq!(found, aborted(&complete, offsets), "from {first}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn damage_hides_only_the_old_transaction_whose_marker_it_has_taken() {
+    let (mut leader, disk) = (Leader::new(), FaultyDisk::new(1));
+    for offset in 0..12 {
+        let number = offset as u64 / 3 + 1;
+        drop(if offset % 3 == 2 {
+            leader.marker(A, number, number == 4)
+        } else {
+            leader.record(A, offset - offset / 3, Some(number))
+        });
+        leader.commit();
+    }
+    let (wal, view) = (stored(&leader, &disk), leader.0.view());
+    view.transactions().unlist_aborted(0);
+    // The second record of the first transaction, and the marker of the third.
+    for lost in [1, 8].map(|offset| leader.1[offset].payload.to_bytes()) {
+        for name in disk.list().unwrap() {
+            let at = disk.contents(&name).unwrap().windows(lost.len()).position(|it| it == lost);
+            at.map(|at| disk.flip_bit(&name, at as u64, 0));
+        }
+    }
+    let read = |offsets: std::ops::Range<usize>| {
+        let chunks = Vec::from_iter(leader.1[offsets].iter().map(|it| it.payload.to_bytes()));
+        let slice = Slice { bytes: chunks.concat().len(), chunks, cut: false };
+        let (slice, found) = among(&wal, view, slice, 0).ok()?.unwrap();
+        Some((slice.headers().count(), Vec::from_iter(found.iter().map(|it| it.first_offset))))
+    };
+    assert_eq!([0..1, 2..8, 6..8].map(read), [Some((1, vec![0])), Some((3, vec![3])), None]);
 }

@@ -181,11 +181,8 @@ impl Fills {
     /// Whether another replica is copying the head of this one.
     pub(super) fn is_source(&self, group: GroupId) -> bool {
         let mut requested = self.0.requested.lock();
-        let is_recent = requested.get(&group).is_some_and(|at| at.elapsed() < SOURCE_TIME);
-        if !is_recent {
-            requested.remove(&group);
-        }
-        is_recent
+        requested.retain(|_, at| at.elapsed() < SOURCE_TIME);
+        requested.contains_key(&group)
     }
 
     /// Responds to a request of another node.

@@ -16,6 +16,7 @@ use super::sorter::{Sorted, Sorter};
 use crate::partition::batch::thin::{KeyedRecord, for_each_key};
 use crate::partition::batch::{Allowance, BatchError, BatchHeader, Effort};
 use crate::partition::compaction_status::KeptBatch;
+use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
@@ -142,7 +143,7 @@ impl Selection {
             };
         }
         let is_aborted =
-            self.plan.view.transactions().is_aborted(header).ok_or(CompactionError::Overtaken)?;
+            aborted::is_aborted(&self.wal, &self.plan.view, header)?.ok_or(CompactionError::Overtaken)?;
         if is_aborted {
             return Ok(());
         }

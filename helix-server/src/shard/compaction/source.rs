@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use helix_wal::{Payload, ReadError};
+use helix_wal::{Payload, ReadError, Wal};
 
 use super::parts::CompactionParts;
 use crate::partition::batch::BatchHeader;
 use crate::partition::batch::thin::emptied;
+use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Stored, Wanted};
 use crate::partition::slices::{self, Slice};
 use crate::partition::view::PartitionView;
@@ -31,13 +32,16 @@ pub(super) fn read_part(
     let stamp = view.head().progress.stamp;
     let wanted = Wanted { group, offset: from, end, max_bytes: parts.sizes.step_bytes() };
     let Stored::Records(slice) = records::read(&parts.wal, &view, wanted, true)? else { return Ok(None) };
+    let Some((slice, _)) = aborted::among(&parts.wal, &view, slice, from)? else { return Ok(None) };
+    let has_records = slice.bytes > 0;
+    let Some(batches) = without_aborted(&parts.wal, &view, slice, end) else { return Ok(None) };
     let head = view.head();
     let is_unchanged = head.progress.stamp == stamp
         && has_all()
         && parts.partitions.get(group).is_some_and(|now| Arc::ptr_eq(&now, &view));
     // Only a head may lack all of them. A log that does is being replaced.
-    let is_complete = slice.bytes > 0 || end <= head.end;
-    let Some(batches) = without_aborted(&view, slice, end) else { return Ok(None) };
+    let is_complete = has_records || end <= head.end;
+
     Ok((is_unchanged && is_complete && view.may_show(&head)).then(|| HeadPart {
         gone: head.progress.gone,
         through: head.progress.through.min(view.high_watermark()),
@@ -48,14 +52,16 @@ pub(super) fn read_part(
 
 /// Empties aborted batches, and markers before the end. Their headers tell the other replica how far it has
 /// come.
-fn without_aborted(view: &PartitionView, slice: Slice, end: i64) -> Option<Bytes> {
+fn without_aborted(wal: &Wal, view: &PartitionView, slice: Slice, end: i64) -> Option<Bytes> {
     if !slice.headers().any(|header| header.is_transactional()) {
         return Some(slice.into_bytes());
     }
     let mut kept = Vec::with_capacity(slice.bytes);
     for batch in slices::batches(&Payload::from_chunks(slice.chunks)) {
         let header = BatchHeader::parse(&batch).ok()?;
-        if (header.is_control() && header.next_offset() < end) || view.transactions().is_aborted(&header)? {
+        if (header.is_control() && header.next_offset() < end)
+            || aborted::is_aborted(wal, view, &header).ok()??
+        {
             kept.extend_from_slice(&emptied(&header));
         } else {
             kept.extend_from_slice(&batch);

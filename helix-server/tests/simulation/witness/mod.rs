@@ -419,7 +419,9 @@ impl Inner {
             }
             Event::SnapshotInstalled { index, term } => self.on_installed(place, group, index, term),
             Event::LogStartMoved { index } => {
-                self.seen.reach(Path::LogStartMoved);
+                if group != METADATA_GROUP {
+                    self.seen.reach(Path::LogStartMoved);
+                }
                 if let Some(replica) = self.replicas.get_mut(&(place, group)) {
                     replica.log.forget_through(index);
                 }
@@ -747,7 +749,11 @@ impl Inner {
     }
 
     fn on_installed(&mut self, place: Place, group: GroupId, index: Index, term: Term) {
-        self.seen.reach(Path::SnapshotInstalled);
+        self.seen.reach(if group == METADATA_GROUP {
+            Path::MetadataInstalled
+        } else {
+            Path::SnapshotInstalled
+        });
         let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
         replica.log.install(index, term);
         replica.applied = index;

@@ -35,6 +35,7 @@ paths! {
     Damage,
     Sorted,
     LogStartMoved,
+MetadataInstalled,
     RecordsDeleted,
     ReaderOvertaken,
     IncrementalFetch,

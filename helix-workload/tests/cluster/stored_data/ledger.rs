@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use helix_workload::client::{ClusterClient, TopicSpec, reader_config};
 use helix_workload::cluster::Cluster;
+use helix_workload::wait;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
@@ -61,10 +62,32 @@ pub(crate) fn write(cluster: &Cluster) {
     client.ensure_topic(&TopicSpec::new(NAME, 1, None), DEADLINE).or_panic();
     let writer = Writer::new(cluster);
     writer.commit(1);
-    writer.begin(2);
-    writer.0.abort_transaction(DEADLINE).or_panic();
+    // More than a partition with small segments lists.
+    for _ in 0..20 {
+        writer.begin(2);
+        writer.0.abort_transaction(DEADLINE).or_panic();
+    }
+    if cluster.ids().len() > 1 {
+        await_trimmed_history(cluster, &client);
+    }
     writer.commit(3);
     writer.begin(4);
+}
+
+/// Fills the log of the metadata until it is trimmed, which goes along with the lists of aborted transactions.
+fn await_trimmed_history(cluster: &Cluster, client: &ClusterClient) {
+    let trims = || cluster.log(1).matches("trimming the log of the metadata").count();
+    let (before, mut number) = (trims(), 0);
+    wait::until("the metadata to be trimmed", 3 * DEADLINE, || {
+        for _ in 0..10 {
+            number += 1;
+            let topic = TopicSpec::new(&format!("passing-{number}"), 1, Some(1));
+            client.create_topic(&topic, DEADLINE).or_panic();
+            client.delete_topic(&topic.name).or_panic();
+        }
+        if trims() > before { Ok(()) } else { Err(format!("{number} topics were deleted")) }
+    })
+    .or_panic();
 }
 
 /// Only the coordinator's stored state can end the open transaction, which would hide the new one.

@@ -40,7 +40,7 @@ fn data_of_every_earlier_version_can_be_opened() {
     let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
     let stored: Vec<String> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(stored.len() >= 20, "only {stored:?} in {:?}", archives());
+    assert!(stored.len() >= 22, "only {stored:?} in {:?}", archives());
     // Most of the time passes in waiting.
     std::thread::scope(|scope| {
         for some in stored.chunks(stored.len().div_ceil(3)) {

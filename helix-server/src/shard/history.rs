@@ -1,0 +1,113 @@
+//! Drops what would otherwise grow with the age of a cluster. Each replica does so by itself.
+//!
+//! The limits follow the size of a segment, as checkpoints do.
+
+use std::collections::HashSet;
+
+use helix_raft::{GroupId, Index};
+use helix_wal::Durability;
+
+use super::checkpoint::checkpoint_record;
+use super::core::Shard;
+use super::entries::snapshot_record;
+use super::mailbox::ShardMessage;
+use super::replica::Machine;
+use crate::controller::commands::METADATA_GROUP;
+use crate::levels::Level;
+use crate::partition::head::Head;
+
+/// By default the metadata's log keeps up to 16,384 entries, ...
+const SEGMENT_BYTES_PER_COMMAND: u64 = 8 << 10;
+/// ... and a partition lists at least 1,024 aborted transactions.
+const SEGMENT_BYTES_PER_ABORT: u64 = 128 << 10;
+/// Each election adds an entry to a log without records, where retention finds nothing to remove.
+const MAX_BARE_ENTRIES: u64 = 64;
+
+impl Shard {
+    pub(super) fn trim_history(&mut self) {
+        if self.context.image.load().levels().helix() < Level::HISTORY {
+            return;
+        }
+        let segment_bytes = self.context.config.get().wal_segment_bytes;
+        for group in self.replicas.groups() {
+            self.guarded(group, |shard| shard.trim_history_of(group, segment_bytes));
+        }
+    }
+
+    fn trim_history_of(&mut self, group: GroupId, segment_bytes: u64) {
+        let Some(replica) = self.replicas.get(group) else { return };
+        let end = (replica.applied(), replica.track.committed_offset());
+        let (entries, max_entries) =
+            (end.0.0.saturating_sub(replica.starts_after.0), segment_bytes / SEGMENT_BYTES_PER_COMMAND);
+        let view = match &replica.machine {
+            Machine::Partition(partition) => partition.view(),
+            Machine::Metadata(_) if entries > max_entries && self.may_trim_metadata() => {
+                return self.trim_metadata_log();
+            }
+            Machine::Metadata(_) => return,
+        };
+        view.marker_windows().expire();
+        // Compaction drops aborted transactions with their records.
+        if !view.config().compacts {
+            view.transactions().unlist_aborted((segment_bytes / SEGMENT_BYTES_PER_ABORT) as usize);
+        }
+        if replica.start_offset == end.1
+            && entries > max_entries.min(MAX_BARE_ENTRIES)
+            && !view.head().exists()
+        {
+            self.write_start(group, end, &Head::default());
+        }
+    }
+
+    /// The other nodes may have trimmed a damaged entry of the metadata. Once it is applied, this one needs it
+    /// no more either.
+    pub(super) fn trim_over_damage(&mut self, index: Index) {
+        let is_applied = self
+            .replicas
+            .get(METADATA_GROUP)
+            .is_some_and(|it| it.starts_after < index && index <= it.applied());
+        if is_applied && self.may_trim_metadata() {
+            self.trim_metadata_log();
+        }
+    }
+
+    /// A single node keeps its entries: nothing else could replace a damaged image.
+    fn may_trim_metadata(&self) -> bool {
+        let image = self.context.image.load();
+        image.levels().helix() >= Level::HISTORY && image.brokers().count() > 1
+    }
+
+    /// A follower that is behind gets the image instead of the entries.
+    pub(super) fn trim_metadata_log(&mut self) {
+        let group = METADATA_GROUP;
+        let Some(replica) = self.replicas.get(group) else { return };
+        let (index, offset) = (replica.applied(), replica.track.committed_offset());
+        let Some(term) = self.raft.term_at(group, index) else { return };
+        let Some((snapshot, checkpoint)) =
+            self.snapshot_at(group, index, term, offset).zip(self.checkpoint_of(group))
+        else {
+            return;
+        };
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        (replica.starts_after, replica.checkpointed) = (index, index);
+        // No entries are left to rebuild the image from, so it is stored twice.
+        let records = vec![snapshot_record(group, &snapshot), checkpoint_record(group, replica, &checkpoint)];
+        tracing::info!(%index, "trimming the log of the metadata");
+        let shards = self.context.shards.clone();
+        self.context.wal.append(records, Durability::Synced, move |result| match result {
+            Ok(()) => shards
+                .send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete: Vec::new() }),
+            Err(error) => tracing::warn!(%error, "the log of the metadata was not trimmed"),
+        });
+    }
+
+    /// A node learns the leaders of all partitions, also after their deletion. One shard cleans up for all.
+    pub(super) fn forget_deleted_leaders(&self) {
+        if self.replicas.contains(METADATA_GROUP) {
+            let image = self.context.image.load();
+            let partitions = image.topics().flat_map(|topic| &topic.partitions);
+            let live: HashSet<GroupId> = partitions.map(|it| it.group).chain([METADATA_GROUP]).collect();
+            self.context.leaders.retain(|group| live.contains(&group) || !image.was_allocated(group));
+        }
+    }
+}
