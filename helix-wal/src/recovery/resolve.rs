@@ -125,7 +125,13 @@ pub(super) fn resolve_group(
     }
     let snapshot = newest(&candidates.states, StateKind::Snapshot);
     let mut runs = candidates.runs;
-    runs.sort_by_key(|(range, _)| range.replay_order());
+    runs.sort_by_cached_key(|(range, _)| {
+        // A page may end inside a run whose rest is read elsewhere. By the LSN of that run it would supersede the rest.
+        let is_cut = range.last < range.run.last() && after_snapshot(*range, snapshot.as_ref()).is_some();
+        let last = is_cut.then(|| meta_at(range.segment, &range.run, range.last)).flatten();
+        let (lsn, first, segment) = range.replay_order();
+        (last.map_or(lsn, |entry| entry.lsn), first, segment)
+    });
     let repairs = candidates.repairs.into_iter().map(|(segment, run)| Range::new(segment, run));
     let mut repairs = Vec::from_iter(repairs.filter_map(|range| after_snapshot(range, snapshot.as_ref())));
     repairs.sort_by_key(|patch| patch.segment);

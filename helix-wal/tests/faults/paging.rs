@@ -372,3 +372,33 @@ fn sorting_that_is_turned_on_catches_up_on_covered_segments() {
     reclaim(&wal);
     assert!(wal.stats().sorted_bytes > 190 * GROUPS * 112, "{}", wal.stats().sorted_bytes);
 }
+
+/// A stop between a copy and the removal of its sources leaves twins, which share the entries among them.
+#[test]
+fn stops_in_the_middle_of_rewrites_lose_no_entry() {
+    for seed in 100..120 {
+        let (disk, mut random) = (FaultyDisk::new(seed), SmallRng::seed_from_u64(seed));
+        let mut last = 0;
+        for _ in 0..80 {
+            let wal = reopen(&disk, 1000);
+            let count = wal.read(GroupId(0), LogIndex(1), ALL).map_or(0, |all| all.len() as u64);
+            assert_eq!(count, last, "seed {seed}");
+            let committed = LogIndex(last.saturating_sub(random.random_range(0..4)));
+            let limits = helix_wal::ReclaimLimits {
+                thorough: random.random(),
+                removed_bytes: 1,
+                copied_bytes: 1 << 20,
+            };
+            for _ in 0..random.random_range(0..3) {
+                wal.reclaim_some(&|group| if group.0 == 0 { committed } else { LogIndex(0) }, limits)
+                    .unwrap();
+            }
+            if random.random() {
+                last += 1;
+                append(&wal, vec![record(0, last)], Durability::Synced).unwrap();
+            }
+            append(&wal, vec![entry(GroupId(1), 1, random.random_range(0..300))], Durability::Synced)
+                .unwrap();
+        }
+    }
+}
