@@ -288,9 +288,7 @@ impl Shard {
             ShardMessage::MarkedRecovering { group } => {
                 self.guarded(group, |shard| shard.on_marked_recovering(group));
             }
-            ShardMessage::LogDeleted { group } => {
-                self.guarded(group, |shard| shard.on_log_deleted(group));
-            }
+            ShardMessage::LogDeleted { group } => self.guarded(group, |shard| shard.on_log_deleted(group)),
             ShardMessage::LogStartRecorded { group, index, term, obsolete } => {
                 self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
             }

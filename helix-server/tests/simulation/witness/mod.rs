@@ -419,9 +419,7 @@ impl Inner {
             }
             Event::SnapshotInstalled { index, term } => self.on_installed(place, group, index, term),
             Event::LogStartMoved { index } => {
-                if group != METADATA_GROUP {
-                    self.seen.reach(Path::LogStartMoved);
-                }
+                self.seen.reach(Path::LogStartMoved);
                 if let Some(replica) = self.replicas.get_mut(&(place, group)) {
                     replica.log.forget_through(index);
                 }
