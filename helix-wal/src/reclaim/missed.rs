@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::sorting::{MIN_PIECES, Scattered, Unsorted, enough_pieces};
+use super::sorting::{Scattered, Unsorted, enough_pieces, min_pieces};
 use crate::entry_index::SegmentContents;
 use crate::format::footer::load_entries;
 use crate::format::meta::RunSummary;
@@ -24,7 +24,8 @@ pub(crate) fn examine(shared: &WalShared, id: SegmentId) -> io::Result<Option<Un
     let Some(segment) = segment else { return Ok(None) };
     let (directory, mut index) = (directory_of(&segment)?, SegmentIndex::default());
     let is_possible = |run: &&RunSummary| {
-        run.count >= MIN_PIECES && run.bytes / run.count < shared.options.sort_below_bytes
+        run.count >= min_pieces(directory.runs.len())
+            && run.bytes / run.count < shared.options.sort_below_bytes
     };
     if directory.runs.iter().filter(is_possible).map(|run| run.count).sum::<u64>()
         < enough_pieces(&shared.options)

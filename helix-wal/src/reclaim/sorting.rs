@@ -18,7 +18,7 @@ use crate::options::WalOptions;
 use crate::types::{GroupId, SegmentId};
 
 /// A group in fewer pieces gains little.
-pub(super) const MIN_PIECES: u64 = 4;
+const MIN_PIECES: u64 = 4;
 /// A group that fills one part in this many of the bytes around it is read with them.
 const DENSE_PARTS: u64 = 4;
 /// The same for pieces of at least [`LARGE_PIECE_BYTES`], such as full batches of the Java client. Copying them
@@ -38,6 +38,12 @@ const MIN_QUEUED: usize = 4;
 /// The pieces that make a segment worth sorting.
 pub(super) fn enough_pieces(options: &WalOptions) -> u64 {
     (options.segment_bytes / BYTES_PER_PIECE).max(MIN_PIECES)
+}
+
+/// The pieces that a group needs in a segment with this many groups. With many, the segments that are sorted with
+/// it add theirs. One is never enough, or copies would be sorted again.
+pub(super) fn min_pieces(groups: usize) -> u64 {
+    if groups > GROUPS_PER_COPY { 2 } else { MIN_PIECES }
 }
 
 /// Tells early whether the active segment is likely to be sorted: its first pages would leave the cache before
@@ -84,7 +90,12 @@ impl Scattered {
         let (mut found, mut all_pieces, mut all_bytes) = (Self::default(), 0, 0);
         for (group, contents) in &index.groups {
             let bytes: u64 = contents.runs.iter().map(|run| run.bytes).sum();
-            let pieces: u64 = contents.runs.iter().map(|run| scattered_pieces(run, options)).sum();
+            let pieces: u64 = contents
+                .runs
+                .iter()
+                .map(|run| scattered_pieces(run, options))
+                .filter(|pieces| *pieces >= min_pieces(index.groups.len()))
+                .sum();
             all_bytes += bytes;
             if pieces > 0 {
                 found.groups.push(*group);
@@ -115,7 +126,7 @@ fn scattered_pieces(run: &Run, options: &WalOptions) -> u64 {
     let pieces = apart.count() as u64 + 1;
     let parts = if run.bytes / pieces < LARGE_PIECE_BYTES { DENSE_PARTS } else { DENSE_PARTS_OF_LARGE };
     let is_thin = (last.position + last.frame_bytes()).saturating_sub(first.position) > parts * run.bytes;
-    if pieces >= MIN_PIECES && is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
+    if is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
 }
 
 /// A segment that waits. It does not keep its file: a reclaim may retire it first.

@@ -237,3 +237,13 @@ fn each_thread_fills_a_segment_of_its_own() {
         assert_eq!(wal.read(expected.group, expected.index, ALL).unwrap()[0].record, expected);
     }
 }
+
+#[test]
+fn groups_with_few_entries_in_each_segment_are_sorted_if_there_are_many() {
+    // Eight segments, with two or three entries of each group.
+    let (disk, wal, traffic) = written(sorting(), &[1500; 1000], 21);
+    assert!(traffic.written_bytes < 17 * SEGMENT_BYTES, "{traffic:?}");
+    disk.empty_cache();
+    let read = consume(&disk, &wal, 7..8, 21);
+    assert!(read.requests <= 2 * 2 + 2, "{read:?}");
+}
