@@ -105,8 +105,8 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "history",
         title: "a long history from disk, one of 1,000 partitions",
-        method: "`flood` writes 10 GB at 40 MB/s in batches of 16 kB; everything is removed from the page cache; then one \
-            librdkafka consumer reads",
+        method: "`flood` writes 10 GB at 40 MB/s in batches of 16 kB; after another minute everything is removed from the \
+            page cache; then one librdkafka consumer reads",
         kafka: KafkaPart::Broker,
         summary: &[DISK_REQUESTS],
         plotted: SECONDS,

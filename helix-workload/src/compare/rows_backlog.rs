@@ -58,6 +58,8 @@ pub(super) fn history(clusters: &mut Clusters, system: System) -> Result<Figures
     let topic = clusters.topic(HISTORY_PARTITIONS.min(scale.partitions), &[]);
     let requests = scale.stored_bytes.div_ceil(JAVA_BATCHES.request_bytes());
     flood::send(&info.bootstrap, &topic, JAVA_BATCHES, requests, clusters.progress)?;
+    // The disk's counters include sorting, which begins on a gigabyte of each node at the end of the load.
+    std::thread::sleep(3 * scale.measured);
     rest_and_drop_cache(clusters)?;
     read_back(&info, &topic, Some(0), &clusters.directory())
 }

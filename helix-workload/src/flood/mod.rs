@@ -263,8 +263,9 @@ fn connection_options(
     let brokers: Vec<(&str, Vec<i32>)> = led.into_iter().collect();
     let one_connection = |number: u32| -> io::Result<ConnectionOptions> {
         let (address, mut partitions) = brokers[number as usize % brokers.len()].clone();
-        // Start each connection of a broker with another partition.
-        let first = number as usize / brokers.len() % partitions.len();
+        // The connections of a broker keep their distance. Otherwise their batches would arrive as one large batch.
+        let per_broker = (stream.connections as usize).div_ceil(brokers.len());
+        let first = number as usize / brokers.len() * partitions.len() / per_broker;
         partitions.rotate_left(first);
         let at_once = partitions.len().min(stream.partitions as usize);
         let template = |partitions: &[i32]| ProduceTemplate::new(topic, partitions, &records);
