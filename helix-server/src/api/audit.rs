@@ -102,6 +102,12 @@ pub(crate) fn offsets_reset(
     log!(client, "offsets of a consumer group reset", consumer_group = shortened(group), topic, offsets);
 }
 
+/// Logs a topic that a client has created by asking for its metadata.
+pub(super) fn created_on_use(context: &Context, topic: &str, partitions: i32) {
+    let client = Client { session: &context.session, services: &context.services };
+    log!(client, "topic created", topic, partitions, reason = "auto.create.topics.enable");
+}
+
 impl Administrative for CreateTopicsRequest {
     type Response = CreateTopicsResponse;
 

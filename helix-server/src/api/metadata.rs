@@ -12,13 +12,14 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::audit;
 use super::context::Context;
 use super::duplicates::{Occurrence, occurrences};
 use super::mutation_quota::MAX_NEW_PARTITIONS;
 use super::{names, operations, partition_state};
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
-use crate::controller::commands::{BrokerRegistration, CommandError};
+use crate::controller::commands::{BrokerRegistration, CommandError, CommandOutcome};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
 
@@ -47,7 +48,7 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
         Some(requested) if version == 0 && requested.is_empty() => all_topics(context),
         Some(requested) => {
             let mut missing =
-                if auto_create { create_missing(broker, &requested).await } else { HashMap::new() };
+                if auto_create { create_missing(context, &requested).await } else { HashMap::new() };
             let image = broker.image();
             let answer = |topic: MetadataRequestTopic| {
                 let error = topic.name.as_ref().and_then(|name| missing.remove(name));
@@ -152,9 +153,10 @@ fn all_topics(context: &Context) -> Vec<MetadataResponseTopic> {
 /// Creates the requested topics that do not exist, concurrently. Returns the error for each topic in case it
 /// still does not exist.
 async fn create_missing(
-    broker: &Broker,
+    context: &Context,
     requested: &[MetadataRequestTopic],
 ) -> HashMap<TopicName, ResponseError> {
+    let broker = context.broker();
     let image = broker.image();
     let names = requested.iter().filter_map(|topic| topic.name.as_ref());
     let missing = |name: &&TopicName| image.topic_named(name).is_none() && names::check(name).is_ok();
@@ -167,6 +169,9 @@ async fn create_missing(
     let names: Vec<&str> = missing.iter().map(|name| name.as_str()).collect();
     let outcomes = broker.auto_create(&names).await;
     let errors = missing.into_iter().zip(outcomes).map(|(name, outcome)| {
+        if let Ok(CommandOutcome::TopicCreated { partitions, .. }) = outcome {
+            audit::created_on_use(context, name, partitions);
+        }
         let error = match outcome {
             Err(SubmitError::Refused(CommandError::InvalidReplicationFactor { .. })) => {
                 ResponseError::InvalidReplicationFactor
