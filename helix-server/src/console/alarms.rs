@@ -112,8 +112,9 @@ impl Findings {
         for warning in &self.warnings {
             add(Level::Warning, warning.title.clone(), warning.advice.clone());
         }
-        for text in &self.own {
-            add(Level::Error, "This node needs attention".to_owned(), sentence_case(text) + ".");
+        if !self.own.is_empty() {
+            let sentences = Vec::from_iter(self.own.iter().map(|text| sentence_case(text) + "."));
+            add(Level::Error, "This node needs attention".to_owned(), sentences.join(" "));
         }
         alarms.extend(self.disks.iter().filter_map(|(node, space)| disk(*node, *space)));
         alarms.extend(self.certificates.iter().filter_map(|used| certificate(used, self.now_s)));
@@ -175,7 +176,7 @@ mod tests {
             down: vec![(NodeId(2), "host".to_owned())],
             disks: vec![(NodeId(1), DiskSpace { total_bytes: 1000, free_bytes: 99 })],
             certificates: vec![CertificateInUse { listener: "SSL".into(), expires_s: 6 * DAY_S }],
-            own: vec!["joining".to_owned()],
+            own: vec!["joining".to_owned(), "no space".to_owned()],
             ..Findings::default()
         };
         (0..7).for_each(|number| findings.lacking_replicas.add("t", number));
@@ -188,7 +189,7 @@ mod tests {
         ];
         assert_eq!(titles(&findings), expected);
         let alarms = findings.alarms();
-        assert_eq!(alarms[1].advice, "Joining.");
+        assert_eq!(alarms[1].advice, "Joining. No space.");
         assert!(alarms[3].advice.contains("t-0, t-1, t-2, t-3, t-4 and 2 more"), "{}", alarms[3].advice);
     }
 }

@@ -11,10 +11,10 @@ use super::group_survey::{self, Surveyed};
 use super::lag::{Commits, Extents, Lag};
 use super::pages::{Order, Page, Wanted};
 use super::refusal::Refusal;
+use super::stuck::Stuck;
 use super::viewer::Viewer;
 use super::{stuck, transactions};
 use crate::ids::NodeId;
-use crate::ops::journal::Stall;
 use crate::security::acl::Operation;
 
 /// The groups that the user may see.
@@ -53,6 +53,7 @@ pub(super) struct Group {
     lag: Lag,
     /// The lag leaves out topics that the user may not see.
     has_hidden_topics: bool,
+    is_stuck: bool,
     members: Vec<Member>,
     offsets: Page<OffsetRow>,
     topics: Vec<String>,
@@ -137,7 +138,8 @@ async fn rows(viewer: &Viewer, groups: Vec<Surveyed>) -> Vec<GroupRow> {
         // Without the members, topics that they have not committed in would be missing from the lag.
         let (described, commits) = group.described.ok().zip(group.commits.ok()).unzip();
         let read = |commits| read_topics(commits, &extents);
-        let is_read = |stall: &Stall| commits.as_ref().is_some_and(|it| it.contains_key(&stall.topic));
+        let is_read =
+            |Stuck { stall, .. }: &Stuck| commits.as_ref().is_some_and(|it| it.contains_key(&stall.topic));
         GroupRow {
             protocol: described.as_ref().map(|it| it.protocol),
             members: described.as_ref().map(|it| it.members.len()),
@@ -179,13 +181,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
         stuck::stalls(viewer),
         transactions::alarms(viewer, |topic| commits.contains_key(topic)),
     );
-    // The coordinator's report may be some seconds old.
-    let is_current =
-        |it: &Stall| commits.get(&it.topic).and_then(|all| all.get(&it.partition)) == Some(&it.offset);
-    stalls.retain(|group, stalls| {
-        stalls.retain(is_current);
-        *group == id && !stalls.is_empty()
-    });
+    stalls.retain(|group, _| *group == id);
     let stalled = stalls.get(&id).map_or(&[][..], Vec::as_slice);
     let rows =
         read_topics(&commits, &extents).flat_map(|(topic, one, all)| offset_rows(topic, one, all, stalled));
@@ -197,6 +193,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
     Ok(Group {
         alarms: [stuck::alarms(&stalls), blocking].concat(),
         state: described.state,
+        is_stuck: !stalls.is_empty(),
         protocol: described.protocol,
         coordinator,
         lag: total_lag(&commits, &extents),
@@ -209,7 +206,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
 }
 
 /// A row for every partition of a topic, with or without a commit.
-fn offset_rows(topic: &str, commits: &Commits, extents: &Extents, stalls: &[Stall]) -> Vec<OffsetRow> {
+fn offset_rows(topic: &str, commits: &Commits, extents: &Extents, stalls: &[Stuck]) -> Vec<OffsetRow> {
     let rows = (0..).zip(&extents.partitions).map(|(partition, extent)| {
         let committed = commits.get(&partition).copied();
         OffsetRow {
@@ -219,7 +216,9 @@ fn offset_rows(topic: &str, commits: &Commits, extents: &Extents, stalls: &[Stal
             next: extent.map(|extent| extent.oldest.max(committed.unwrap_or(0))),
             newest: extent.map(|extent| extent.newest),
             lag: extent.map(|extent| extent.lag(committed)),
-            is_stuck: stalls.iter().any(|stall| stall.partition == partition && stall.topic == topic),
+            is_stuck: stalls
+                .iter()
+                .any(|Stuck { stall, .. }| stall.partition == partition && stall.topic == topic),
             reader: None,
         }
     });

@@ -1,24 +1,30 @@
 //! Groups whose members don't get past a message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
+use axum::http::StatusCode;
 
 use super::alarms::{Alarm, Level, Link};
-use super::described_groups::{Described, describe};
+use super::group_survey::{self, Surveyed};
 use super::turns::Turns;
 use super::viewer::Viewer;
 use super::words::age;
-use crate::ids::NodeId;
+
 use crate::monitor::{Affected, reports};
-use crate::ops::journal::Stall;
+use crate::ops::journal::{NO_COMMIT, Stall};
 use crate::security::acl::{Operation, ResourceKind};
 
 /// The most groups that have an alarm of their own.
 const MAX_ALARMS: usize = 5;
 
 /// The stalls that the user may see, by group, the oldest first.
-pub(super) type Stalls = BTreeMap<String, Vec<Stall>>;
+pub(super) type Stalls = BTreeMap<String, Vec<Stuck>>;
+
+pub(super) struct Stuck {
+    pub(super) stall: Stall,
+    /// The first offset that the group has not read.
+    unread: i64,
+}
 
 pub(super) async fn stalls(viewer: &Viewer) -> Stalls {
     stalls_after(viewer, async {}).await
@@ -30,44 +36,52 @@ pub(super) async fn stalls_in_turn(viewer: &Viewer, turns: &Turns) -> Stalls {
 }
 
 async fn stalls_after(viewer: &Viewer, turn: impl Future<Output: Send>) -> Stalls {
-    let reported = reports::stalls(&viewer.services).await;
-    if reported.values().flatten().all(Vec::is_empty) {
+    let mut reported = reports::stalls(&viewer.services).await;
+    reported.retain(|stall| {
+        viewer.sees(Operation::Describe, ResourceKind::Topic, &stall.topic)
+            && viewer.sees(Operation::Describe, ResourceKind::Group, &stall.group)
+    });
+    if reported.is_empty() {
         return Stalls::new();
     }
     let _turn = turn.await;
-    let checked = reported.into_iter().filter_map(|(node, stalls)| Some(confirmed(viewer, node, stalls?)));
+    let ids = BTreeSet::from_iter(reported.iter().map(|stall| &stall.group)).into_iter();
+    let ids = ids.filter_map(|id| Some((id.clone(), viewer.services.groups.node_of(id)?))).collect();
+    let uncommitted = reported.iter().filter(|it| it.offset == NO_COMMIT).map(|it| &it.topic).collect();
+    let (groups, extents) =
+        tokio::join!(group_survey::groups(viewer, ids), group_survey::extents(viewer, uncommitted));
+    let groups = BTreeMap::from_iter(groups.iter().map(|group| (&group.id, group)));
     let mut all = Stalls::new();
-    for stall in join_all(checked).await.into_iter().flatten() {
-        all.entry(stall.group.clone()).or_default().push(stall);
+    for stall in reported.into_iter().filter(|it| groups.get(&it.group).is_none_or(|group| lasts(it, group)))
+    {
+        let extent = extents.get(&stall.topic).and_then(|it| *it.partitions.get(stall.partition as usize)?);
+        let unread = match (stall.offset, extent) {
+            (NO_COMMIT, Some(extent)) if extent.lag(None) > 0 => extent.oldest,
+            (NO_COMMIT, _) => continue,
+            (offset, _) => offset,
+        };
+        all.entry(stall.group.clone()).or_default().push(Stuck { stall, unread });
     }
     all
 }
 
-/// Leaves out old commits in partitions that the members no longer read. The coordinator checks the right to
-/// see each group.
-async fn confirmed(viewer: &Viewer, node: NodeId, mut stalls: Vec<Stall>) -> Vec<Stall> {
-    stalls.retain(|stall| {
-        viewer.sees(Operation::Describe, ResourceKind::Topic, &stall.topic)
-            && viewer.sees(Operation::Describe, ResourceKind::Group, &stall.group)
-    });
-    let mut ids: Vec<String> = stalls.iter().map(|stall| stall.group.clone()).collect();
-    ids.sort_unstable();
-    ids.dedup();
-    if !ids.is_empty() {
-        let groups = describe(viewer, node, &ids).await.unwrap_or_default();
-        let is_read = |group: &Described, stall: &Stall| {
-            (group.topics().next().is_none() && !group.has_hidden_topics)
-                || group.reader(&stall.topic, stall.partition).is_some()
-        };
-        stalls.retain(|stall| groups.get(&stall.group).into_iter().flatten().any(|it| is_read(it, stall)));
-    }
-    stalls
+/// Not if the group has moved on, or no longer reads the partition. A silent coordinator ends no alarm.
+fn lasts(stall: &Stall, group: &Surveyed) -> bool {
+    let (described, commits) = match (&group.described, &group.commits) {
+        (Ok(described), Ok(commits)) => (described, commits),
+        (Err(refusal), _) | (_, Err(refusal)) => return refusal.status != StatusCode::FORBIDDEN,
+    };
+    let offset = commits.get(&stall.topic).and_then(|it| it.get(&stall.partition)).unwrap_or(&NO_COMMIT);
+    let is_unassigned =
+        described.topics().next().is_none() && !described.has_hidden_topics && !described.is_dead();
+    *offset == stall.offset && (is_unassigned || described.reader(&stall.topic, stall.partition).is_some())
 }
 
 /// An alarm for each of the groups that have been stuck longest.
 pub(super) fn alarms(stalls: &Stalls) -> Vec<Alarm> {
-    let mut groups: Vec<&Vec<Stall>> = stalls.values().collect();
-    groups.sort_by_key(|stalls| -stalls[0].age_ms);
+    let mut groups: Vec<&Vec<Stuck>> = stalls.values().collect();
+    // Nodes differ a little on ages, which must not change the order with each answer.
+    groups.sort_by_key(|stalls| (stalls[0].stall.offset == NO_COMMIT, -stalls[0].stall.age_ms / 60_000));
     let mut alarms: Vec<Alarm> = groups.iter().take(MAX_ALARMS).map(|stalls| alarm(stalls)).collect();
     if groups.len() > MAX_ALARMS {
         let title = format!("{} groups are stuck in all", groups.len());
@@ -76,15 +90,21 @@ pub(super) fn alarms(stalls: &Stalls) -> Vec<Alarm> {
     alarms
 }
 
-fn alarm(stalls: &[Stall]) -> Alarm {
-    let Stall { group, topic, partition, offset, age_ms } = stalls[0].clone();
+fn alarm(stalls: &[Stuck]) -> Alarm {
+    let Stall { group, topic, partition, offset: committed, age_ms } = stalls[0].stall.clone();
+    let offset = stalls[0].unread;
     let mut places = Affected::default();
-    stalls.iter().for_each(|stall| places.add(&stall.topic, stall.partition.unsigned_abs() as usize));
-    let advice = format!(
+    stalls
+        .iter()
+        .for_each(|Stuck { stall, .. }| places.add(&stall.topic, stall.partition.unsigned_abs() as usize));
+    let mut advice = format!(
         "It has not moved past offset {offset} of {topic}-{partition} for {}, although messages are waiting. \
          Check that message and the consumer's log.",
         age(age_ms)
     );
+    if committed == NO_COMMIT {
+        advice += " It has never committed there, so it may instead have begun at the end, or keep its offsets elsewhere. A commit ends this alarm.";
+    }
     let title = format!("Group {group} is stuck in {}", places.names());
     let links = vec![Link::Message { topic, partition, offset }, Link::Group { group }];
     Alarm { links, ..Alarm::new(Level::Warning, title, advice) }

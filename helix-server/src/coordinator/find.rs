@@ -6,6 +6,7 @@ use super::registry::Coordinators;
 use super::transactions::state::Member;
 use crate::broker::controller::SubmitError;
 use crate::controller::commands::{BrokerRegistration, CommandError};
+use crate::ids::NodeId;
 
 impl<M: StateMachine> Coordinators<M> {
     /// The node that coordinates a key.
@@ -16,6 +17,11 @@ impl<M: StateMachine> Coordinators<M> {
         let group = self.find_partition(key).await?.group;
         let node = self.broker().running_leader(group).ok_or(CoordinatorError::NotAvailable)?;
         self.broker().image().broker(node).cloned().ok_or(CoordinatorError::NotAvailable)
+    }
+
+    /// The same node, if the topic exists.
+    pub(crate) fn node_of(&self, key: &str) -> Option<NodeId> {
+        self.broker().running_leader(self.partition_with(key)?.group)
     }
 
     /// The partition with the records of a key.

@@ -14,9 +14,10 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
-use crate::ops::journal::{Excerpt, Rates, ReportCall, Stall};
+use crate::ops::journal::{Excerpt, NO_COMMIT, Rates, ReportCall, Stall};
 use crate::partition::reader::stored_bytes;
 use crate::partition::view::PartitionView;
+use crate::peers::hello::Protocol;
 use crate::versioned;
 
 /// How long another node may take. The page shows the rest without it.
@@ -66,7 +67,14 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<
             let only = since_ms.map(|since_ms| (broker.node(), since_ms));
             versioned::encode(&services.journal.lock().excerpt(only, broker.env().unix_ms()))
         }
-        ReportCall::Stalls => versioned::encode(&services.journal.lock().stalls),
+        ReportCall::Stalls => {
+            // The console of an earlier release would show them as offset -1.
+            let has_older =
+                broker.image().brokers().any(|it| broker.parts.cluster.is_older(it.node, Protocol::HEALING));
+            let mut stalls = services.journal.lock().stalls(broker.env().unix_ms());
+            stalls.retain(|stall| stall.offset != NO_COMMIT || !has_older);
+            versioned::encode(&stalls)
+        }
         ReportCall::Usage => {
             let (measured, topic_rates) = (Arc::clone(broker), services.journal.lock().topic_rates.clone());
             let measure = move || {
@@ -125,9 +133,23 @@ async fn ask_all<T: DeserializeOwned>(services: &Services, call: ReportCall) -> 
     join_all(asked).await.into_iter().collect()
 }
 
-/// The stalls of the groups that each node coordinates.
-pub(crate) async fn stalls(services: &Services) -> BTreeMap<NodeId, Option<Vec<Stall>>> {
-    ask_all(services, ReportCall::Stalls).await
+/// The stalls that any node knows of, the oldest first. This node remembers them too, but only from their
+/// coordinators: otherwise nodes would remind each other for ever.
+pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
+    let (broker, mut all) = (&services.broker, Vec::new());
+    for (node, stalls) in ask_all::<Vec<Stall>>(services, ReportCall::Stalls).await {
+        let is_first_hand =
+            |stall: &&Stall| node != broker.node() && services.groups.node_of(&stall.group) == Some(node);
+        let first_hand = Vec::from_iter(stalls.iter().flatten().filter(is_first_hand).cloned());
+        services.journal.lock().add_stalls(first_hand, broker.env().unix_ms());
+        all.extend(stalls.into_iter().flatten());
+    }
+    all.sort_by(|one, other| {
+        (one.place(), one.offset, one.rank()).cmp(&(other.place(), other.offset, other.rank()))
+    });
+    all.dedup_by(|one, other| (one.place(), one.offset) == (other.place(), other.offset));
+    all.sort_by_key(Stall::rank);
+    all
 }
 
 /// The disk use and the traffic of each node.

@@ -15,6 +15,12 @@ pub(crate) const HISTORY_MS: i64 = 3_600_000;
 /// The most changes that are kept, and the most other events. A flood of changes displaces no outage.
 const MAX_EVENTS: usize = 500;
 
+/// The offset of a group in a partition in which it has not committed.
+pub(crate) const NO_COMMIT: i64 = -1;
+pub(crate) const MAX_STALLS: usize = 1000;
+/// A stall is remembered for this time, in which its group can get another coordinator.
+const STALL_MEMORY_MS: i64 = 60_000;
+
 /// Traffic in each second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Rates {
@@ -38,7 +44,8 @@ impl Rates {
 pub(crate) struct Sample {
     pub(crate) at_ms: i64,
     pub(crate) node: NodeId,
-    /// The nodes that the cluster had, so that a missing sample is noticed.
+    /// The nodes that the cluster had, so that a missing sample is noticed. A node that is cut off gives the
+    /// largest number: its figures may contradict those of the others.
     pub(crate) cluster_size: usize,
     pub(crate) rates: Rates,
     /// 99 % of the produce requests took at most this time; `None` without any.
@@ -96,7 +103,7 @@ pub(crate) struct Stall {
 pub(crate) enum ReportCall {
     /// For an [`Excerpt`]: its own entries since this time, or else all that it knows.
     History(Option<i64>),
-    /// For the [`Stall`]s of its groups.
+    /// For the [`Stall`]s that it knows of.
     Stalls,
     /// For what fills its disk, and its traffic.
     Usage,
@@ -121,10 +128,46 @@ pub(crate) struct Journal {
     copied_ms: BTreeMap<NodeId, i64>,
     /// The traffic of the topics that had any on this node in the last interval; `None` before the first.
     pub(crate) topic_rates: Option<Vec<(String, Rates)>>,
-    pub(crate) stalls: Vec<Stall>,
+    /// Each with the time at which its coordinator has last reported it.
+    stalls: Vec<(Stall, i64)>,
+}
+
+impl Stall {
+    pub(crate) fn place(&self) -> (&str, &str, i32) {
+        (&self.group, &self.topic, self.partition)
+    }
+
+    /// The oldest first. Those without a commit are less certain, and come last.
+    pub(crate) const fn rank(&self) -> (bool, i64) {
+        (self.offset == NO_COMMIT, -self.age_ms)
+    }
 }
 
 impl Journal {
+    /// Takes stalls from their coordinator.
+    pub(crate) fn add_stalls(&mut self, stalls: impl IntoIterator<Item = Stall>, now_ms: i64) {
+        self.stalls.retain(|(_, at_ms)| now_ms - at_ms < STALL_MEMORY_MS);
+        self.stalls.splice(..0, stalls.into_iter().map(|stall| (stall, now_ms)));
+        self.stalls.sort_by(|(one, _), (other, _)| one.place().cmp(&other.place()));
+        self.stalls.dedup_by(|(one, _), (other, _)| one.place() == other.place());
+        self.stalls.sort_by_key(|(stall, _)| stall.rank());
+        // Groups take turns, so that one with many partitions displaces no other.
+        let mut counts = BTreeMap::<String, usize>::new();
+        let mut turn =
+            |stall: &Stall| *counts.entry(stall.group.clone()).and_modify(|it| *it += 1).or_default();
+        let mut turns = Vec::from_iter(self.stalls.drain(..).map(|it| (turn(&it.0), it)));
+        turns.sort_by_key(|(turn, _)| *turn);
+        self.stalls.extend(turns.into_iter().take(MAX_STALLS).map(|(_, it)| it));
+    }
+
+    /// Some of them may have ended within the last minute.
+    pub(crate) fn stalls(&self, now_ms: i64) -> Vec<Stall> {
+        let recent = self.stalls.iter().filter(|(_, at_ms)| now_ms - at_ms < STALL_MEMORY_MS);
+        recent
+            .map(|(stall, at_ms)| Stall { age_ms: stall.age_ms + now_ms - at_ms, ..stall.clone() })
+            .collect()
+    }
+
     pub(crate) fn add_event(&mut self, event: Event) {
         let is_change = matches!(event.what, Happening::Changed { .. });
         let events = if is_change { &mut self.changes } else { &mut self.other_events };
@@ -192,6 +235,20 @@ pub(crate) mod tests {
         assert_eq!(restarted.excerpt(None, 0).samples.len(), 3);
         restarted.add_samples([], HISTORY_MS + 1);
         assert_eq!(restarted.excerpt(None, 0).samples, [sample(2, 90_000)]);
+    }
+
+    #[test]
+    fn the_stalls_of_one_group_displace_no_other_group() {
+        let stall = |group: &str, partition, age_ms| Stall {
+            group: group.to_owned(),
+            topic: "t".to_owned(),
+            partition,
+            offset: 0,
+            age_ms,
+        };
+        let mut journal = Journal::default();
+        journal.add_stalls((0..2000).map(|at| stall("wide", at, 9)).chain([stall("young", 0, 1)]), 0);
+        assert_eq!((journal.stalls(0).len(), &journal.stalls(2)[1]), (MAX_STALLS, &stall("young", 0, 3)));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The calls of the group coordinator, and their responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -303,6 +303,8 @@ pub(crate) struct GroupMetrics {
     pub(crate) members: usize,
     /// Sorted by topic and partition.
     pub(crate) offsets: Vec<OffsetMetrics>,
+    /// Those that its members read.
+    pub(crate) topics: BTreeSet<Arc<str>>,
 }
 
 /// A committed offset as metrics show it.

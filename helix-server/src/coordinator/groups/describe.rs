@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups, and the groups' metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Groups;
@@ -19,6 +19,9 @@ const UNKNOWN_STATE: &str = "Unknown";
 /// The types of group.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+
+/// Members may name any number of topics.
+const MAX_SURVEYED_TOPICS: usize = 1000;
 
 impl Groups {
     /// `None` if there is no such group of the classic protocol.
@@ -80,7 +83,14 @@ impl Groups {
         let known = self.groups.values().filter(|group| group.is_visible());
         let surveyed = known.map(|group| {
             let offsets = group.offsets.iter();
+            let mut topics = BTreeSet::new();
+            group.for_each_topic(|topic| {
+                if topics.len() < MAX_SURVEYED_TOPICS && !topics.contains(topic) {
+                    topics.insert(Arc::from(topic));
+                }
+            });
             GroupMetrics {
+                topics,
                 id: group.id.clone(),
                 members: group.consumers.members.as_ref().map_or(group.classic.members.len(), Members::len),
                 offsets: offsets

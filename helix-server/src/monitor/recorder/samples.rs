@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::monitor::reports;
 use crate::monitor::survey::Surveyor;
-use crate::ops::journal::{Rates, SAMPLE_INTERVAL_MS, Sample};
+use crate::ops::journal::{NO_COMMIT, Rates, SAMPLE_INTERVAL_MS, Sample};
 use crate::ops::metrics::{ClusterSample, Traffic};
 
 /// The other nodes have taken their samples this long after this one.
@@ -29,16 +29,16 @@ struct Counters {
 
 pub(super) async fn record(services: &Arc<Services>) {
     let broker = &services.broker;
-    let (surveyor, mut stalls, mut before) = (Surveyor::new(), Stalls::default(), None);
-    let mut at_ms = broker.env().unix_ms();
+    let (surveyor, mut stalls, mut before) = (Surveyor::with_uncommitted(), Stalls::default(), None);
+    let (mut at_ms, mut reported) = (broker.env().unix_ms(), Vec::new());
     while let Some(survey) = surveyor.survey(Arc::clone(services)).await {
         let now = Counters::of(broker, &survey);
-        if let Some(before) = &before {
+        if let Some(before) = before.as_ref().filter(|_| is_on_time(at_ms, broker.env().unix_ms())) {
             let topic_rates = now.rates_since(before);
             let sample = Sample {
                 at_ms,
                 node: broker.node(),
-                cluster_size: broker.image().brokers().count(),
+                cluster_size: if survey.is_cut_off { usize::MAX } else { broker.image().brokers().count() },
                 rates: topic_rates.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates)),
                 produce_p99_us: p99_us(&before.produce_us, &now.produce_us),
                 lag: lag(broker, &survey),
@@ -46,19 +46,27 @@ pub(super) async fn record(services: &Arc<Services>) {
                 without_leader: survey.without_leader,
                 log_bytes: broker.wal().stats().disk_bytes,
             };
-            let stalled = stalls.update(&survey.groups, at_ms);
+
             let mut journal = services.journal.lock();
             journal.add_samples([sample], at_ms);
-            (journal.topic_rates, journal.stalls) = (Some(topic_rates), stalled);
+            journal.topic_rates = Some(topic_rates);
         }
+        let stalled = stalls.update(&survey.groups, &reported, at_ms);
+        services.journal.lock().add_stalls(stalled, at_ms);
         before = Some(now);
         drop(survey);
         sleep(COPY_DELAY).await;
-        reports::copy_history(services).await;
+        (_, reported) = tokio::join!(reports::copy_history(services), reports::stalls(services));
         let now_ms = broker.env().unix_ms();
         at_ms = (now_ms.div_euclid(SAMPLE_INTERVAL_MS) + 1) * SAMPLE_INTERVAL_MS;
+        reported.iter_mut().for_each(|stall| stall.age_ms += at_ms - now_ms);
         sleep(Duration::from_millis(at_ms.abs_diff(now_ms))).await;
     }
+}
+
+/// After a pause of the process, a sample would describe another moment than those of the other nodes.
+const fn is_on_time(at_ms: i64, now_ms: i64) -> bool {
+    now_ms - at_ms < SAMPLE_INTERVAL_MS / 2
 }
 
 impl Counters {
@@ -104,12 +112,23 @@ fn lag(broker: &Broker, survey: &ClusterSample) -> Option<u64> {
     if coordinated.any(|partition| broker.running_leader(partition.group).is_none()) {
         return None;
     }
-    survey.groups.iter().flat_map(|group| &group.offsets).map(|offset| offset.lag).sum()
+    survey
+        .groups
+        .iter()
+        .flat_map(|group| &group.offsets)
+        .filter(|it| it.offset != NO_COMMIT)
+        .map(|offset| offset.lag)
+        .sum()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_survey_makes_a_sample_and_one_after_a_pause_does_not() {
+        assert_eq!([13_500, 26_000].map(|now_ms| is_on_time(10_000, now_ms)), [true, false]);
+    }
 
     #[test]
     fn only_new_requests_count_for_the_percentile() {

@@ -3,6 +3,7 @@
 //! node.
 
 mod remote;
+mod uncommitted;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use crate::coordinator::node_call::Place;
 use crate::coordinator::transactions::call::TransactionCall;
 use crate::monitor::lag::{self, EmptyEnds};
 use crate::monitor::open_transactions;
+use crate::ops::journal::NO_COMMIT;
 use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
 };
@@ -41,6 +43,7 @@ pub(crate) struct Surveyor {
     /// Allows one survey at a time.
     turn: Budget,
     memory: Arc<Mutex<Memory>>,
+    has_uncommitted: bool,
 }
 
 /// What a survey needs to know of the last one.
@@ -61,7 +64,12 @@ struct Memory {
 
 impl Surveyor {
     pub(crate) fn new() -> Self {
-        Self { turn: Budget::new(1), memory: Arc::default() }
+        Self { turn: Budget::new(1), memory: Arc::default(), has_uncommitted: false }
+    }
+
+    /// Its surveys also have the partitions in which a group has yet to commit.
+    pub(crate) fn with_uncommitted() -> Self {
+        Self { has_uncommitted: true, ..Self::new() }
     }
 
     /// Collects everything that this node reports; `None` if the node is stopping.
@@ -70,7 +78,10 @@ impl Surveyor {
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let broker = Arc::clone(&services.broker);
         let groups = services.groups.call_serving(deadline, GroupCall::Survey).await;
-        let groups: Vec<GroupMetrics> = groups.into_iter().flatten().collect();
+        let mut groups: Vec<GroupMetrics> = groups.into_iter().flatten().collect();
+        if self.has_uncommitted {
+            uncommitted::add(&broker.image(), &mut groups);
+        }
         let (remote_high_watermarks, empty_ends, counts) = tokio::join!(
             remote::high_watermarks(&broker, &groups, deadline),
             lag::empty_ends(&broker, partitions_of(&broker.image(), &groups)),
@@ -257,7 +268,13 @@ impl<'a> Survey<'a> {
             let empty = self.empty_ends.get(&group).filter(|_| !is_behind);
             empty.map_or(end, |empty| empty.start)
         });
-        let lag = records_end.map(|end| u64::try_from(end - offset).unwrap_or(0));
+        let unread = match (offset, &view) {
+            (NO_COMMIT, Some(view)) => Some(view.log_start()),
+            // The start is unknown here, but a leader knows no time if retention has emptied its partition.
+            (NO_COMMIT, None) => self.remote_written_ms.contains_key(&(group, offset)).then_some(0),
+            _ => Some(offset),
+        };
+        let lag = records_end.zip(unread).map(|(end, unread)| u64::try_from(end - unread).unwrap_or(0));
         let next = self.next_record(group, offset);
         let written_ms = match (lag, &view) {
             (None | Some(0), _) => None,

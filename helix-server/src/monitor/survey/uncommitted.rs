@@ -1,0 +1,25 @@
+//! Finds the partitions that the members of a group read, and in which it has no offset. Pure.
+
+use std::sync::Arc;
+
+use crate::controller::image::ClusterImage;
+use crate::coordinator::groups::call::{GroupMetrics, OffsetMetrics};
+use crate::coordinator::groups::committed::OffsetKey;
+use crate::ops::journal::NO_COMMIT;
+
+const MAX_ADDED: usize = 20_000;
+
+/// Adds them after the offsets, with [`NO_COMMIT`].
+pub(super) fn add(image: &ClusterImage, groups: &mut [GroupMetrics]) {
+    let mut room = MAX_ADDED;
+    for group in groups {
+        let read = group.topics.iter().flat_map(|topic| {
+            let partitions = image.topic_named(topic).map_or(0, |it| it.partitions.len());
+            (0..).take(partitions).map(|partition| OffsetKey { topic: Arc::clone(topic), partition })
+        });
+        let lacking = read.filter(|key| group.offsets.binary_search_by(|it| it.key.cmp(key)).is_err());
+        let lacking = Vec::from_iter(lacking.take(room).map(|key| OffsetMetrics { key, offset: NO_COMMIT }));
+        room -= lacking.len();
+        group.offsets.extend(lacking);
+    }
+}
