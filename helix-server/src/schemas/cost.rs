@@ -31,3 +31,12 @@ impl Cost {
         if self.bytes > self.max_bytes { Err(SchemaError::too_large()) } else { Ok(()) }
     }
 }
+
+/// The most memory that a byte of JSON adds to its tree.
+pub(super) fn tree_bytes(byte: u8) -> usize {
+    match byte {
+        b'{' => 640,
+        b'[' | b',' => 128,
+        _ => 2,
+    }
+}

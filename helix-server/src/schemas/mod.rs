@@ -1,9 +1,15 @@
-//! Decodes keys and values in Confluent's wire format: a zero, the id of a schema, then Avro, Protobuf or
+//! Decodes and encodes keys and values in Confluent's wire format: the id of a schema, then Avro, Protobuf or
 //! JSON.
 
 mod avro;
 mod bounded;
 mod cost;
+mod decimal;
+mod encoder;
+#[cfg(test)]
+mod encoder_tests;
+mod framing;
+mod input;
 mod json;
 mod protobuf;
 mod registry;
@@ -12,6 +18,13 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use decimal::Decimal;
+pub(crate) use encoder::Encoder;
+#[doc(hidden)]
+pub use encoder::encode_record;
+pub use framing::schema_id;
+pub(crate) use framing::{Framed, SchemaId};
 pub use registry::Registry;
-pub use schema::{Schema, schema_id};
+pub use schema::Schema;
+pub(crate) use source::{Remarks, TYPE_FIELD};
 pub use source::{SchemaError, Source};

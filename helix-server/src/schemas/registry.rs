@@ -15,6 +15,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cost::MAX_PARSED_BYTES;
+use super::encoder::Encoder;
+use super::framing::SchemaId;
 use super::schema::Schema;
 use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
@@ -62,6 +64,8 @@ impl fmt::Debug for Registry {
 /// A schema as the registry sends it.
 #[derive(Deserialize)]
 struct Stored {
+    /// Only a version of a subject has it.
+    id: Option<u32>,
     #[serde(rename = "schemaType")]
     kind: Option<String>,
     schema: String,
@@ -128,6 +132,10 @@ impl Registry {
 
     /// What [`Self::schema`] would return without asking the registry, if anything.
     pub fn cached(&self, id: u32) -> Option<Found> {
+        self.cached_by(SchemaId::Number(id))
+    }
+
+    pub(crate) fn cached_by(&self, id: SchemaId) -> Option<Found> {
         self.cache.lock().get(id)
     }
 
@@ -136,28 +144,59 @@ impl Registry {
     /// # Errors
     /// If the registry doesn't send it, or it is not valid.
     pub async fn schema(&self, id: u32) -> Found {
-        if let Some(found) = self.cached(id) {
+        self.schema_by(SchemaId::Number(id)).await
+    }
+
+    pub(crate) async fn schema_by(&self, id: SchemaId) -> Found {
+        if let Some(found) = self.cached_by(id) {
             return found;
         }
         let busy = |_| SchemaError::new("many other schemas are loading; try again");
         let _loading = timeout(TIME_LIMIT, self.loading.acquire()).await.map_err(busy)?;
-        if let Some(found) = self.cached(id) {
+        if let Some(found) = self.cached_by(id) {
             return found;
         }
-        match self.fetch(id).await {
+        let path = match id {
+            SchemaId::Number(_) => format!("schemas/ids/{id}"),
+            SchemaId::Guid(_) => format!("schemas/guids/{id}"),
+        };
+        // JSON can be read without its schema.
+        match self.fetch(&path, |root| root.kind() != "JSON").await {
             Ok((root, references)) => self.parse(id, root, references).await,
             Err(Missing::Unusable(reason)) => self.cache.lock().insert(id, Err(unusable(id, reason))),
             Err(Missing::Outage(reason)) => {
-                let error =
-                    SchemaError::new(format_args!("can't use the schema registry {}: {reason}", self.url));
+                let error = self.outage(&reason);
                 self.cache.lock().outage = Some((Instant::now() + PAUSE, error.clone()));
                 Err(error)
             }
         }
     }
 
+    /// For a version of a subject, or its latest one. That may change, so nothing is cached.
+    pub(crate) async fn encoder(&self, subject: &str, version: Option<u32>) -> Result<Encoder, SchemaError> {
+        let failed =
+            |reason: &dyn fmt::Display| SchemaError::new(format_args!("subject {subject:.100}: {reason}"));
+        let version = version.map_or("latest".to_owned(), |number| number.to_string());
+        let path = format!("subjects/{}/versions/{version}", encoded(subject));
+        let (root, references) = self.fetch(&path, |_| true).await.map_err(|missing| match missing {
+            Missing::Outage(reason) => self.outage(&reason),
+            Missing::Unusable(reason) => failed(&reason),
+        })?;
+        let id = root.id.ok_or_else(|| failed(&"the registry sends no id"))?;
+        let turn = Arc::clone(&self.parser).lock_owned().await;
+        let parsing = self.env.spawn_blocking(move || {
+            let _turn = turn;
+            Encoder::parse(id, root.kind(), &root.schema, &references)
+        });
+        parsing.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
+    }
+
+    fn outage(&self, reason: &str) -> SchemaError {
+        SchemaError::new(format_args!("can't use the schema registry {}: {reason}", self.url))
+    }
+
     /// The work holds the turn and fills the cache, so a caller that leaves causes no second parse.
-    async fn parse(&self, id: u32, root: Stored, references: Vec<Source>) -> Found {
+    async fn parse(&self, id: SchemaId, root: Stored, references: Vec<Source>) -> Found {
         let turn = Arc::clone(&self.parser).lock_owned().await;
         if let Some(found) = self.cache.lock().entry(id) {
             return found;
@@ -171,13 +210,15 @@ impl Registry {
         parsing.await.unwrap_or_else(|error| self.cache.lock().insert(id, Err(unusable(id, error))))
     }
 
-    async fn fetch(&self, id: u32) -> Result<(Stored, Vec<Source>), Missing> {
+    async fn fetch(
+        &self,
+        path: &str,
+        needs_references: fn(&Stored) -> bool,
+    ) -> Result<(Stored, Vec<Source>), Missing> {
         let (deadline, seconds) = (Instant::now() + TIME_LIMIT, TIME_LIMIT.as_secs());
         let silent = |_| Missing::Outage(format!("no response in {seconds} seconds"));
-        let mut root =
-            timeout_at(deadline, self.get(&format!("schemas/ids/{id}"))).await.map_err(silent)??;
-        // JSON can be read without its schema.
-        if root.kind() == "JSON" {
+        let mut root = timeout_at(deadline, self.get(path)).await.map_err(silent)??;
+        if !needs_references(&root) {
             return Ok((root, Vec::new()));
         }
         let slow = |_| Missing::Unusable(format!("its references took more than {seconds} seconds"));
@@ -245,7 +286,7 @@ impl Registry {
     }
 }
 
-fn unusable(id: u32, reason: impl fmt::Display) -> SchemaError {
+fn unusable(id: SchemaId, reason: impl fmt::Display) -> SchemaError {
     SchemaError::new(format_args!("schema {id}: {reason}"))
 }
 
@@ -261,8 +302,8 @@ fn encoded(subject: &str) -> String {
 /// Forgets the oldest schemas when it is full.
 #[derive(Default)]
 struct Cache {
-    entries: HashMap<u32, Entry>,
-    order: VecDeque<u32>,
+    entries: HashMap<SchemaId, Entry>,
+    order: VecDeque<SchemaId>,
     bytes: usize,
     max_bytes: usize,
     /// Until when the registry is left alone, and why.
@@ -282,17 +323,17 @@ impl Cache {
         Arc::new(Mutex::new(Self { max_bytes, ..Self::default() }))
     }
 
-    fn get(&self, id: u32) -> Option<Found> {
+    fn get(&self, id: SchemaId) -> Option<Found> {
         let outage = || self.outage.as_ref().filter(|(until, _)| Instant::now() < *until);
         self.entry(id).or_else(|| outage().map(|(_, error)| Err(error.clone())))
     }
 
-    fn entry(&self, id: u32) -> Option<Found> {
+    fn entry(&self, id: SchemaId) -> Option<Found> {
         let entry = self.entries.get(&id)?;
         (entry.found.is_ok() || entry.since.elapsed() < PAUSE).then(|| entry.found.clone())
     }
 
-    fn insert(&mut self, id: u32, found: Found) -> Found {
+    fn insert(&mut self, id: SchemaId, found: Found) -> Found {
         let bytes = found.as_ref().map_or(0, |schema| schema.memory_bytes());
         let entry = Entry { found: found.clone(), bytes: bytes.max(MIN_ENTRY_BYTES), since: Instant::now() };
         if found.is_err() {
@@ -411,9 +452,9 @@ mod tests {
         let schema = Arc::new(Schema::parse("PROTOBUF", &text, &[]).unwrap());
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in 0..200 {
-            cache.insert(id, Ok(Arc::clone(&schema))).unwrap();
+            cache.insert(SchemaId::Number(id), Ok(Arc::clone(&schema))).unwrap();
         }
-        assert!(cache.get(0).is_none() && cache.get(199).is_some());
+        assert!(cache.get(SchemaId::Number(0)).is_none() && cache.get(SchemaId::Number(199)).is_some());
     }
 
     #[tokio::test(start_paused = true)]
@@ -431,10 +472,13 @@ mod tests {
     async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in (0..5000).flat_map(|id| [id, id]) {
-            cache.insert(id, Err(SchemaError::too_large())).unwrap_err();
+            cache.insert(SchemaId::Number(id), Err(SchemaError::too_large())).unwrap_err();
         }
         assert_eq!([cache.entries.len(), cache.order.len()], [MIN_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
-        assert!(!cache.entries.contains_key(&0) && cache.entries.contains_key(&4999));
-        assert!(cache.get(5000).unwrap().unwrap_err().to_string().contains("many ids"));
+        assert!(
+            !cache.entries.contains_key(&SchemaId::Number(0))
+                && cache.entries.contains_key(&SchemaId::Number(4999))
+        );
+        assert!(cache.get(SchemaId::Number(5000)).unwrap().unwrap_err().to_string().contains("many ids"));
     }
 }

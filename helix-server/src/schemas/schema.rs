@@ -1,21 +1,10 @@
 //! A schema of any format.
 
 use super::avro::Avro;
+use super::framing::Framed;
 use super::json;
 use super::protobuf::Protobuf;
-use super::source::{SchemaError, Source, check_size};
-
-/// The id of the schema, if a key or value begins as Confluent's wire format does.
-#[must_use]
-pub fn schema_id(bytes: &[u8]) -> Option<u32> {
-    split(bytes).map(|(id, _)| id)
-}
-
-/// Registries count from 1, so a small binary number, which begins with five zeros, has no schema.
-fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let (id, payload) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
-    Some((u32::try_from(i32::from_be_bytes(*id)).ok().filter(|id| *id > 0)?, payload))
-}
+use super::source::{Remarks, SchemaError, Source, check_size};
 
 /// A schema that is ready to decode.
 #[derive(Debug)]
@@ -40,7 +29,7 @@ impl Schema {
             "AVRO" => Format::Avro(Avro::parse(text, references)?),
             "PROTOBUF" => Format::Protobuf(Protobuf::parse(text, references)?),
             "JSON" => Format::Json,
-            other => return Err(SchemaError::new(format_args!("its type {other:?} is unknown"))),
+            other => return Err(SchemaError::unknown_kind(other)),
         }))
     }
 
@@ -64,18 +53,24 @@ impl Schema {
         }
     }
 
-    /// Replaces `out` with a whole key or value as compact JSON. Numbers have all their digits, unions show
-    /// just their value, and bytes are in Base64.
+    /// Replaces `out` with a whole key or value as compact JSON. Numbers have all their digits, and bytes
+    /// are in Base64.
     ///
     /// # Errors
     /// If the bytes don't match the schema, or are too deep or too large.
     pub fn write_json(&self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {
         out.clear();
-        let (_, payload) = split(bytes).ok_or_else(|| SchemaError::new("it has no schema id"))?;
+        let framed = Framed::by_prefix(bytes).ok_or_else(|| SchemaError::new("it has no schema id"))?;
+        self.decode(framed, out).map(drop)
+    }
+
+    /// The same wherever the id is.
+    pub(crate) fn decode(&self, framed: Framed<'_>, out: &mut Vec<u8>) -> Result<Remarks, SchemaError> {
+        out.clear();
         match &self.0 {
-            Format::Avro(schema) => schema.write_json(payload, out),
-            Format::Protobuf(schema) => schema.write_json(payload, out),
-            Format::Json => json::write_compact(payload, out),
+            Format::Avro(schema) => schema.write_json(framed.payload, out).map(|()| Remarks::default()),
+            Format::Protobuf(schema) => schema.write_json(framed, out),
+            Format::Json => json::write_compact(framed.payload, out).map(|()| Remarks::default()),
         }
     }
 }

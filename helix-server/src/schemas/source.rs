@@ -2,6 +2,9 @@
 
 use thiserror::Error;
 
+/// The field of a JSON object that names its record or message.
+pub(crate) const TYPE_FIELD: &str = "@type";
+
 /// Limits the stack for schemas and records.
 pub(super) const MAX_DEPTH: usize = 64;
 const MAX_REFERENCES: usize = 64;
@@ -15,6 +18,15 @@ pub struct Source {
     pub name: String,
     /// The schema.
     pub text: String,
+}
+
+/// What the JSON of a record doesn't tell.
+#[derive(Debug, Default)]
+pub(crate) struct Remarks {
+    /// The name of a Protobuf message that is not the first of its schema.
+    pub(crate) message: Option<String>,
+    /// What else the record could be, if the JSON is a guess.
+    pub(crate) rival: Option<String>,
 }
 
 /// Why a key or value can't be decoded, in words for users.
@@ -32,6 +44,10 @@ impl SchemaError {
 
     pub(super) fn mismatch(reason: impl std::fmt::Display) -> Self {
         Self::new(format_args!("the bytes don't match their schema: {reason}"))
+    }
+
+    pub(super) fn unknown_kind(kind: &str) -> Self {
+        Self::new(format_args!("its type {kind:?} is unknown"))
     }
 
     pub(super) fn too_deep() -> Self {
@@ -69,4 +85,8 @@ pub(super) fn take_long(bytes: &mut &[u8]) -> Result<i64, SchemaError> {
         }
     }
     Err(SchemaError::mismatch("a number has no end"))
+}
+
+pub(super) fn put_long(number: i64, out: &mut Vec<u8>) {
+    prost_reflect::prost::encoding::encode_varint(((number << 1) ^ (number >> 63)) as u64, out);
 }

@@ -1,20 +1,13 @@
 //! Turns Avro's binary encoding into JSON in one pass.
 
-use base64::display::Base64Display;
-use base64::engine::general_purpose::STANDARD;
-use num_bigint::{BigInt, Sign};
-use serde::Serialize;
-
-use super::types::{Meaning, Type};
+use super::types::{Field, Meaning, Named, Type};
 use crate::schemas::bounded::SizeLimit;
-use crate::schemas::source::{MAX_DEPTH, SchemaError, max_json_bytes, take_long};
-
-/// Printing a number takes quadratic time. This allows 600 digits.
-const MAX_DECIMAL_BYTES: usize = 256;
+use crate::schemas::decimal;
+use crate::schemas::source::{MAX_DEPTH, SchemaError, TYPE_FIELD, max_json_bytes, take_long};
 
 type Outcome<T = ()> = Result<T, SchemaError>;
 
-pub(super) fn write_json(root: &Type, named: &[Type], payload: &[u8], out: &mut Vec<u8>) -> Outcome {
+pub(super) fn write_json(root: &Type, named: &[Named], payload: &[u8], out: &mut Vec<u8>) -> Outcome {
     let mut decoder = Decoder { named, rest: payload, out, max_bytes: max_json_bytes(payload.len()) };
     match root {
         // Confluent's serializers write these without their length.
@@ -29,7 +22,7 @@ pub(super) fn write_json(root: &Type, named: &[Type], payload: &[u8], out: &mut 
 }
 
 struct Decoder<'a> {
-    named: &'a [Type],
+    named: &'a [Named],
     rest: &'a [u8],
     out: &'a mut Vec<u8>,
     max_bytes: usize,
@@ -43,19 +36,29 @@ impl<'a> Decoder<'a> {
         match of {
             Type::Null => self.raw("null"),
             Type::Boolean => match self.array()? {
-                [byte @ (0 | 1)] => self.write(&(byte == 1)),
+                [byte @ (0 | 1)] => self.limited().json(&(byte == 1)),
                 _ => Err(SchemaError::mismatch("a boolean is neither 0 nor 1")),
             },
-            Type::Long => take_long(&mut self.rest).and_then(|number| self.write(&number)),
-            Type::Float => self.array().map(f32::from_le_bytes).and_then(|number| self.float(number)),
-            Type::Double => self.array().map(f64::from_le_bytes).and_then(|number| self.float(number)),
+            Type::Int(clock) | Type::Long(clock) => {
+                let number = take_long(&mut self.rest)?;
+                match clock.and_then(|clock| clock.format(number)) {
+                    Some(text) => self.limited().json(&text),
+                    None => self.limited().json(&number),
+                }
+            }
+            Type::Float => {
+                self.array().map(f32::from_le_bytes).and_then(|number| self.limited().float(number))
+            }
+            Type::Double => {
+                self.array().map(f64::from_le_bytes).and_then(|number| self.limited().float(number))
+            }
             Type::Bytes(length, meaning) => self.bytes(*length, *meaning),
             Type::Enum(symbols) => self.choice(symbols).and_then(|symbol| self.raw(symbol)),
             // Avro allows no union in a union, and a definition is no name, so these two end soon.
-            Type::Union(variants) => self.choice(variants).and_then(|variant| self.value(variant, depth)),
-            Type::Named(place) => self.value(&self.named[*place], depth),
+            Type::Union(variants) => self.union(variants, depth),
+            Type::Named(place) => self.value(&self.named[*place].of, depth),
             _ if depth == MAX_DEPTH => Err(SchemaError::too_deep()),
-            Type::Record(fields) => self.record(fields, depth + 1),
+            Type::Record(fields) => self.record(None, fields, depth + 1),
             Type::Array(item) => self.blocks(*b"[]", |this| this.value(item, depth + 1)),
             Type::Map(item) => self.blocks(*b"{}", |this| {
                 this.bytes(None, Meaning::Text)?;
@@ -65,10 +68,28 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn record(&mut self, fields: &'a [(String, Type)], depth: usize) -> Outcome {
+    /// A record has its name, unless null is the only other choice.
+    fn union(&mut self, variants: &'a [Type], depth: usize) -> Outcome {
+        let variant = self.choice(variants)?;
+        if let Type::Named(place) = variant
+            && let Named { name, of: Type::Record(fields) } = &self.named[*place]
+            && depth < MAX_DEPTH
+            && !matches!(variants, [_] | [Type::Null, _] | [_, Type::Null])
+        {
+            return self.record(Some(name), fields, depth + 1);
+        }
+        self.value(variant, depth)
+    }
+
+    fn record(&mut self, type_name: Option<&str>, fields: &'a [Field], depth: usize) -> Outcome {
         self.out.push(b'{');
-        for (at, (name, of)) in fields.iter().enumerate() {
-            if at > 0 {
+        if let Some(type_name) = type_name {
+            self.limited().json(TYPE_FIELD)?;
+            self.out.push(b':');
+            self.limited().json(type_name)?;
+        }
+        for (at, Field { name, of, .. }) in fields.iter().enumerate() {
+            if at > 0 || type_name.is_some() {
                 self.out.push(b',');
             }
             self.out.extend_from_slice(name.as_bytes());
@@ -106,24 +127,18 @@ impl<'a> Decoder<'a> {
             return Err(SchemaError::too_large());
         }
         match meaning {
-            Meaning::Binary => self.write(&format_args!("{}", Base64Display::new(bytes, &STANDARD))),
-            Meaning::Text => self.write(str::from_utf8(bytes).map_err(SchemaError::mismatch)?),
-            Meaning::Uuid => self.write(&uuid::Uuid::from_slice(bytes).map_err(SchemaError::mismatch)?),
-            Meaning::Decimal { scale } => self.raw(&decimal(bytes, scale)?),
+            Meaning::Binary => self.limited().base64(bytes),
+            Meaning::Text | Meaning::UuidText => {
+                self.limited().json(str::from_utf8(bytes).map_err(SchemaError::mismatch)?)
+            }
+            Meaning::Uuid => {
+                self.limited().json(&uuid::Uuid::from_slice(bytes).map_err(SchemaError::mismatch)?)
+            }
+            Meaning::Decimal { scale, .. } => self.raw(&decimal::to_json(bytes, scale)?),
             Meaning::BigDecimal => {
                 let unscaled = take_bytes(&mut bytes, None)?;
-                self.raw(&decimal(unscaled, take_long(&mut bytes)?)?)
+                self.raw(&decimal::to_json(unscaled, take_long(&mut bytes)?)?)
             }
-        }
-    }
-
-    /// JSON has no numbers for infinity and NaN.
-    fn float(&mut self, number: impl Serialize + Into<f64> + Copy) -> Outcome {
-        match number.into() {
-            f64::INFINITY => self.write("Infinity"),
-            f64::NEG_INFINITY => self.write("-Infinity"),
-            wide if wide.is_nan() => self.write("NaN"),
-            _ => self.write(&number),
         }
     }
 
@@ -136,9 +151,8 @@ impl<'a> Decoder<'a> {
         take_bytes(&mut self.rest, Some(N))?.try_into().map_err(SchemaError::mismatch)
     }
 
-    fn write(&mut self, value: &(impl Serialize + ?Sized)) -> Outcome {
-        let out = SizeLimit { out: self.out, max_bytes: self.max_bytes };
-        serde_json::to_writer(out, value).map_err(SchemaError::new)
+    fn limited(&mut self) -> SizeLimit<'_> {
+        SizeLimit { out: self.out, max_bytes: self.max_bytes }
     }
 
     fn raw(&mut self, json: &str) -> Outcome {
@@ -154,21 +168,4 @@ fn take_bytes<'a>(rest: &mut &'a [u8], length: Option<usize>) -> Outcome<&'a [u8
         None => usize::try_from(take_long(rest)?).unwrap_or(usize::MAX),
     };
     rest.split_off(..length).ok_or_else(|| SchemaError::mismatch("they end too early"))
-}
-
-/// A JSON number with every digit.
-fn decimal(unscaled: &[u8], scale: i64) -> Outcome<String> {
-    if unscaled.len() > MAX_DECIMAL_BYTES {
-        return Err(SchemaError::too_large());
-    }
-    let number = BigInt::from_signed_bytes_be(unscaled);
-    Ok(match usize::try_from(scale) {
-        Ok(0) => number.to_string(),
-        Ok(scale @ ..=MAX_DECIMAL_BYTES) => {
-            let digits = format!("{:0>width$}", number.magnitude().to_string(), width = scale + 1);
-            let (whole, fraction) = digits.split_at(digits.len() - scale);
-            format!("{}{whole}.{fraction}", if number.sign() == Sign::Minus { "-" } else { "" })
-        }
-        _ => format!("{number}e{}", -i128::from(scale)),
-    })
 }

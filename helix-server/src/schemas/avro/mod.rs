@@ -1,19 +1,22 @@
 //! Avro. Apache's library is not safe for foreign input: its parser copies a type for each alias and each
 //! enclosing record, and its decoder has no limit for depth.
 
+mod clock;
 mod decode;
+mod encode;
 mod parse;
 mod types;
 
+use super::input::{Checked, Input};
 use super::source::{SchemaError, Source};
 use parse::Parser;
-use types::Type;
+use types::{Named, Type};
 
 #[derive(Debug)]
 pub(super) struct Avro {
     root: Type,
     /// The definitions behind [`Type::Named`].
-    named: Vec<Type>,
+    named: Vec<Named>,
     pub(super) memory_bytes: usize,
 }
 
@@ -24,6 +27,10 @@ impl Avro {
             parser.parse(&reference.text)?;
         }
         Ok(Self { root: parser.parse(text)?, named: parser.named, memory_bytes: parser.cost.bytes() })
+    }
+
+    pub(super) fn encode(&self, input: Input<'_>, out: &mut Vec<u8>) -> Checked {
+        encode::write(&self.root, &self.named, input, out)
     }
 
     pub(super) fn write_json(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {

@@ -1,11 +1,12 @@
-//! Reads from a schema what decoding needs. Aliases, defaults and docs are ignored, even if they are wrong.
+//! Reads from a schema what decoding and encoding need. Aliases and docs are ignored, even if they are wrong.
 
 use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::types::{Meaning, Type};
-use crate::schemas::cost::{Cost, MAX_PARSED_BYTES, MAX_SYNTAX_BYTES};
+use super::clock::Clock;
+use super::types::{Field, Meaning, Named, Type};
+use crate::schemas::cost::{Cost, MAX_PARSED_BYTES, MAX_SYNTAX_BYTES, tree_bytes};
 use crate::schemas::source::SchemaError;
 
 /// A type or a name, in a list with spare capacity.
@@ -16,7 +17,7 @@ type Outcome<T = Type> = Result<T, SchemaError>;
 pub(super) struct Parser {
     /// By full name, the place in `named`.
     places: HashMap<String, usize>,
-    pub(super) named: Vec<Type>,
+    pub(super) named: Vec<Named>,
     pub(super) cost: Cost,
 }
 
@@ -42,10 +43,11 @@ impl Parser {
         Ok(match (kind, schema.is_object()) {
             ("null", _) => Type::Null,
             ("boolean", _) => Type::Boolean,
-            ("int" | "long", _) => Type::Long,
+            ("int", _) => logical(Type::Int(None), schema),
+            ("long", _) => logical(Type::Long(None), schema),
             ("float", _) => Type::Float,
             ("double", _) => Type::Double,
-            ("string", _) => Type::Bytes(None, Meaning::Text),
+            ("string", _) => logical(Type::Bytes(None, Meaning::Text), schema),
             ("bytes", _) => logical(Type::Bytes(None, Meaning::Binary), schema),
             ("array", true) => Type::Array(Box::new(self.any(&schema["items"], namespace)?)),
             ("map", true) => Type::Map(Box::new(self.any(&schema["values"], namespace)?)),
@@ -68,13 +70,13 @@ impl Parser {
         let namespace = name.rsplit_once('.').map_or("", |(namespace, _)| namespace);
         // A record may refer to itself, so it needs its place first.
         let place = self.named.len();
-        self.named.push(Type::Null);
+        self.named.push(Named { name: name.clone(), of: Type::Null });
         self.places.insert(name.clone(), place);
         let missing = |key: &str| lacks(&format!("the {key} of {name}"));
         let list = |key: &str| schema[key].as_array().ok_or_else(|| missing(key));
-        self.named[place] = match kind {
+        self.named[place].of = match kind {
             "record" | "error" => {
-                let field = |it: &Value| Ok((self.quoted(&it["name"])?, self.any(&it["type"], namespace)?));
+                let field = |it: &Value| self.field(it, namespace);
                 Type::Record(list("fields")?.iter().map(field).collect::<Outcome<_>>()?)
             }
             "enum" => Type::Enum(list("symbols")?.iter().map(|it| self.quoted(it)).collect::<Outcome<_>>()?),
@@ -84,6 +86,12 @@ impl Parser {
             }
         };
         Ok(Type::Named(place))
+    }
+
+    fn field(&mut self, schema: &Value, namespace: &str) -> Outcome<Field> {
+        let default = schema.get("default").map(Value::to_string);
+        self.cost.add(default.as_ref().map_or(0, String::capacity))?;
+        Ok(Field { name: self.quoted(&schema["name"])?, of: self.any(&schema["type"], namespace)?, default })
     }
 
     fn find(&mut self, name: &str, namespace: &str) -> Outcome {
@@ -108,22 +116,22 @@ impl Parser {
     }
 }
 
-/// The most memory that a byte of JSON adds to its tree.
-fn tree_bytes(byte: u8) -> usize {
-    match byte {
-        b'{' => 640,
-        b'[' | b',' => 128,
-        _ => 2,
-    }
-}
-
-/// Gives bytes their logical type. Avro demands that an invalid one is ignored.
+/// Adds the logical type. Avro demands that an invalid one is ignored.
 fn logical(plain: Type, schema: &Value) -> Type {
-    let Type::Bytes(size, Meaning::Binary) = plain else { return plain };
-    let precision = schema["precision"].as_i64().filter(|precision| *precision > 0);
+    let name = schema["logicalType"].as_str();
+    let size = match (&plain, name) {
+        (Type::Int(None), Some(name)) => return Type::Int(Clock::of_int(name)),
+        (Type::Long(None), Some(name)) => return Type::Long(Clock::of_long(name)),
+        (Type::Bytes(None, Meaning::Text), Some("uuid")) => return Type::Bytes(None, Meaning::UuidText),
+        (Type::Bytes(size, Meaning::Binary), _) => *size,
+        _ => return plain,
+    };
+    let precision = schema["precision"].as_i64().unwrap_or(0);
     let scale = schema.get("scale").map_or(Some(0), Value::as_i64);
-    let meaning = match (schema["logicalType"].as_str(), size, scale) {
-        (Some("decimal"), _, Some(scale @ 0..)) if Some(scale) <= precision => Meaning::Decimal { scale },
+    let meaning = match (name, size, scale) {
+        (Some("decimal"), _, Some(scale @ 0..)) if scale.max(1) <= precision => {
+            Meaning::Decimal { precision, scale }
+        }
         (Some("big-decimal"), None, _) => Meaning::BigDecimal,
         (Some("uuid"), None | Some(16), _) => Meaning::Uuid,
         _ => Meaning::Binary,

@@ -1,10 +1,13 @@
 //! An Avro schema in the form that decoding needs: no look-ups by name, and names that are JSON already.
 
+use super::clock::Clock;
+
 #[derive(Debug)]
 pub(super) enum Type {
     Null,
     Boolean,
-    Long,
+    Int(Option<Clock>),
+    Long(Option<Clock>),
     Float,
     Double,
     /// Bytes, with their number if the schema fixes it.
@@ -12,10 +15,25 @@ pub(super) enum Type {
     Array(Box<Type>),
     Map(Box<Type>),
     Union(Vec<Type>),
-    Record(Vec<(String, Type)>),
+    Record(Vec<Field>),
     Enum(Vec<String>),
     /// The place of its definition.
     Named(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) of: Type,
+    /// As JSON. It is checked only when a record needs it.
+    pub(super) default: Option<String>,
+}
+
+/// A definition with its full name, which is no JSON.
+#[derive(Debug)]
+pub(super) struct Named {
+    pub(super) name: String,
+    pub(super) of: Type,
 }
 
 /// What bytes stand for.
@@ -24,6 +42,7 @@ pub(super) enum Meaning {
     Binary,
     Text,
     Uuid,
-    Decimal { scale: i64 },
+    UuidText,
+    Decimal { precision: i64, scale: i64 },
     BigDecimal,
 }

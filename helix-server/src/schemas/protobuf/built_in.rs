@@ -3,13 +3,16 @@
 
 pub(super) fn text(name: &str) -> Option<String> {
     let definitions = definitions(name.strip_suffix(".proto")?)?;
-    let package = name.rsplit_once('/')?.0.replace('/', ".");
+    let package = name.rsplit_once('/')?.0.replace("/types", "/type").replace('/', ".");
     Some(format!("syntax = 'proto3'; package {package}; {definitions}"))
 }
 
 fn definitions(path: &str) -> Option<&'static str> {
     Some(match path {
-        "confluent/type/decimal" => "message Decimal { bytes value=1; uint32 precision=2; int32 scale=3; }",
+        "confluent/type/variant" => "message Variant { bytes metadata=1; bytes value=2; }",
+        "confluent/type/decimal" | "confluent/types/decimal" => {
+            "message Decimal { bytes value=1; uint32 precision=2; int32 scale=3; }"
+        }
         "google/type/calendar_period" => {
             "enum CalendarPeriod { CALENDAR_PERIOD_UNSPECIFIED=0; DAY=1; WEEK=2; FORTNIGHT=3; MONTH=4;
              QUARTER=5; HALF=6; YEAR=7; }"

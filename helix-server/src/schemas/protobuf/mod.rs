@@ -1,17 +1,23 @@
 //! Protobuf, with the field names of its `.proto` file.
 
 mod built_in;
+mod encode;
 mod files;
 mod pool_cost;
+mod print;
+mod special;
 mod syntax;
 mod tree;
 
 use parking_lot::Mutex;
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
 
-use super::bounded::{DepthLimit, SizeLimit};
+use super::bounded::SizeLimit;
 use super::cost::Cost;
-use super::source::{MAX_DEPTH, SchemaError, Source, max_json_bytes, take_long};
+use super::framing::Framed;
+use super::input::{Checked, Input};
+use super::source::{MAX_DEPTH, Remarks, SchemaError, Source, max_json_bytes, take_long};
+use print::Printer;
 
 const MAX_RECORD_BYTES: usize = 512 << 10;
 /// The library builds a tree, which can take this many times the bytes of an ordinary record.
@@ -19,11 +25,6 @@ const TREE_GROWTH: usize = 256;
 /// Any record may have a tree of this size. Those that may have a larger one take turns.
 const USUAL_TREE_BYTES: usize = 32 << 20;
 static LARGE_TREE: Mutex<()> = Mutex::new(());
-
-const OPTIONS: SerializeOptions = SerializeOptions::new()
-    .use_proto_field_name(true)
-    .stringify_64_bit_integers(false)
-    .skip_default_fields(false);
 
 #[derive(Debug)]
 pub(super) struct Protobuf {
@@ -36,36 +37,58 @@ impl Protobuf {
         files::compile(text, references).map(|(file, memory_bytes)| Self { file, memory_bytes })
     }
 
-    pub(super) fn write_json(&self, mut payload: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {
+    pub(super) fn encode(&self, input: Input<'_>, out: &mut Vec<u8>) -> Checked {
+        encode::write(&self.file, input, out)
+    }
+
+    pub(super) fn write_json(&self, framed: Framed<'_>, out: &mut Vec<u8>) -> Result<Remarks, SchemaError> {
+        let mut payload = framed.payload;
         if payload.len() > MAX_RECORD_BYTES {
             return Err(SchemaError::too_large());
         }
-        let path = take_path(&mut payload)?;
+        let path = match framed.in_header {
+            Some([]) => Vec::new(),
+            Some(mut path) => take_path(&mut path)?,
+            None => take_path(&mut payload)?,
+        };
         let tree_bytes = (payload.len() * TREE_GROWTH).max(USUAL_TREE_BYTES);
         let _turn = (tree_bytes > USUAL_TREE_BYTES).then(|| LARGE_TREE.lock());
-        let message = self.decode(&path, payload, Cost::up_to(tree_bytes))?;
-        let out = SizeLimit { out, max_bytes: max_json_bytes(payload.len()) };
-        let mut json = serde_json::Serializer::with_formatter(out, DepthLimit::default());
-        message.serialize_with_options(&mut json, &OPTIONS).map_err(SchemaError::new)
+        let (message, rival) = self.decode(&path, payload, Cost::up_to(tree_bytes))?;
+        Printer(SizeLimit { out, max_bytes: max_json_bytes(payload.len()) }).message(&message, 0)?;
+        let of = message.descriptor();
+        Ok(Remarks {
+            message: (!matches!(path[..], [] | [0])).then(|| of.full_name().to_owned()),
+            rival: rival
+                .map(|rival| format!("the message {} instead of {}", rival.full_name(), of.full_name())),
+        })
     }
 
     /// Some serializers count the hidden messages of maps in a path, and others don't. If that leaves two
-    /// messages, the one that knows all fields wins.
-    fn decode(&self, path: &[usize], payload: &[u8], mut cost: Cost) -> Result<DynamicMessage, SchemaError> {
+    /// messages, the one that knows all fields wins. If both do, the second one is returned too.
+    fn decode(
+        &self,
+        path: &[usize],
+        payload: &[u8],
+        mut cost: Cost,
+    ) -> Result<(DynamicMessage, Option<MessageDescriptor>), SchemaError> {
         let mut candidates: Vec<_> =
             [false, true].into_iter().filter_map(|it| self.message(path, it)).collect();
         candidates.dedup();
-        let decoded = candidates.iter().map(|message| tree::decode(message, payload, 0, &mut cost));
-        let best = decoded.min_by_key(|it| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count()));
+        let mut decoded =
+            Vec::from_iter(candidates.iter().map(|message| tree::decode(message, payload, 0, &mut cost)));
+        let misfit =
+            |it: &Result<DynamicMessage, _>| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count());
+        decoded.sort_by_key(misfit);
+        let rival = decoded.get(1).filter(|it| misfit(it) == misfit(&decoded[0])).and(candidates.pop());
         // The one that was too large may be the right one.
         cost.check()?;
-        best.ok_or_else(no_such_message)?
+        Ok((decoded.into_iter().next().ok_or_else(no_such_message)??, rival))
     }
 
     fn message(&self, path: &[usize], counts_maps: bool) -> Option<MessageDescriptor> {
         let (first, nested) = path.split_first().unwrap_or((&0, &[]));
         let message = nested.iter().try_fold(self.file.messages().nth(*first)?, |outer, at| {
-            outer.child_messages().filter(|one| counts_maps || !one.is_map_entry()).nth(*at)
+            outer.child_messages().filter(|one| counts_maps || special::entry_fields(one).is_none()).nth(*at)
         });
         message.filter(|message| !message.is_map_entry())
     }

@@ -4,6 +4,7 @@ use prost_reflect::prost::encoding::{DecodeContext, WireType, decode_key, decode
 use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value};
 
+use super::special::{ANY, content_of, entry_fields};
 use crate::schemas::cost::Cost;
 use crate::schemas::source::SchemaError;
 
@@ -16,7 +17,6 @@ const LIST_BYTES: usize = 256;
 const VISIT_BYTES: usize = 12;
 /// The library's own limit. A level of JSON can take three of these.
 const MAX_LEVELS: usize = 100;
-const ANY: &str = "google.protobuf.Any";
 
 type Outcome<T = ()> = Result<T, SchemaError>;
 
@@ -77,7 +77,7 @@ fn walk(of: Option<&MessageDescriptor>, rest: &mut &[u8], level: usize, cost: &m
 
 fn printing_bytes(of: &MessageDescriptor, encoded_bytes: usize) -> usize {
     // An entry without a value gets an empty one.
-    let value = of.is_map_entry().then(|| of.map_entry_value_field().kind());
+    let value = entry_fields(of).map(|[_, value]| value.kind());
     let fields = value.as_ref().and_then(Kind::as_message).unwrap_or(of).fields().len();
     // The library decodes these again as its own types, whatever fields the schema gives them.
     let is_redefined =
@@ -100,14 +100,13 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> Outcome<&'a [u8]> {
     rest.split_off(..length as usize).ok_or_else(|| SchemaError::mismatch("they end too early"))
 }
 
-/// Counts the content of each `Any`, which the library decodes while it prints. Only the tree tells its type,
+/// Counts the content of each `Any`, which is decoded again for printing. Only the tree tells its type,
 /// because a later part of the record can replace that.
 fn unpack(message: &DynamicMessage, level: usize, cost: &mut Cost) -> Outcome {
     let of = message.descriptor();
     if of.full_name() == ANY {
         let any: Any = message.transcode_to().map_err(SchemaError::mismatch)?;
-        let inner =
-            any.type_url.rsplit_once('/').and_then(|(_, name)| of.parent_pool().get_message_by_name(name));
+        let inner = content_of(&of, &any.type_url);
         return inner.map_or(Ok(()), |inner| decode(&inner, &any.value, level + 1, cost).map(drop));
     }
     let mut visit = |value: &Value| value.as_message().map_or(Ok(()), |inner| unpack(inner, level + 1, cost));

@@ -1,6 +1,6 @@
 //! Schemas from a registry, and the keys and values that refer to them.
 
-use helix_server::schemas::{Schema, Source};
+use helix_server::schemas::{Schema, Source, encode_record};
 use serde::de::IgnoredAny;
 
 use super::cost::at_most;
@@ -54,6 +54,13 @@ fn run(input: &[u8]) {
     if at_most(record_bytes, 3000, || schema.write_json(record, &mut json)).is_ok() {
         serde_json::from_str::<IgnoredAny>(str::from_utf8(&json).unwrap()).unwrap();
     }
+    // What was decoded is nearly valid input, and the record itself may be any.
+    for json in [&json, record.get(5..).unwrap_or_default()] {
+        let encoded = at_most(160 << 20, 20_000, || encode_record(kind, &files[0].text, &files[1..], json));
+        if let Ok(Err(error)) = encoded.map(|record| schema.write_json(&record, &mut Vec::new())) {
+            assert!(kind == "PROTOBUF" || !error.to_string().contains("don't match"), "{error}");
+        }
+    }
 }
 
 fn seeds() -> Vec<Vec<u8>> {
@@ -64,7 +71,10 @@ fn seeds() -> Vec<Vec<u8>> {
     let inputs: [(&str, &[u8]); 3] = [
         (avro, b"\x02\0\0\x02\x02k\x02\x7F\0"),
         (protobuf, b"\0\x0A\0\x12\x05\x0A\x01k\x10\x03"),
-        ("{}", br#"{"a": [1.50, "\""]}"#),
+        (
+            r##"{"properties":{"a":{"items":{"anyOf":[{"pattern":"."},{"$ref":"#"}],"minimum":1}}}}"##,
+            br#"{"a": [1.50, "\""]}"#,
+        ),
     ];
     let seed = |(kind, (text, payload)): (u8, (&str, &[u8]))| {
         [&[kind], text.as_bytes(), &[0, 0, 0, 0, 1], payload].concat()

@@ -1,8 +1,14 @@
 //! Records with a JSON Schema are JSON already.
 
+mod documents;
+mod validate;
+mod values;
+
 use serde::de::IgnoredAny;
 
 use super::source::{MAX_DEPTH, SchemaError, max_json_bytes};
+pub(super) use documents::Documents;
+pub(super) use validate::validate;
 
 /// Copies JSON without its white space. Parsing it would round its numbers.
 pub(super) fn write_compact(payload: &[u8], out: &mut Vec<u8>) -> Result<(), SchemaError> {
