@@ -15,6 +15,7 @@ pub mod config;
 mod console;
 pub mod controller;
 mod coordinator;
+mod decoding;
 pub mod durable;
 pub mod entry;
 pub mod env;

@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["client"],
     &["node"],
     &["console"],
-    &["net"],
+    &["net", "decoding"],
     &["monitor"],
     &["api"],
     &["coordinator"],

@@ -52,10 +52,10 @@ class RegistryRequest(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self.path == f"/schemas/ids/{SLOW_SCHEMA_ID}":
             self.server.is_quick.wait()
-        elif self.path != f"/schemas/ids/{SCHEMA_ID}":
+        elif self.path not in (f"/schemas/ids/{SCHEMA_ID}", "/subjects/order/versions/latest"):
             self.send_error(404)
             return
-        body = json.dumps({"schema": json.dumps(SCHEMA)}).encode()
+        body = json.dumps({"id": SCHEMA_ID, "schema": json.dumps(SCHEMA)}).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -55,6 +55,10 @@ def watch_a_move(user: User) -> None:
     user.go("")
     user.see(re.compile(r"Moving 1 partition\. Left to copy: [\d.]+\sMiB\. Time left: about"), "#activity")
     expect(user.row("activity", "growing-0")).to_contain_text("the copy on node")
+    user.go("#/topics/growing")
+    user.see(re.compile(r"0 moving.*from \d to \d, \d, \d"), "#partitions")
+    user.go("")
+    user.see("growing-0", "#activity")
     user.cluster.command(*throttle, "helix.move.bytes.per.second=100MiB")
     expect(user.page.locator("#activity")).to_be_empty()
 

@@ -63,6 +63,7 @@ def task_find_the_stuck_consumer_and_its_record(user: User) -> None:
     expect(user.page.locator("pre").last).to_have_text("poison")
     user.go("#/groups/billing")
     expect(user.row("offsets", "invoices-0")).to_contain_text("stuck")
+    user.see("Stuck", ".facts")
     user.keep("group", 600)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import struct
 
 from batches import Writer, avro, batch, repeating
 from cluster import SLOW_SCHEMA_ID
@@ -32,6 +33,7 @@ def find_a_message(user: User) -> None:
         expect(rows).to_have_count(found)
     user.search("item", "JSON field")
     user.see("like this: customer.id=42")
+    expect(user.button("Keep searching")).to_have_count(0)
     user.search("item=honey", "JSON field")
     user.page.reload()
     user.see("13 matches in the whole topic (41 messages)")
@@ -142,4 +144,44 @@ def read_with_a_slow_registry(user: User) -> None:
     user.cluster.registry.is_quick.set()
     user.search("id=3", "JSON field")
     expect(shown).to_have_text(['{"id":3,"item":"known"}'])
-    user.see("searched only as raw bytes", "#status")
+    user.see("couldn't be searched in full", "#status")
+
+
+def combine_conditions(user: User) -> None:
+    user.go("#/topics/orders/messages?search=honey")
+    user.button("Add a condition").click()
+    user.field("Scope 2").select_option("Key")
+    user.field("Condition 2").fill("customer-1")
+    user.button("Limit the time").click()
+    user.field("Not before").fill("2020-01-01T00:00")
+    user.button("Search").click()
+    user.page.reload()
+    user.see("2 matches in this range of time")
+    expect(user.page.locator("td.time").first).to_have_text(re.compile(r"^[\d-]+T[\d:.]+[+-]\d\d:\d\d$"))
+    user.button("Remove").click()
+    user.see("13 matches")
+
+
+def choose_decoders(user: User) -> None:
+    record = ("pay \u202e0001$ \x1b[0m".encode(), struct.pack(">d", 10.5))
+    Writer(user.cluster, "numbers", 1).write(0, batch([record]))
+    user.go("#/topics/numbers/messages")
+    expect(user.page.locator("td.key")).to_have_text(r"pay \u202e0001$ \x1b[0m")
+    expect(user.page.locator("summary")).to_have_text("guess: 4622100592565682176")
+    user.field("Read values as").select_option("Double")
+    expect(user.page.locator("summary")).to_have_text("10.5")
+    user.link("0").click()
+    expect(user.page.locator("#message pre").last).to_have_text("10.5")
+    user.field("Read values as").select_option("UUID")
+    user.see("Not decoded: it is no UUID.")
+
+
+def publish_with_a_schema(user: User) -> None:
+    user.go("#/topics/numbers/messages")
+    user.button("Publish a message").click()
+    user.dialog().locator("summary").click()
+    user.field("Subject for the value").fill("order")
+    for value, seen in [('{"id": 5}', "`item` is missing"), ('{"item": "", "id": 5}', '{"id":5,"item":""}')]:
+        user.dialog().get_by_role("textbox", name="Value", exact=True).fill(value)
+        user.button("Publish").click()
+        user.see(seen)

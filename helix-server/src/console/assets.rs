@@ -50,6 +50,7 @@ pub(super) const ASSETS: &[Asset] = &[
     asset!(SCRIPT, "overview.js"),
     asset!(SCRIPT, "page.js"),
     asset!(SCRIPT, "search.js"),
+    asset!(SCRIPT, "search_form.js"),
     asset!(SCRIPT, "shown.js"),
     asset!(SCRIPT, "tables.js"),
     asset!(SCRIPT, "topic.js"),

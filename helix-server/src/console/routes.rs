@@ -131,6 +131,9 @@ impl Console {
     fn queue(&self, call: &str, body: &[u8]) -> Result<Option<&Turns>, Refusal> {
         Ok(match call {
             "messages" => Some(&self.readers.to_show(&read(body)?).turns),
+            "produce" if read::<writing::NewMessage>(body)?.has_schema() => {
+                Some(&self.readers.searches.turns)
+            }
             "export" | "republish" => Some(&self.readers.searches.turns),
             "consumers" | "groups" | "group" | "preview-reset" | "reset-offsets" => Some(&self.group_surveys),
             _ => None,
@@ -162,7 +165,7 @@ impl Console {
             "alter-topic" => Answer::of(&changes::alter_topic(viewer, read(body)?).await?),
             "add-partitions" => Answer::of(&changes::add_partitions(viewer, &read(body)?).await?),
             "delete-topic" => Answer::of(&changes::delete_topic(viewer, &read(body)?).await?),
-            "produce" => Answer::of(&writing::produce(viewer, read(body)?).await?),
+            "produce" => Answer::of(&writing::produce(&self.readers, viewer, read(body)?).await?),
             "republish" => Answer::of(&writing::republish(&self.readers, viewer, &read(body)?).await?),
             "preview-reset" => Answer::of(&resets::preview(viewer, &read(body)?).await?),
             "reset-offsets" => Answer::of(&resets::reset(viewer, &read(body)?).await?),

@@ -137,6 +137,8 @@ struct PartitionRow {
     partition: usize,
     leader: Option<NodeId>,
     replicas: Vec<NodeId>,
+    /// While it moves to `replicas`.
+    moving_from: Option<Vec<NodeId>>,
     in_sync: Vec<NodeId>,
     /// Offsets of the first record and after the last one, if a current replica tells.
     oldest: Option<i64>,
@@ -167,6 +169,11 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             partition: number,
             leader: health.leader,
             replicas: partition.replicas.iter().map(|place| place.node).collect(),
+            moving_from: viewer
+                .image
+                .moves()
+                .of(partition.group)
+                .map(|it| it.before.iter().map(|place| place.node).collect()),
             in_sync: health.in_sync,
             oldest: best.map(|best| best.oldest),
             newest: best.map(|best| best.newest),

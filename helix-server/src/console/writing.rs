@@ -29,8 +29,17 @@ pub(super) struct NewMessage {
     partition: Option<i32>,
     key: Option<String>,
     value: Option<String>,
+    /// The key or value is JSON, to be encoded with the latest schema of this subject.
+    key_subject: Option<String>,
+    value_subject: Option<String>,
     #[serde(default, deserialize_with = "question::short_map")]
     headers: BTreeMap<String, String>,
+}
+
+impl NewMessage {
+    pub(super) const fn has_schema(&self) -> bool {
+        self.key_subject.is_some() || self.value_subject.is_some()
+    }
 }
 
 /// A stored message to write again.
@@ -50,15 +59,37 @@ pub(super) struct Written {
     offset: i64,
 }
 
-pub(super) async fn produce(viewer: &Viewer, new: NewMessage) -> Result<Written, Refusal> {
+pub(super) async fn produce(readers: &Readers, viewer: &Viewer, new: NewMessage) -> Result<Written, Refusal> {
     viewer.check_changes()?;
+    // Before the registry is asked for this user.
+    viewer.topic(Operation::Write, &new.topic)?;
     let record = Record {
-        key: new.key.map(Bytes::from),
-        value: new.value.map(Bytes::from),
+        key: encoded(readers, viewer, "key", new.key, new.key_subject).await?,
+        value: encoded(readers, viewer, "value", new.value, new.value_subject).await?,
         headers: new.headers.into_iter().map(|(name, value)| (name, Some(Bytes::from(value)))).collect(),
         ..Record::default()
     };
     write(viewer, &new.topic, new.partition, record).await
+}
+
+async fn encoded(
+    readers: &Readers,
+    viewer: &Viewer,
+    name: &str,
+    text: Option<String>,
+    subject: Option<String>,
+) -> Result<Option<Bytes>, Refusal> {
+    let (json, subject) = match (text, subject) {
+        (Some(json), Some(subject)) => (json, subject),
+        (text, _) => return Ok(text.map(Bytes::from)),
+    };
+    let unset = || Refusal::invalid("a subject needs helix.console.schema.registry.url");
+    let encoder = readers.registry.as_ref().ok_or_else(unset)?.encoder(&subject, None).await;
+    let encoder = encoder.map_err(|error| Refusal::invalid(error.to_string()))?;
+    let bytes = readers.searches.run(viewer, move |_| encoder.encode(json.as_bytes())).await?;
+    bytes
+        .map(|it| Some(it.into()))
+        .map_err(|error| Refusal::invalid(format!("the {name} doesn't fit {subject}: {error}")))
 }
 
 /// Writes the same key, value and headers. In their own topic they stay in their partition.

@@ -52,6 +52,7 @@ pub(super) struct PartitionCursor {
     pub(super) edge: i64,
     /// The time that it has reached, rising in the order of reading.
     pub(super) time: Option<i64>,
+    pub(super) searched: usize,
     /// The offsets of the next window.
     span: i64,
     bytes_per_offset: i64,
@@ -67,6 +68,7 @@ impl PartitionCursor {
             began: edge,
             edge,
             time: None,
+            searched: 0,
             span,
             bytes_per_offset: BYTES_PER_OFFSET,
         }

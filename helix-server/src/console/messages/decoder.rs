@@ -1,25 +1,27 @@
-//! Decodes keys and values that have a schema, with the schemas that the node already has. It never waits for
-//! the registry: it notes what it lacks, and its caller loads that.
+//! Decodes keys and values, with the schemas that the node already has. It never waits for the registry: it notes
+//! what it lacks, and its caller loads that.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
+use crate::decoding::{Content, Decodings, Part};
 use crate::env::Env;
-use crate::schemas::{self, Registry, Schema};
+use crate::schemas::{Framed, Registry, Remarks, Schema, SchemaId};
 
 /// The most schemas that are loaded at once. Binary data may only look as if it had one.
 const MAX_LACKING: usize = 16;
 
-/// Why a key or value with a schema id stays as it is.
+/// Why a key or value stays as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Undecoded {
     NoRegistry,
     NotLoaded,
     TooSlow,
-    Failed(String),
+    Failed(Cow<'static, str>),
 }
 
 impl Undecoded {
@@ -35,33 +37,40 @@ impl Undecoded {
 
 type Found = Result<Arc<Schema>, Undecoded>;
 
-#[derive(Debug, Default)]
+pub(super) struct Decoded<'a> {
+    pub(super) format: &'static str,
+    pub(super) json: &'a [u8],
+    pub(super) remarks: Remarks,
+}
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct Decoder {
+    topic: Arc<str>,
+    pub(super) decodings: Decodings,
     registry: Option<Arc<Registry>>,
     /// Neighbouring records mostly have the same schemas: one for the key, one for the value.
-    recent: [Option<(u32, Found)>; 2],
-    lacking: BTreeSet<u32>,
+    recent: [Option<(SchemaId, Found)>; 2],
+    lacking: BTreeSet<SchemaId>,
     json: Vec<u8>,
     /// It decodes nothing more.
     pub(super) is_late: bool,
 }
 
-/// The id of the schema. Registries count from 1, and small numbers begin like an id of 0.
-pub(super) fn schema_id(bytes: &[u8]) -> Option<u32> {
-    schemas::schema_id(bytes).filter(|id| *id != 0)
-}
-
 impl Decoder {
-    pub(super) fn new(registry: Option<Arc<Registry>>) -> Self {
-        Self { registry, ..Self::default() }
+    pub(super) fn new(registry: Option<Arc<Registry>>, topic: &str, decodings: Decodings) -> Self {
+        Self { topic: topic.into(), decodings, registry, ..Self::default() }
     }
 
-    /// The format of the schema with this id, and the bytes as JSON.
-    pub(super) fn decode(&mut self, id: u32, bytes: &[u8]) -> Result<(&'static str, &[u8]), Undecoded> {
+    pub(super) fn read<'a>(&self, part: Part<'a>) -> Result<Content<'a>, String> {
+        self.decodings.read(&self.topic, part)
+    }
+
+    pub(super) fn decode(&mut self, framed: Framed<'_>) -> Result<Decoded<'_>, Undecoded> {
+        let id = framed.id;
         if self.is_late {
             return Err(Undecoded::TooSlow);
         }
-        let is_wanted = |slot: &Option<(u32, _)>| slot.as_ref().is_some_and(|(known, _)| *known == id);
+        let is_wanted = |slot: &Option<(SchemaId, _)>| slot.as_ref().is_some_and(|(known, _)| *known == id);
         if !is_wanted(&self.recent[0]) {
             self.recent.swap(0, 1);
         }
@@ -70,21 +79,23 @@ impl Decoder {
         }
         let (_, schema) = self.recent[0].as_ref().ok_or(Undecoded::NotLoaded)?;
         let schema = schema.as_ref().map_err(Undecoded::clone)?;
-        schema.write_json(bytes, &mut self.json).map_err(|error| Undecoded::Failed(error.to_string()))?;
-        Ok((schema.format(), &self.json))
+        let remarks = schema
+            .decode(framed, &mut self.json)
+            .map_err(|error| Undecoded::Failed(error.to_string().into()))?;
+        Ok(Decoded { format: schema.format(), json: &self.json, remarks })
     }
 
-    fn look_up(&mut self, id: u32) -> Found {
-        let cached = self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached(id);
+    fn look_up(&mut self, id: SchemaId) -> Found {
+        let cached = self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached_by(id);
         if cached.is_none() && self.lacking.len() < MAX_LACKING {
             self.lacking.insert(id);
         }
-        cached.ok_or(Undecoded::NotLoaded)?.map_err(|error| Undecoded::Failed(error.to_string()))
+        cached.ok_or(Undecoded::NotLoaded)?.map_err(|error| Undecoded::Failed(error.to_string().into()))
     }
 
     /// Frees its memory, and keeps only what it lacks.
     pub(super) fn emptied(self) -> Self {
-        Self { lacking: self.lacking, ..Self::new(self.registry) }
+        Self { lacking: self.lacking, registry: self.registry, ..Self::default() }
     }
 
     pub(super) fn lacks_schemas(&self) -> bool {
@@ -95,7 +106,7 @@ impl Decoder {
     pub(super) async fn load_lacking(self, env: &Env, patience: Duration) {
         let Self { registry: Some(registry), lacking, .. } = self else { return };
         let loading =
-            env.spawn(async move { drop(join_all(lacking.iter().map(|id| registry.schema(*id))).await) });
+            env.spawn(async move { drop(join_all(lacking.iter().map(|id| registry.schema_by(*id))).await) });
         let _late = tokio::time::timeout(patience, loading).await;
     }
 }

@@ -2,12 +2,21 @@
 
 use std::fmt;
 
+use regex::bytes::Regex;
+use serde::Deserialize;
 use serde::Deserializer;
+use serde::de::Error;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::Number;
+use serde_json::value::RawValue;
+
+use crate::decoding::guess::{is_text, without_mark};
+use crate::schemas::Decimal;
 
 /// No list is longer. The limit keeps a long path from being read again for each list.
 const MAX_INDEX_DIGITS: usize = 10;
+/// Each list at the end of the path has its own parser, so the limit of the library does not apply.
+const MAX_LISTS: usize = 64;
+const MAX_HINT_BYTES: usize = 20;
 
 /// A field with a value.
 #[derive(Debug)]
@@ -15,26 +24,42 @@ pub(super) struct Field {
     /// Names that are joined by dots. In a list, a number chooses an element; otherwise any may match.
     path: String,
     text: String,
-    number: Option<Number>,
+    number: Option<Decimal>,
+    /// All JSON with the value matches this, which is much faster than parsing.
+    hint: Regex,
 }
 
 impl Field {
     pub(super) fn new(path: &str, text: String) -> Self {
-        Self { path: path.to_owned(), number: text.parse().ok(), text }
+        let number = Decimal::parse(&text);
+        let hint = match &number {
+            Some(number) => {
+                Vec::from_iter(number.digits.chars().take(MAX_HINT_BYTES).map(String::from)).join(r"\.?")
+            }
+            None => {
+                // Other characters may be escaped.
+                let runs = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_. ".contains(c));
+                let longest = runs.max_by_key(|run| run.len()).unwrap_or_default();
+                regex::escape(&longest[longest.len().saturating_sub(MAX_HINT_BYTES)..])
+            }
+        };
+        Self { path: path.to_owned(), text, number, hint: Regex::new(&hint).expect("a short, valid pattern") }
     }
 
-    pub(super) fn is_in(&self, json: &[u8]) -> bool {
+    /// `None` if the bytes can't be searched.
+    pub(super) fn is_in(&self, json: &[u8]) -> Option<bool> {
+        let json = without_mark(json);
+        let has_fields = matches!(json.trim_ascii_start(), [b'{' | b'[', ..]);
+        if !self.hint.is_match(json) {
+            // Binary data and UTF-16 may have the value in another form.
+            return is_text(&json[..json.len().min(if has_fields { 2 } else { 64 })]).then_some(false);
+        }
+        if !has_fields {
+            return None;
+        }
         let mut parser = serde_json::Deserializer::from_slice(json);
-        let found = Walk { field: self, path: &self.path }.deserialize(&mut parser);
-        found.unwrap_or(false) && parser.end().is_ok()
-    }
-
-    /// Two integers have to agree in all their digits.
-    fn is_number(&self, found: &Number) -> bool {
-        self.number.as_ref().is_some_and(|number| match number.is_f64() || found.is_f64() {
-            true => number.as_f64() == found.as_f64(),
-            false => number == found,
-        })
+        let is_found = Walk { field: self, path: &self.path, lists: 0 }.deserialize(&mut parser).ok()?;
+        parser.end().ok().map(|()| is_found)
     }
 }
 
@@ -43,6 +68,8 @@ impl Field {
 struct Walk<'a> {
     field: &'a Field,
     path: &'a str,
+    /// The lists around the value, at the end of the path.
+    lists: usize,
 }
 
 impl Walk<'_> {
@@ -64,7 +91,19 @@ impl<'de> DeserializeSeed<'de> for Walk<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<bool, D::Error> {
-        value.deserialize_any(self)
+        if !self.path.is_empty() {
+            return value.deserialize_any(self);
+        }
+        // The library would round a number.
+        let (json, Field { text, number, .. }) = (<&RawValue>::deserialize(value)?.get(), self.field);
+        let found = match json.as_bytes() {
+            [b'[', ..] if self.lists == MAX_LISTS => return Err(Error::custom("too deep")),
+            [b'[', ..] => serde_json::Deserializer::from_str(json)
+                .deserialize_seq(Self { lists: self.lists + 1, ..self }),
+            [b'"', ..] => serde_json::from_str::<String>(json).map(|found| found == *text),
+            _ => Ok(json == text || (number.is_some() && Decimal::parse(json) == *number)),
+        };
+        found.map_err(Error::custom)
     }
 }
 
@@ -76,27 +115,27 @@ impl<'de> Visitor<'de> for Walk<'_> {
     }
 
     fn visit_unit<E>(self) -> Result<bool, E> {
-        Ok(self.path.is_empty() && self.field.text == "null")
+        Ok(false)
     }
 
-    fn visit_bool<E>(self, found: bool) -> Result<bool, E> {
-        Ok(self.path.is_empty() && self.field.text.parse() == Ok(found))
+    fn visit_bool<E>(self, _: bool) -> Result<bool, E> {
+        Ok(false)
     }
 
-    fn visit_str<E>(self, found: &str) -> Result<bool, E> {
-        Ok(self.path.is_empty() && self.field.text == found)
+    fn visit_str<E>(self, _: &str) -> Result<bool, E> {
+        Ok(false)
     }
 
-    fn visit_i64<E>(self, found: i64) -> Result<bool, E> {
-        Ok(self.path.is_empty() && self.field.is_number(&found.into()))
+    fn visit_i64<E>(self, _: i64) -> Result<bool, E> {
+        Ok(false)
     }
 
-    fn visit_u64<E>(self, found: u64) -> Result<bool, E> {
-        Ok(self.path.is_empty() && self.field.is_number(&found.into()))
+    fn visit_u64<E>(self, _: u64) -> Result<bool, E> {
+        Ok(false)
     }
 
-    fn visit_f64<E>(self, found: f64) -> Result<bool, E> {
-        Ok(self.path.is_empty() && Number::from_f64(found).is_some_and(|found| self.field.is_number(&found)))
+    fn visit_f64<E>(self, _: f64) -> Result<bool, E> {
+        Ok(false)
     }
 
     /// If the list ends before the chosen element, the number counts as a name in any of its elements.
@@ -133,6 +172,9 @@ mod tests {
             ("a", "-7", r#"{"\u0061": -7}"#, true),
             ("a", "7.0", r#"{"a": [1, [7]]}"#, true),
             ("a", "7", r#"{"a": 7.00}"#, true),
+            ("a", "12500000", r#"{"a": 1.25E7}"#, true),
+            ("a", "1.25e+1", "\u{FEFF}{\"a\": 12.50}", true),
+            ("a", "0", r#"{"a": -0e5}"#, true),
             ("a", "null", r#"{"a": null}"#, true),
             ("a", "1000000000000000001", r#"{"a": 1000000000000000001}"#, true),
             ("a", "1000000000000000001", r#"{"a": 1000000000000000002}"#, false),
@@ -141,7 +183,11 @@ mod tests {
             ("a", "7", r#"{"a": {"": 7}}"#, false),
             ("a", "7", r#"{"a": 7} more"#, false),
         ] {
-            assert_eq!(Field::new(path, value.to_owned()).is_in(json.as_bytes()), is_found, "{json}");
+            assert_eq!(
+                Field::new(path, value.to_owned()).is_in(json.as_bytes()) == Some(true),
+                is_found,
+                "{json}"
+            );
         }
     }
 }

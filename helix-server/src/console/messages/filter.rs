@@ -1,14 +1,15 @@
-//! Decides which messages a search finds. It looks at the stored bytes.
+//! Decides which messages a search finds: those that match as they are stored, or as they are shown.
 
-use memchr::memmem::Finder;
 use serde::Deserialize;
-use serde_json::{Number, Value};
 
-use super::decoder::{Decoder, Undecoded, schema_id};
+use super::decoder::{Decoder, Undecoded};
 use super::field::Field;
-use super::{found, shown};
+use super::found;
+use super::text::Text;
+use crate::decoding::{Content, Part, Side, guess};
 use crate::partition::batch::thin::StoredRecord;
 
+const MAX_CONDITIONS: usize = 8;
 const MAX_SEARCH_BYTES: usize = 64 << 10;
 
 /// Where a search looks.
@@ -26,32 +27,39 @@ pub(super) enum Scope {
     Field,
 }
 
-#[derive(Debug)]
-pub(super) enum Filter {
-    All,
-    Text(Text),
-    Key { text: String, quoted: String, number: Option<i64> },
-    Header { name: String, value: Option<String> },
-    Field { field: Field, hint: Box<Finder<'static>> },
+#[derive(Debug, Default)]
+pub(super) struct Filter {
+    conditions: Vec<Condition>,
+    from_ms: Option<i64>,
+    until_ms: Option<i64>,
 }
 
-/// A text in any case.
 #[derive(Debug)]
-pub(super) struct Text {
-    /// Its spellings in ASCII, in lower case. JSON may have escapes for all other characters.
-    spellings: Vec<Finder<'static>>,
-    /// In lower case, if it has such characters.
-    beyond_ascii: Option<String>,
-    number: Option<i64>,
+enum Condition {
+    Text(Text),
+    Key(Text),
+    Header { name: Box<Text>, value: Option<Text> },
+    Field(Field),
 }
+
+/// Whether something matches, or why that is not known.
+type Verdict = Result<bool, Undecoded>;
 
 /// What a search needs besides the filter, and what it couldn't look into.
 #[derive(Debug, Default)]
 pub(super) struct Workspace {
     pub(super) decoder: Decoder,
     lower_case: Vec<u8>,
-    /// Keys and values whose schema was missing, and the last reason.
+    /// Messages that might have matched, and the last reason.
     pub(super) undecoded: Option<(usize, Undecoded)>,
+}
+
+/// How a key or value appears on the page.
+enum Seen<'a> {
+    Guessed(&'a [u8]),
+    Hex(&'a [u8]),
+    Text(&'a [u8]),
+    Json(&'a [u8]),
 }
 
 impl Workspace {
@@ -59,123 +67,158 @@ impl Workspace {
         Self { decoder, ..Self::default() }
     }
 
-    /// Tests a key or value as JSON, if it has a schema.
-    fn test_decoded(&mut self, bytes: Option<&[u8]>, test: impl FnOnce(&[u8], &mut Vec<u8>) -> bool) -> bool {
-        let Some((bytes, id)) = bytes.zip(bytes.and_then(schema_id)) else { return false };
-        match self.decoder.decode(id, bytes) {
-            Ok((_, json)) => return test(json, &mut self.lower_case),
-            // It is shown as a number, which it most likely is.
-            Err(_) if shown::number(bytes).is_some() => {}
-            Err(why) => self.undecoded = Some((self.undecoded.as_ref().map_or(0, |it| it.0) + 1, why)),
-        }
-        false
+    fn test(
+        &mut self,
+        side: Side,
+        stored: &StoredRecord<'_>,
+        test: impl Fn(Seen<'_>, &mut Vec<u8>) -> Verdict,
+    ) -> Verdict {
+        let Some(part) = Part::of(side, [stored.key, stored.value], stored.headers()) else {
+            return Ok(false);
+        };
+        let mut test = |seen: Seen<'_>| test(seen, &mut self.lower_case);
+        let is_long = self.decoder.decodings.rival_long(part).is_some();
+        let why = match self.decoder.read(part) {
+            Ok(Content::Unknown) => return test(Seen::Guessed(part.bytes)),
+            Ok(Content::Hex) => return test(Seen::Hex(part.bytes)),
+            Ok(Content::Text) => return test(Seen::Text(part.bytes)),
+            Ok(Content::Number(text)) => return test(Seen::Text(text.as_bytes())),
+            Ok(Content::Uuid(uuid)) => return test(Seen::Text(uuid.to_string().as_bytes())),
+            Ok(Content::Json(json)) => return test(Seen::Json(json.as_bytes())),
+            Ok(Content::Schema(framed)) => match self.decoder.decode(framed) {
+                Ok(decoded) => match (test(Seen::Json(decoded.json))?, decoded.remarks.rival) {
+                    (false, Some(rival)) => {
+                        return Err(Undecoded::Failed(format!("it could be {rival}").into()));
+                    }
+                    (is_found, _) => return Ok(is_found),
+                },
+                // It is shown as a number, which it most likely is.
+                Err(Undecoded::NoRegistry) if is_long => return test(Seen::Guessed(part.bytes)),
+                Err(why) => why,
+            },
+            Err(reason) => Undecoded::Failed(reason.into()),
+        };
+        if test(Seen::Guessed(part.bytes)) == Ok(true) { Ok(true) } else { Err(why) }
     }
-}
-
-fn finder(text: &str) -> Finder<'static> {
-    Finder::new(text).into_owned()
 }
 
 impl Filter {
     /// # Errors
     /// Says how to write the search.
-    pub(super) fn new(scope: Scope, search: &str) -> Result<Self, &'static str> {
+    pub(super) fn new<'a>(
+        searches: impl IntoIterator<Item = (Scope, &'a str)>,
+        from_ms: Option<i64>,
+        until_ms: Option<i64>,
+    ) -> Result<Self, &'static str> {
+        let searches = Vec::from_iter(searches.into_iter().filter(|(_, search)| !search.is_empty()));
+        if searches.len() > MAX_CONDITIONS {
+            return Err("a search can have eight conditions");
+        }
+        if searches.iter().map(|(_, search)| search.len()).sum::<usize>() > MAX_SEARCH_BYTES {
+            return Err("the search is longer than 64 KiB");
+        }
+        if until_ms.is_some() && until_ms <= from_ms {
+            return Err("the end must be later than the start");
+        }
+        Ok(Self {
+            conditions: searches.into_iter().map(Condition::new).collect::<Result<_, _>>()?,
+            from_ms,
+            until_ms,
+        })
+    }
+
+    pub(super) fn is_search(&self) -> bool {
+        !self.conditions.is_empty() || self.from_ms.or(self.until_ms).is_some()
+    }
+
+    pub(super) fn matches(&self, stored: &StoredRecord<'_>, time_ms: i64, work: &mut Workspace) -> bool {
+        if Some(time_ms) < self.from_ms || self.until_ms.is_some_and(|until_ms| time_ms >= until_ms) {
+            return false;
+        }
+        let verdict = decide(false, self.conditions.iter().map(|condition| condition.test(stored, work)));
+        verdict.unwrap_or_else(|why| {
+            work.undecoded = Some((work.undecoded.as_ref().map_or(0, |it| it.0) + 1, why));
+            false
+        })
+    }
+}
+
+/// One verdict that is `decisive` makes those that are unknown irrelevant.
+fn decide(decisive: bool, verdicts: impl Iterator<Item = Verdict>) -> Verdict {
+    let mut all = Ok(!decisive);
+    for verdict in verdicts {
+        if verdict == Ok(decisive) {
+            return verdict;
+        }
+        all = all.and(verdict);
+    }
+    all
+}
+
+impl Condition {
+    fn new((scope, search): (Scope, &str)) -> Result<Self, &'static str> {
         let parts = search.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
         Ok(match scope {
-            _ if search.is_empty() => Self::All,
-            _ if search.len() > MAX_SEARCH_BYTES => return Err("the search is longer than 64 KiB"),
             Scope::Text => Self::Text(Text::new(search)),
-            Scope::Key => {
-                let quoted = Value::from(search).to_string();
-                Self::Key { text: search.to_owned(), quoted, number: search.parse().ok() }
-            }
+            Scope::Key => Self::Key(Text::new(search)),
             Scope::Header => {
                 let (name, value) = parts.map_or((search.trim(), None), |(name, value)| (name, Some(value)));
-                Self::Header { name: name.to_owned(), value: value.map(str::to_owned) }
+                Self::Header { name: Box::new(Text::new(name)), value: value.map(Text::new) }
             }
             Scope::Field => {
                 let parts = parts.filter(|(path, _)| !path.is_empty());
                 let (path, value) = parts.ok_or("write the field and its value like this: customer.id=42")?;
-                let value = serde_json::from_str::<String>(value).unwrap_or_else(|_| value.to_owned());
-                let hint = Box::new(finder(certain_part(&value, value.parse::<Number>().is_ok())));
-                Self::Field { field: Field::new(path.trim_start_matches("$."), value), hint }
+                let value = serde_json::from_str::<String>(value)
+                    .unwrap_or_else(|_| guess::escaped(&guess::unescaped(value)));
+                Self::Field(Field::new(path.trim_start_matches("$."), value))
             }
         })
     }
 
-    pub(super) fn matches(&self, stored: &StoredRecord<'_>, work: &mut Workspace) -> bool {
+    fn test(&self, stored: &StoredRecord<'_>, work: &mut Workspace) -> Verdict {
+        let is_whole = |text: &Text, bytes: &[u8]| text.is(bytes) || text.is_guessed_digits_of(bytes, true);
         match self {
-            Self::All => true,
-            Self::Text(text) => {
-                let fields = [stored.key, stored.value];
-                text.is_in_record(stored, &mut work.lower_case)
-                    || (text.number.is_some()
-                        && fields.iter().flatten().any(|it| shown::number(it) == text.number))
-                    || fields.iter().any(|it| work.test_decoded(*it, |json, spare| text.is_in(json, spare)))
-            }
-            Self::Key { text, quoted, number } => stored.key.is_some_and(|key| {
-                key == text.as_bytes()
-                    || (number.is_some() && shown::number(key) == *number)
-                    || work.test_decoded(Some(key), |json, _| {
-                        json == text.as_bytes() || json == quoted.as_bytes()
-                    })
+            Self::Text(text) => anywhere(text, stored, work),
+            Self::Key(text) if stored.key.is_some_and(|key| is_whole(text, key)) => Ok(true),
+            Self::Key(text) => work.test(Side::Key, stored, |seen, _| {
+                Ok(match seen {
+                    Seen::Guessed(_) => false,
+                    Seen::Hex(bytes) => text.is_digits_of(bytes, true),
+                    Seen::Text(shown) => text.is(shown),
+                    Seen::Json(json) => text.is_json(json),
+                })
             }),
-            Self::Header { name, value } => stored.headers().any(|(known, found)| {
-                known == name.as_bytes() && value.as_ref().is_none_or(|it| found == Some(it.as_bytes()))
+            Self::Header { name, value } => Ok(stored.headers().any(|(known, found)| {
+                is_whole(name, known)
+                    && value.as_ref().is_none_or(|value| found.is_some_and(|it| is_whole(value, it)))
+            })),
+            Self::Field(field) => work.test(Side::Value, stored, |seen, _| match seen {
+                Seen::Json(json) if !matches!(json.trim_ascii_start(), [b'{' | b'[', ..]) => Ok(false),
+                Seen::Guessed(json) | Seen::Hex(json) | Seen::Text(json) | Seen::Json(json) => {
+                    field.is_in(json).ok_or(Undecoded::Failed("the value is not JSON with fields".into()))
+                }
             }),
-            Self::Field { field, hint } => {
-                let test = |json: &[u8]| hint.find(json).is_some() && field.is_in(json);
-                work.test_decoded(stored.value, |json, _| test(json)) || stored.value.is_some_and(test)
-            }
         }
     }
 }
 
-impl Text {
-    fn new(search: &str) -> Self {
-        let lower = search.to_lowercase();
-        let mut spellings = vec![escaped(search), escaped(&lower)];
-        spellings.dedup();
-        Self {
-            spellings: spellings.iter().map(|spelling| finder(spelling)).collect(),
-            beyond_ascii: (!lower.is_ascii()).then_some(lower),
-            number: search.parse().ok(),
-        }
+fn anywhere(text: &Text, stored: &StoredRecord<'_>, work: &mut Workspace) -> Verdict {
+    // The stored bytes also have lengths and offsets, which must not match.
+    let may_be_stored = text.is_in(stored.encoded, &mut work.lower_case);
+    if found::fields(stored)
+        .any(|it| text.is_number(it) || (may_be_stored && text.is_in(it, &mut work.lower_case)))
+        || stored.headers().filter_map(|(_, value)| value).any(|it| text.is_guessed_digits_of(it, false))
+    {
+        return Ok(true);
     }
-
-    fn is_in(&self, bytes: &[u8], lower_case: &mut Vec<u8>) -> bool {
-        bytes.clone_into(lower_case);
-        lower_case.make_ascii_lowercase();
-        self.spellings.iter().any(|spelling| spelling.find(lower_case).is_some())
-            || self.beyond_ascii.as_ref().is_some_and(|text| {
-                let mut parts = bytes.utf8_chunks().map(|chunk| chunk.valid());
-                !bytes.is_ascii() && parts.any(|part| !part.is_ascii() && part.to_lowercase().contains(text))
-            })
-    }
-
-    /// The stored bytes also have lengths and offsets, which must not match.
-    fn is_in_record(&self, stored: &StoredRecord<'_>, lower_case: &mut Vec<u8>) -> bool {
-        self.is_in(stored.encoded, lower_case)
-            && found::fields(stored).any(|field| self.is_in(field, lower_case))
-    }
-}
-
-/// In lower case, and with JSON's escapes for what is not ASCII.
-fn escaped(text: &str) -> String {
-    let units = text.encode_utf16().map(|unit| match u8::try_from(unit) {
-        Ok(byte) if byte.is_ascii() => char::from(byte.to_ascii_lowercase()).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    });
-    units.collect()
-}
-
-/// The longest part of a value that every JSON text with it has, however it is escaped or padded with zeros.
-fn certain_part(value: &str, is_number: bool) -> &str {
-    if is_number {
-        return if value.contains('.') { value.trim_end_matches('0').trim_end_matches('.') } else { value };
-    }
-    let runs = value.split(|c: char| !c.is_ascii_alphanumeric() && !"-_. ".contains(c));
-    runs.max_by_key(|run| run.len()).unwrap_or_default()
+    let test = |seen: Seen<'_>, spare: &mut Vec<u8>| {
+        Ok(match seen {
+            Seen::Guessed(bytes) => text.is_guessed_digits_of(bytes, false),
+            Seen::Hex(bytes) => text.is_digits_of(bytes, false),
+            Seen::Text(shown) | Seen::Json(shown) => text.is_in(shown, spare),
+        })
+    };
+    decide(true, Side::BOTH.into_iter().map(|side| work.test(side, stored, test)))
 }
 
 #[cfg(test)]
@@ -197,9 +240,9 @@ mod tests {
             StoredCompression::Lz4,
         );
         let (mut work, mut found) = (Workspace::default(), false);
-        let Ok(filter) = Filter::new(scope, search) else { return (false, None) };
+        let Ok(filter) = Filter::new([(scope, search)], None, None) else { return (false, None) };
         let visited = thin::for_each_record::<BatchError>(&batch, |stored| {
-            found = filter.matches(&stored, &mut work);
+            found = filter.matches(&stored, 0, &mut work);
             Ok(())
         });
         visited.unwrap();
@@ -236,7 +279,7 @@ mod tests {
                 }
             }
         }
-        assert!(Filter::new(Scope::Field, "who.id").is_err());
+        assert!(Filter::new([(Scope::Field, "who.id")], None, None).is_err());
         assert!(finds(Scope::Key, "256", &[0, 0, 1, 0], b"").0);
     }
 
@@ -253,6 +296,23 @@ mod tests {
         let value = [0, 0, 0, 0, 7, 84];
         assert_eq!(finds(Scope::Field, "id=42", b"k", &value), (false, Some((1, Undecoded::NoRegistry))));
         assert_eq!(finds(Scope::Key, "other", b"k", &value), (false, None));
+    }
+
+    #[test]
+    fn what_is_shown_is_found() {
+        for (key, shown) in [
+            (&b"\0\xFF\x10"[..], "00 ff 10"),
+            (&[0xAB; 16], "abababab-abab-abab-abab-abababababab"),
+            (&10.5_f64.to_be_bytes(), "10.5"),
+            (b"\x1b[1mK\xF6ln \xE2\x80\xAE", r"\x1b[1mK\xf6ln \u202e"),
+        ] {
+            assert!(finds(Scope::Key, shown, key, b"").0 && finds(Scope::Text, shown, b"", key).0, "{shown}");
+        }
+        assert!(finds(Scope::Field, r"n=a\u202eb", b"", "{\"n\":\"a\u{202e}b\"}".as_bytes()).0);
+        assert!(!finds(Scope::Text, "42", b"B", &[0, 0, 0, 0x42]).0);
+        for value in [&br#"{"id": 42, "score": NaN}"#[..], b"\x08\x2a"] {
+            assert_eq!(finds(Scope::Field, "id=42", b"", value).1.unwrap().0, 1);
+        }
     }
 
     proptest! {

@@ -40,7 +40,7 @@ pub fn prepare_search<'a>(search: &'a str, value: &[u8], empty_headers: usize) -
     );
     move || {
         for scope in [Scope::Text, Scope::Key, Scope::Header, Scope::Field] {
-            let Ok(filter) = Filter::new(scope, search) else { continue };
+            let Ok(filter) = Filter::new([(scope, search)], None, None) else { continue };
             let form = match scope {
                 Scope::Text => Form::Shown,
                 Scope::Key => Form::Exported,

@@ -15,6 +15,7 @@ mod reading;
 mod scan;
 mod selection;
 mod shown;
+mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use super::refusal::Refusal;
 use super::viewer::{Awaited, Viewer};
 use crate::config::topic::TopicConfig;
 use crate::controller::image::TopicImage;
+use crate::decoding::Decoding;
 use crate::monitor::Affected;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
@@ -48,6 +50,9 @@ const MAX_EXPORTED: usize = 5000;
 const DECODE_TIME: Duration = Duration::from_secs(1);
 /// How long a list waits for schemas. After that it shows their ids, and the page asks again.
 const SCHEMA_PATIENCE: Duration = Duration::from_millis(300);
+/// Older messages may follow the first one that is too new. A search looks for them if no more offsets than these
+/// follow. Otherwise it names them as not searched.
+const LATE_OFFSETS: i64 = 100_000;
 /// The edge of a partition that couldn't be asked yet. It begins at the question's `start` once it can.
 const NOT_BEGUN: i64 = -1;
 
@@ -82,6 +87,16 @@ pub(super) struct MessagesQuestion {
     search: String,
     #[serde(default)]
     scope: Scope,
+    /// Further searches that a message has to match too.
+    #[serde(default)]
+    conditions: Vec<Condition>,
+    /// Only messages from this time on, and before that one.
+    from_ms: Option<i64>,
+    until_ms: Option<i64>,
+    #[serde(default)]
+    key_decoder: Decoding,
+    #[serde(default)]
+    value_decoder: Decoding,
     #[serde(default = "default_limit")]
     limit: usize,
     /// Show whole values.
@@ -90,6 +105,26 @@ pub(super) struct MessagesQuestion {
     /// Also show the messages of aborted and open transactions.
     #[serde(default)]
     uncommitted: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Condition {
+    #[serde(default)]
+    scope: Scope,
+    search: String,
+}
+
+impl MessagesQuestion {
+    fn searches(&self) -> impl Iterator<Item = (Scope, &str)> {
+        [(self.scope, &*self.search)]
+            .into_iter()
+            .chain(self.conditions.iter().map(|it| (it.scope, &*it.search)))
+    }
+
+    fn is_search(&self) -> bool {
+        self.from_ms.or(self.until_ms).is_some() || self.searches().any(|(_, search)| !search.is_empty())
+    }
 }
 
 const fn default_limit() -> usize {
@@ -118,7 +153,7 @@ struct Coverage {
     unreadable: usize,
     /// Messages that belong on the page, or couldn't be searched.
     too_large: Vec<TooLarge>,
-    /// Keys and values whose fields couldn't be searched, and why.
+    /// Messages that couldn't be searched in full, and why.
     undecoded: Option<(usize, String)>,
     /// Why partitions are missing.
     missing: Vec<String>,
@@ -143,7 +178,7 @@ pub(super) async fn show(
     let page = Arc::new(read(readers, viewer, question, Form::Shown).await?);
     let cut = Cut::new(question.whole, page.0.len());
     let present = || {
-        let (page, mut decoder) = (Arc::clone(&page), readers.decoder());
+        let (page, mut decoder) = (Arc::clone(&page), readers.decoder(question));
         readers.to_show(question).run(viewer, move |awaited| {
             let ((records, coverage), began) = (&*page, Instant::now());
             let messages = records.iter().map(|(at, record)| {
@@ -208,7 +243,9 @@ async fn read(
 ) -> Result<(Records, Coverage), Refusal> {
     let topic = viewer.topic(Operation::Read, &question.topic)?;
     let numbers = offsets::chosen(&topic, question.partition)?;
-    let filter = Arc::new(Filter::new(question.scope, &question.search).map_err(Refusal::invalid)?);
+    let filter = Arc::new(
+        Filter::new(question.searches(), question.from_ms, question.until_ms).map_err(Refusal::invalid)?,
+    );
     let (direction, given) = match (&question.before, &question.positions, question.start) {
         (Some(edges), ..) => (Direction::Backwards, Some(edges)),
         (None, Some(edges), _) => (Direction::Forwards, Some(edges)),
@@ -223,8 +260,9 @@ async fn read(
     };
     let (limit, limits) = (question.limit.clamp(1, max_messages), readers.limits(form));
     let max_batch_bytes = TopicConfig::resolve(&topic.configs, &viewer.broker().config()).max_message_bytes;
-    let reading = Reading { readers, pool, limits, max_batch_bytes, source, filter, limit };
-    let (mut cursors, held_back) = begin(&reading, &topic, &numbers, question.start, given).await;
+    let reading =
+        Reading { decoder: readers.decoder(question), pool, limits, max_batch_bytes, source, filter, limit };
+    let (mut cursors, held_back) = begin(&reading, &topic, &numbers, question, given).await;
     let begun: BTreeSet<i32> = cursors.iter().map(|cursor| cursor.number).collect();
     let why = |number: &i32| {
         let source = offsets::source(viewer, topic.partitions[*number as usize].group);
@@ -256,7 +294,7 @@ async fn read(
         read_bytes: tally.read_bytes,
         unreadable: tally.unreadable,
         too_large,
-        undecoded: tally.undecoded.map(|(count, why)| (count, why.reason().to_owned())),
+        undecoded: tally.undecoded.map(|(count, why)| (count.min(tally.searched), why.reason().to_owned())),
         missing: reasons(&topic.name, &tally.missing),
     };
     Ok((records, coverage))
@@ -278,19 +316,21 @@ async fn begin(
     reading: &Reading<'_>,
     topic: &TopicImage,
     numbers: &BTreeSet<i32>,
-    start: Start,
+    &MessagesQuestion { start, from_ms, until_ms, .. }: &MessagesQuestion,
     given: Option<&Edges>,
 ) -> (Vec<PartitionCursor>, i64) {
     let find = |spot| offsets::in_topic(reading.source.viewer, &topic.name, numbers, spot);
     let end = if reading.source.is_committed_only { Spot::Stable } else { Spot::Newest };
     // In this order, messages that arrive meanwhile don't look held back.
     let all_ends = find(Spot::Newest).await;
-    let (oldest, ends) = tokio::join!(find(Spot::Oldest), find(end));
+    let (oldest, ends) = tokio::join!(find(from_ms.map_or(Spot::Oldest, Spot::Time)), find(end));
     let held = ends.iter().filter_map(|(number, end)| Some((all_ends.get(number)? - end).max(0)));
     let held_back = held.sum();
     let is_beginning = given.is_none_or(|edges| edges.values().any(|edge| *edge == NOT_BEGUN));
-    let since = match start {
-        Start::Time(time_ms) if is_beginning => find(Spot::Time(time_ms)).await,
+    let since = match (start, until_ms) {
+        (Start::Time(time_ms), _) | (Start::Newest, Some(time_ms)) if is_beginning => {
+            find(Spot::Time(time_ms)).await
+        }
         _ => Edges::new(),
     };
     let cursor = |(number, end): (&i32, &i64)| {
@@ -299,7 +339,9 @@ async fn begin(
         let continued = given.map(|edges| edges.get(number).copied().unwrap_or(first));
         let edge = match (continued.filter(|edge| *edge != NOT_BEGUN), start) {
             (Some(edge), _) | (None, Start::Offset(edge)) => edge,
-            (None, Start::Newest) => *end,
+            (None, Start::Newest) => {
+                *since.get(number).filter(|at| *end - **at > LATE_OFFSETS).unwrap_or(end)
+            }
             (None, Start::Oldest) => first,
             (None, Start::Time(_)) => *since.get(number)?,
         };

@@ -9,13 +9,14 @@ use crate::budget::Budget;
 use crate::console::refusal::Refusal;
 use crate::console::turns::Turns;
 use crate::console::viewer::{Awaited, Viewer};
+use crate::decoding::Decodings;
 use crate::schemas::Registry;
 
 /// Searches use one of this many cores, and so do lists.
 const CORES_PER_SCAN: usize = 4;
 
 pub(in crate::console) struct Readers {
-    registry: Option<Arc<Registry>>,
+    pub(in crate::console) registry: Option<Arc<Registry>>,
     memory_bytes: usize,
     lists: Pool,
     /// Also for exports and copies.
@@ -35,11 +36,15 @@ impl Readers {
     }
 
     pub(in crate::console) fn to_show(&self, question: &MessagesQuestion) -> &Pool {
-        if question.search.is_empty() { &self.lists } else { &self.searches }
+        if question.is_search() { &self.searches } else { &self.lists }
     }
 
-    pub(super) fn decoder(&self) -> Decoder {
-        Decoder::new(self.registry.clone())
+    pub(super) fn decoder(&self, question: &MessagesQuestion) -> Decoder {
+        Decoder::new(
+            self.registry.clone(),
+            &question.topic,
+            Decodings([question.key_decoder, question.value_decoder]),
+        )
     }
 
     pub(super) fn limits(&self, form: Form) -> Limits {
@@ -57,7 +62,7 @@ impl Pool {
     }
 
     /// Runs work that unpacks, decodes or escapes records.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(in crate::console) async fn run<T: Send + 'static>(
         &self,
         viewer: &Viewer,
         work: impl FnOnce(&Awaited) -> T + Send + 'static,

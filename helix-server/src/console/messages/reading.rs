@@ -13,7 +13,7 @@ use super::cursor::{PartitionCursor, Source};
 use super::decoder::{Decoder, Undecoded};
 use super::filter::{Filter, Workspace};
 use super::found::Limits;
-use super::readers::{Pool, Readers};
+use super::readers::Pool;
 use super::scan::{Scanned, Window};
 use super::selection::{Direction, Rank, Selection};
 use crate::console::refusal::Refusal;
@@ -57,7 +57,7 @@ struct Step {
 }
 
 pub(super) struct Reading<'a> {
-    pub(super) readers: &'a Readers,
+    pub(super) decoder: Decoder,
     pub(super) pool: &'a Pool,
     pub(super) limits: Limits,
     pub(super) max_batch_bytes: usize,
@@ -68,7 +68,7 @@ pub(super) struct Reading<'a> {
 
 impl Reading<'_> {
     fn is_search(&self) -> bool {
-        !matches!(*self.filter, Filter::All)
+        self.filter.is_search()
     }
 
     /// The offsets of a cursor's first window.
@@ -117,6 +117,8 @@ impl Reading<'_> {
         }
         for cursor in cursors {
             cursor.edge = page.left_over.get(&cursor.number).copied().unwrap_or(cursor.edge);
+            // What was read beyond the page is read again for the next one.
+            tally.searched += cursor.searched.min(cursor.edge.abs_diff(cursor.began) as usize);
         }
         page
     }
@@ -163,7 +165,7 @@ impl Reading<'_> {
     }
 
     async fn scan(&self, window: Arc<Window>) -> Result<(Step, Decoder), Refusal> {
-        let (filter, mut work) = (Arc::clone(&self.filter), Workspace::new(self.readers.decoder()));
+        let (filter, mut work) = (Arc::clone(&self.filter), Workspace::new(self.decoder.clone()));
         let scan = move |awaited: &Awaited| {
             let (scanned, offsets) = (window.scan(&filter, &mut work, awaited), &window.offsets);
             let end = if window.direction == Direction::Forwards { offsets.end } else { offsets.start };
@@ -196,7 +198,7 @@ fn take(
         reach(reached_ms);
     }
     cursor.edge = edge;
-    tally.searched += scanned.searched;
+    cursor.searched += scanned.searched;
     tally.read_bytes += bytes;
     tally.unreadable += scanned.unreadable;
     if let Some((count, why)) = undecoded {

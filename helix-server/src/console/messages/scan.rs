@@ -239,7 +239,7 @@ impl Scan<'_> {
         if self.window.is_forwards() || scanned.reached_ms.is_none() {
             scanned.reached_ms = Some(time_ms);
         }
-        if stored.is_some_and(|stored| !self.filter.matches(&stored, self.work)) {
+        if stored.is_some_and(|stored| !self.filter.matches(&stored, time_ms, self.work)) {
             return;
         }
         let limits = self.window.limits.in_batch(header.total_bytes());
@@ -277,7 +277,7 @@ mod tests {
         };
         let (parts, limits) = ([(0, 3), (3, 94), (97, 3)].map(part).into(), Limits::new(0, Form::Shown));
         let window = Window { parts, offsets, direction, limit: 200, limits, time };
-        window.scan(&Filter::All, &mut Workspace::default(), &Awaited(caller))
+        window.scan(&Filter::default(), &mut Workspace::default(), &Awaited(caller))
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Makes the bytes of keys, values and headers readable. The page shows every result as text.
 
-use bytes::Bytes;
 use serde::Serialize;
 
-use super::decoder::{Decoder, Undecoded, schema_id};
+use super::decoder::{Decoder, Undecoded};
+use crate::decoding::{Content, Part, Side, guess};
 use crate::partition::batch::codec::Record;
+use crate::schemas::{Framed, SchemaId};
 
 /// Bytes of a value that a list shows. The rest comes on request.
 const EXCERPT_BYTES: usize = 2048;
@@ -34,7 +35,7 @@ pub(super) enum Kind {
     Null,
     Text,
     Json,
-    /// A big-endian integer, as Kafka's own serializers write it.
+    /// A big-endian number, as Kafka's own serializers write it.
     Number,
     /// Anything else, in hexadecimal digits.
     Bytes,
@@ -51,14 +52,22 @@ pub(super) struct Shown {
     pub(super) is_cut: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema: Option<SchemaNote>,
+    /// Why it is not what the user has chosen.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<String>,
+    /// What else it could be, if the text is a guess.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rival: Option<String>,
 }
 
 /// The schema that a value names.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct SchemaNote {
-    id: u32,
+    id: SchemaId,
     /// `None` if the value couldn't be decoded.
     format: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
     problem: Option<String>,
     /// The registry may still answer.
     is_loading: bool,
@@ -83,85 +92,98 @@ impl Message {
             partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: show_decoded(record.key.as_ref(), cut, decoder),
-            value: show_decoded(record.value.as_ref(), cut, decoder),
+            key: show_decoded(Side::Key, record, cut, decoder),
+            value: show_decoded(Side::Value, record, cut, decoder),
             headers: headers.collect(),
         }
     }
 }
 
-/// Shows a value through its schema, if it names one.
-fn show_decoded(value: Option<&Bytes>, cut: Cut, decoder: &mut Decoder) -> Shown {
-    let Cut { stored_bytes: limit, decoded_bytes } = cut;
-    let value = value.map(|value| &value[..]);
-    let Some((bytes, id)) = value.zip(value.and_then(schema_id)) else { return show(value, limit) };
-    match decoder.decode(id, bytes) {
-        Ok((format, json)) => {
-            let schema = Some(SchemaNote { id, format: Some(format), problem: None, is_loading: false });
-            let text = String::from_utf8_lossy(&json[..json.len().min(decoded_bytes)]).into_owned();
-            Shown { kind: Kind::Json, text, size: bytes.len(), is_cut: json.len() > decoded_bytes, schema }
+impl Shown {
+    fn new(kind: Kind, text: String, size: usize) -> Self {
+        Self { kind, text, size, is_cut: false, schema: None, problem: None, rival: None }
+    }
+
+    /// At most `limit` of these bytes, as digits or as text.
+    fn cut(kind: Kind, bytes: &[u8], limit: usize) -> Self {
+        let text = match kind {
+            Kind::Bytes => guess::hexadecimal(&bytes[..bytes.len().min(limit)]),
+            _ => guess::escaped(start(bytes, limit)),
+        };
+        Self { is_cut: bytes.len() > limit, ..Self::new(kind, text, bytes.len()) }
+    }
+}
+
+/// It ends between two characters.
+fn start(bytes: &[u8], limit: usize) -> &[u8] {
+    let is_between = |at: &usize| bytes.get(*at).is_none_or(|byte| byte & 0xC0 != 0x80);
+    &bytes[..(0..=limit).rev().take(4).find(is_between).unwrap_or(limit).min(bytes.len())]
+}
+
+fn show_decoded(side: Side, record: &Record, cut: Cut, decoder: &mut Decoder) -> Shown {
+    let Some(part) = Part::of_record(side, record) else {
+        return show(None, 0);
+    };
+    let (bytes, size, limit) = (part.bytes, part.bytes.len(), cut.stored_bytes);
+    match decoder.read(part) {
+        Ok(Content::Unknown) => show(Some(bytes), limit),
+        Ok(Content::Text) => Shown::cut(Kind::Text, bytes, limit),
+        Ok(Content::Hex) => Shown::cut(Kind::Bytes, bytes, limit),
+        Ok(Content::Number(text)) => Shown::new(Kind::Number, text, size),
+        Ok(Content::Uuid(uuid)) => Shown::new(Kind::Text, uuid.to_string(), size),
+        Ok(Content::Json(json)) => {
+            Shown { size, ..Shown::cut(Kind::Json, json.as_bytes(), cut.decoded_bytes) }
         }
+        Ok(Content::Schema(framed)) => show_framed(part, framed, cut, decoder),
+        Err(problem) => Shown { problem: Some(problem), ..show(Some(bytes), limit) },
+    }
+}
+
+fn show_framed(part: Part<'_>, framed: Framed<'_>, cut: Cut, decoder: &mut Decoder) -> Shown {
+    let (id, long) = (framed.id, decoder.decodings.rival_long(part));
+    match decoder.decode(framed) {
+        Ok(decoded) => Shown {
+            size: part.bytes.len(),
+            schema: Some(SchemaNote {
+                id,
+                format: Some(decoded.format),
+                message: decoded.remarks.message,
+                problem: None,
+                is_loading: false,
+            }),
+            rival: decoded.remarks.rival.or(long.map(|long| format!("the long {long}"))),
+            ..Shown::cut(Kind::Json, decoded.json, cut.decoded_bytes)
+        },
         Err(why) => {
             let (problem, is_loading) = (Some(why.reason().to_owned()), why == Undecoded::NotLoaded);
-            Shown { schema: Some(SchemaNote { id, format: None, problem, is_loading }), ..show(value, limit) }
+            Shown {
+                schema: Some(SchemaNote { id, format: None, message: None, problem, is_loading }),
+                ..show(Some(part.bytes), cut.stored_bytes)
+            }
         }
     }
 }
 
-/// Shows at most `limit` bytes of a value.
+/// Shows at most `limit` bytes of a value as what they look like.
 fn show(value: Option<&[u8]>, limit: usize) -> Shown {
-    let Some(value) = value else {
-        return Shown { kind: Kind::Null, text: String::new(), size: 0, is_cut: false, schema: None };
+    let Some(value) = value else { return Shown::new(Kind::Null, String::new(), 0) };
+    if let Some(number) = guess::integer(value) {
+        let as_text = guess::is_text(value).then(|| format!("the text {}", guess::escaped(value)));
+        let rival = guess::double(value).map(|double| format!("the double {double}")).or(as_text);
+        return Shown { rival, ..Shown::new(Kind::Number, number.to_string(), value.len()) };
+    }
+    let kind = match start(value, limit) {
+        start if !guess::is_text(start) => Kind::Bytes,
+        start if is_json(guess::without_mark(start), value.len() > limit) => Kind::Json,
+        _ => Kind::Text,
     };
-    let (size, is_cut) = (value.len(), value.len() > limit);
-    let start = &value[..size.min(limit)];
-    let (kind, text) = match text(start, is_cut) {
-        Some(text) if is_json(text, is_cut) => (Kind::Json, text.to_owned()),
-        Some(text) => (Kind::Text, text.to_owned()),
-        None => match number(value) {
-            Some(number) => (Kind::Number, number.to_string()),
-            None => (Kind::Bytes, hexadecimal(start)),
-        },
-    };
-    Shown { kind, text, size, is_cut, schema: None }
-}
-
-/// The bytes as text, unless they have control characters. A cut may have split the last character.
-fn text(bytes: &[u8], is_cut: bool) -> Option<&str> {
-    let text = match std::str::from_utf8(bytes) {
-        Ok(text) => text,
-        Err(error) if is_cut && error.error_len().is_none() => {
-            std::str::from_utf8(&bytes[..error.valid_up_to()]).ok()?
-        }
-        Err(_) => return None,
-    };
-    let is_readable = |c: char| !c.is_control() || matches!(c, '\n' | '\r' | '\t');
-    text.chars().all(is_readable).then_some(text)
+    Shown::cut(kind, value, limit)
 }
 
 /// A text that was cut counts as JSON if it begins like an object or a list.
-fn is_json(text: &str, is_cut: bool) -> bool {
-    text.trim_start().starts_with(['{', '['])
-        && (is_cut || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
-}
-
-/// The integer that four or eight bytes are shown as, unless they are text.
-pub(super) fn number(value: &[u8]) -> Option<i64> {
-    match value.len() {
-        4 | 8 if text(value, false).is_some() => None,
-        4 => Some(i32::from_be_bytes(value.try_into().ok()?).into()),
-        8 => Some(i64::from_be_bytes(value.try_into().ok()?)),
-        _ => None,
-    }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::with_capacity(3 * bytes.len()), |mut text, byte| {
-        let space = if text.is_empty() { "" } else { " " };
-        write!(text, "{space}{byte:02x}").expect("writing to a string does not fail");
-        text
-    })
+fn is_json(text: &[u8], is_cut: bool) -> bool {
+    matches!(text.trim_ascii_start(), [b'{' | b'[', ..])
+        && (is_cut || serde_json::from_slice::<serde::de::IgnoredAny>(text).is_ok())
 }
 
 #[cfg(test)]
@@ -183,6 +205,7 @@ mod tests {
             (b"12345678", Kind::Text, "12345678"),
             (&[0, 255, 16], Kind::Bytes, "00 ff 10"),
             (b"", Kind::Text, ""),
+            (b"\x1b[31min K\xF6ln", Kind::Text, "\x1b[31min K\\xf6ln"),
         ] {
             assert_eq!(show(value), (kind, text.to_owned()));
         }
@@ -192,9 +215,6 @@ mod tests {
     #[test]
     fn a_long_value_is_cut_between_characters() {
         let shown = show(Some("{\"ä\": 1}".as_bytes()), 3);
-        assert_eq!(
-            shown,
-            Shown { kind: Kind::Json, text: "{\"".to_owned(), size: 9, is_cut: true, schema: None }
-        );
+        assert_eq!(shown, Shown { is_cut: true, ..Shown::new(Kind::Json, "{\"".to_owned(), 9) });
     }
 }

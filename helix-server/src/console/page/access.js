@@ -44,8 +44,9 @@ function setPassword(page, known, refresh) {
     if (values.password !== values.again) throw new Error("The passwords don't match.");
     const user = known ?? values.user;
     const save = async () => {
+      const isNew = known === null && !isTaken;
       const warnings = await page.ask("set-user", { user, password: values.password });
-      notice([`Set the password of ${user}.`, ...warnings].join(" "));
+      notice([isNew ? `Added user ${user}.` : `Changed the password of ${user}.`, ...warnings].join(" "));
       refresh();
     };
     const isTaken =

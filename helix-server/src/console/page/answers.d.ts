@@ -117,6 +117,7 @@ export interface PartitionRow {
   partition: number;
   leader: number | null;
   replicas: number[];
+  moving_from: number[] | null;
   in_sync: number[];
   oldest: number | null;
   newest: number | null;
@@ -184,6 +185,7 @@ export interface Group extends Lag {
   state: string;
   protocol: string;
   coordinator: number;
+  is_stuck: boolean;
   members: Member[];
   offsets: List<OffsetRow>;
   topics: string[];
@@ -201,7 +203,15 @@ export interface Shown {
   text: string;
   size: number;
   is_cut: boolean;
-  schema?: { id: number; format: string | null; problem: string | null; is_loading: boolean };
+  problem?: string;
+  rival?: string;
+  schema?: {
+    id: number | string;
+    format: string | null;
+    message?: string;
+    problem: string | null;
+    is_loading: boolean;
+  };
 }
 export interface Message {
   partition: number;

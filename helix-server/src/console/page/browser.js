@@ -6,10 +6,11 @@
 
 import { Refusal } from "./api.js";
 import { count, plural, sentence } from "./format.js";
-import { between, exportAll, joined, progress, trimmed } from "./search.js";
+import { between, exportAll, isSearch, joined, progress, trimmed } from "./search.js";
 import { isLoading } from "./shown.js";
 
 const PAGE = 50;
+const INVALID = 400;
 /** Messages that following adds at a time, and that it keeps. */
 const FOLLOW_STEP = 200;
 const MAX_FOLLOWED = 500;
@@ -59,6 +60,8 @@ export class Browser {
     } catch (error) {
       if (this.busy === busy && busy.stop.signal.aborted) this.outcome = "Stopped.";
       else if (this.busy === busy) this.problem = sentence(error);
+      // Asking the same again would not help.
+      if (error instanceof Refusal && error.status === INVALID) this.interrupted = null;
       this.isWaiting = this.known === null && error instanceof Refusal && error.isPassing;
     }
     if (this.busy === busy) this.busy = null;
@@ -71,10 +74,10 @@ export class Browser {
    * @param {boolean} isBackwards
    */
   turn(isBackwards, isAdding = false) {
-    const isSearch = this.question.search !== "";
-    return this.#run(isSearch ? "Searching…" : "Loading…", async (busy) => {
+    const isSearching = isSearch(this.question);
+    return this.#run(isSearching ? "Searching…" : "Loading…", async (busy) => {
       let isReplacing = !isAdding;
-      this.interrupted = isSearch ? isBackwards : null;
+      this.interrupted = isSearching ? isBackwards : null;
       for (let isFull = false; !isFull;) {
         const { known } = this;
         const edges = known && (isBackwards ? { before: known.before } : { positions: known.positions });
@@ -84,17 +87,16 @@ export class Browser {
           { ...this.question, ...edges, limit },
           busy.stop.signal,
         );
-        const isNew =
-          known === null || (isReplacing && answer.messages.length + answer.too_large.length > 0);
+        const isNew = known === null || (isReplacing && answer.messages.length + answer.too_large.length > 0);
         this.known = isNew ? answer : joined(known, answer, isBackwards);
         isReplacing &&= !isNew;
-        isFull = answer.is_end || !isSearch || answer.messages.length >= limit;
+        isFull = answer.is_end || !isSearching || answer.messages.length >= limit;
         busy.part = progress(this.known, isBackwards);
         this.render();
       }
       this.interrupted = null;
       if (isReplacing && this.known?.is_end && this.known.missing.length === 0)
-        this.outcome = `There are no ${isBackwards ? "older" : "newer"} ${isSearch ? "matches" : "messages"}.`;
+        this.outcome = `There are no ${isBackwards ? "older" : "newer"} ${isSearching ? "matches" : "messages"}.`;
     });
   }
 
@@ -116,7 +118,7 @@ export class Browser {
       positions: known.positions,
       limit: FOLLOW_STEP,
     });
-    const isBehind = !more.is_end && question.search === "";
+    const isBehind = !more.is_end && !isSearch(question);
     const newest =
       isBehind && (await this.page.ask("messages", { ...question, start: "newest", limit: FOLLOW_STEP }));
     // The user may have turned the page meanwhile.
@@ -141,7 +143,16 @@ export class Browser {
   async decode() {
     for (const message of this.known?.messages.filter(isLoading) ?? []) {
       const { partition, offset } = message;
-      const exact = { topic: this.question.topic, partition, start: { offset }, limit: 1, uncommitted: true };
+      const { topic, key_decoder, value_decoder } = this.question;
+      const exact = {
+        topic,
+        key_decoder,
+        value_decoder,
+        partition,
+        start: { offset },
+        limit: 1,
+        uncommitted: true,
+      };
       /** @type {Message | undefined} */
       const again = (await this.page.ask("messages", exact)).messages[0];
       if (again?.offset !== offset) continue;

@@ -10,6 +10,16 @@
 /** The events that elements listen to. */
 const EVENTS = ["onclick", "onchange", "oninput", "onsubmit", "onclose"];
 
+/** Control characters other than white space, and those that change the direction of what follows. */
+const HIDDEN = /[^\P{Cc}\t\n\r]|[\u202a-\u202e\u2066-\u2069]/gu;
+
+/** Text with escapes for those, as a search reads them. @param {string} text */
+const visible = (text) =>
+  text.replace(HIDDEN, (character) => {
+    const [kind, digits] = character < "\x80" ? ["x", 2] : ["u", 4];
+    return `\\${kind}${character.charCodeAt(0).toString(16).padStart(digits, "0")}`;
+  });
+
 /**
  * @param {Child} child
  * @returns {Node[]}
@@ -17,7 +27,9 @@ const EVENTS = ["onclick", "onchange", "oninput", "onsubmit", "onclose"];
 function nodesOf(child) {
   if (child === null || child === undefined || child === false || child === "") return [];
   if (child instanceof Node) return [child];
-  return typeof child === "object" ? child.flatMap(nodesOf) : [document.createTextNode(String(child))];
+  return typeof child === "object"
+    ? child.flatMap(nodesOf)
+    : [document.createTextNode(visible(String(child)))];
 }
 
 /**

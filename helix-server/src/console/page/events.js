@@ -4,7 +4,7 @@
 /** @import { Page } from "./page.js" */
 
 import { h, marked, replace, show } from "./dom.js";
-import { clock, day } from "./format.js";
+import { moment } from "./format.js";
 import { choices, field } from "./forms.js";
 import { card, table } from "./tables.js";
 
@@ -21,7 +21,7 @@ export const eventList = (rows) =>
   table(
     "Events",
     [
-      { title: "Time", kind: "time", cell: (row) => [marked("soft", day(row.at_ms)), " ", clock(row.at_ms)] },
+      { title: "Time", kind: "time", cell: (row) => moment(row.at_ms) },
       {
         title: "Event",
         kind: "wide",

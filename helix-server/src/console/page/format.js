@@ -37,16 +37,31 @@ export function clock(millis) {
 }
 
 /** The local date. @param {number} millis */
-export function day(millis) {
+function day(millis) {
   const date = new Date(millis);
   return `${date.getFullYear()}-${two(date.getMonth() + 1)}-${two(date.getDate())}`;
 }
 
-/** Local date and time with milliseconds, which sort like text. @param {number} millis */
+/** How far local time is ahead of UTC, such as `+09:00`. @param {number} millis */
+function zone(millis) {
+  const minutes = Math.round(new Date(millis).getTimezoneOffset());
+  return `${minutes > 0 ? "-" : "+"}${two(Math.floor(Math.abs(minutes) / 60))}:${two(Math.abs(minutes) % 60)}`;
+}
+
+/** The name of the browser's time zone. */
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** Local date and time, as a field of a form holds them. @param {number} millis */
+export const local = (millis) => `${day(millis)}T${clock(millis)}`;
+
+/** The same with the zone, as the commands read it. @param {number} millis */
+export const moment = (millis) => local(millis) + zone(millis);
+
+/** The same with milliseconds. @param {number} millis */
 export function time(millis) {
   if (millis < 0) return "no time";
   if (Number.isNaN(new Date(millis).getTime())) return String(millis);
-  return `${day(millis)} ${clock(millis)}.${String(millis % 1000).padStart(3, "0")}`;
+  return `${local(millis)}.${String(millis % 1000).padStart(3, "0")}${zone(millis)}`;
 }
 
 /**

@@ -4,7 +4,7 @@
 
 import { NO_RESPONSE, Refusal } from "./api.js";
 import { byId, h, show } from "./dom.js";
-import { sentence } from "./format.js";
+import { ZONE, sentence } from "./format.js";
 
 /** @typedef {Record<string, string>} Values */
 
@@ -51,7 +51,7 @@ export function placeFields(label, all) {
   const offset = h("input", { name: "offset", type: "number", min: 0, required: true });
   const time = h("input", { name: "time", type: "datetime-local", step: 1, required: true });
   const start = choices({ name: "start", required: true, change: () => arrange() }, all);
-  const fields = [field(label, start), field("Offset", offset), field("Time", time)];
+  const fields = [field(label, start), field("Offset", offset), field(`Time (${ZONE})`, time)];
   const arrange = () => {
     fields[1].hidden = offset.disabled = start.value !== "offset";
     fields[2].hidden = time.disabled = start.value !== "time";

@@ -1,7 +1,7 @@
 // Graphs over time, drawn by uPlot.
 
 import { h } from "./dom.js";
-import { clock } from "./format.js";
+import { clock, moment } from "./format.js";
 
 /** @typedef {{ label: string, values: (number | null)[] }} Line */
 /**
@@ -117,7 +117,7 @@ export class Graph {
         { ...axis, size: 26, space: 70, values: marks(minutes) },
         { ...axis, size: 72, space: 28, incrs: this.steps, values: marks(this.format) },
       ],
-      series: [{ label: "Time", value: this.#legend(clock, () => this.#data.times) }, ...series],
+      series: [{ label: "Time", value: this.#legend(moment, () => this.#data.times) }, ...series],
       hooks: { drawClear: [(/** @type {Plot} */ plot) => this.#shade(plot)] },
     };
   }

@@ -84,7 +84,7 @@ const facts = (group) =>
       group.offsets.total === 0 && !group.has_hidden_topics
         ? "no offsets"
         : atLeast(group.unknown + Number(group.has_hidden_topics), group.lag, count),
-    State: group.state,
+    State: group.is_stuck ? marked("error", "Stuck") : group.state,
     Members: count(group.members.length),
     Protocol: group.protocol,
     Coordinator: `node ${group.coordinator}`,

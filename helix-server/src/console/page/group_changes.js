@@ -70,7 +70,7 @@ export function resetOffsets(page, name, { topics }, refresh) {
     return confirm("Reset these offsets?", preview, "Reset", async () => {
       const offsets = Object.fromEntries(steps.map((step) => [step.partition, step.to]));
       await page.ask("reset-offsets", { ...question, to: { offsets } });
-      notice(`Reset the offsets of ${plural(steps.length, "partition")}.`);
+      notice(`The offsets of ${plural(steps.length, "partition")} were reset.`);
       refresh();
     });
   });

@@ -3,6 +3,9 @@
 /** @param {(string | number)[]} parts */
 const link = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
+/** @param {Record<string, string>} fields */
+const query = (fields) => String(new URLSearchParams(fields)).replace(/^(?=.)/, "?");
+
 /** @param {string} topic */
 export const topicLink = (topic) => link("topics", topic);
 
@@ -13,17 +16,15 @@ export const groupLink = (group) => link("groups", group);
  * @param {string} topic
  * @param {Record<string, string>} search The fields of the search form.
  */
-export function messagesLink(topic, search = {}) {
-  const query = new URLSearchParams(search).toString();
-  return link("topics", topic, "messages") + (query && `?${query}`);
-}
+export const messagesLink = (topic, search = {}) => link("topics", topic, "messages") + query(search);
 
 /**
  * @param {string} topic
  * @param {{ partition: number, offset: number }} place
+ * @param {Record<string, string>} decoders
  */
-export const messageLink = (topic, { partition, offset }) =>
-  link("topics", topic, "messages", partition, offset);
+export const messageLink = (topic, { partition, offset }, decoders = {}) =>
+  link("topics", topic, "messages", partition, offset) + query(decoders);
 
 /** What follows the `?` in the address of this page. */
 export const parameters = () => Object.fromEntries(new URLSearchParams(location.hash.replace(/^[^?]*/, "")));

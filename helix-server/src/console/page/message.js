@@ -5,13 +5,27 @@
 
 import { h, replace, show } from "./dom.js";
 import { count, sentence, time } from "./format.js";
-import { button } from "./forms.js";
-import { messagesLink, topicLink } from "./links.js";
+import { button, valuesOf } from "./forms.js";
+import { messageLink, messagesLink, parameters, topicLink } from "./links.js";
 import { save } from "./search.js";
+import { decoderFields, decodersOf } from "./search_form.js";
 import { contents, isCut, isLoading } from "./shown.js";
 import { publishAgain } from "./writing.js";
 
 const RETRY_SECONDS = 1;
+
+/**
+ * @param {string} topic
+ * @param {{ partition: number, offset: number }} place
+ * @returns {HTMLFormElement}
+ */
+function decoderForm(topic, place) {
+  const change = () => {
+    location.hash = messageLink(topic, place, decodersOf(valuesOf(form)));
+  };
+  const form = h("form", { class: "tools" }, decoderFields(change));
+  return form;
+}
 
 /**
  * @param {HTMLElement} main
@@ -20,9 +34,25 @@ const RETRY_SECONDS = 1;
  * @param {string[]} parts
  */
 export function message(main, page, topic, ...[, partition, offset]) {
-  const question = { topic, partition: Number(partition), start: { offset: Number(offset) }, limit: 1 };
+  const [place, decoders] = [
+    { partition: Number(partition), offset: Number(offset) },
+    decodersOf(parameters()),
+  ];
+  const question = {
+    topic,
+    partition: place.partition,
+    start: { offset: place.offset },
+    limit: 1,
+    ...decoders,
+  };
   const body = h("div", { id: "message" }, h("p", { class: "soft loading" }, "Loading…"));
-  const around = messagesLink(topic, { partition, start: "offset", offset, uncommitted: "true" });
+  const around = messagesLink(topic, {
+    partition,
+    start: "offset",
+    offset,
+    uncommitted: "true",
+    ...decoders,
+  });
   /** @param {Message} found */
   const download = async (found) => {
     const { messages, too_large: tooLarge } = await page.ask("export", {
@@ -104,6 +134,7 @@ export function message(main, page, topic, ...[, partition, offset]) {
     main,
     h("p", { class: "path" }, path),
     h("h1", null, `Offset ${offset} of ${topic}-${partition}`),
+    decoderForm(topic, place),
     body,
   );
 }

@@ -1,37 +1,21 @@
 // The messages of a topic: browses, searches, follows and exports them. The address holds the search.
 
 /** @import { Message } from "./answers.js" */
-/** @import { Values } from "./forms.js" */
 /** @import { Page } from "./page.js" */
-/** @import { Question } from "./search.js" */
 /** @import { Column } from "./tables.js" */
 
 import { Browser } from "./browser.js";
 import { h, replace, show } from "./dom.js";
-import { clock, day, time } from "./format.js";
-import { button, field, optional, placeFields, placeOf, valuesOf } from "./forms.js";
+import { time } from "./format.js";
+import { button, valuesOf } from "./forms.js";
 import { messageLink, messagesLink, parameters, topicLink } from "./links.js";
-import { extent, gaps } from "./search.js";
+import { extent, gaps, isSearch } from "./search.js";
+import { addressOf, decodersOf, questionOf, searchForm } from "./search_form.js";
 import { brief, contents, isCut, isLoading } from "./shown.js";
 import { table } from "./tables.js";
 import { publish } from "./writing.js";
 
 const FOLLOW_SECONDS = 1;
-const STARTS = [
-  ["newest", "Newest"],
-  ["oldest", "Oldest"],
-  ["offset", "An offset"],
-  ["time", "A time"],
-];
-/** Where a search looks, each with an example. */
-const SCOPES = [
-  ["text", "Anywhere", "text in the key, value or headers"],
-  ["key", "Key", "the exact key"],
-  ["header", "Header", "name or name=value"],
-  ["field", "JSON field", "customer.id=42"],
-];
-/** The address leaves these out. @type {Values} */
-const DEFAULTS = { search: "", scope: "text", start: "newest", partition: "" };
 
 /**
  * @param {string} topic
@@ -43,7 +27,7 @@ const columns = (topic) => [
   {
     title: "Offset",
     kind: "number offset",
-    cell: (row) => h("a", { href: messageLink(topic, row) }, row.offset),
+    cell: (row) => h("a", { href: messageLink(topic, row, decodersOf(parameters())) }, row.offset),
   },
   { title: "Key", kind: "key", cell: (row) => brief(row.key) },
   {
@@ -52,7 +36,7 @@ const columns = (topic) => [
     cell: (row) => {
       const whole = h(
         "a",
-        { href: messageLink(topic, row) },
+        { href: messageLink(topic, row, decodersOf(parameters())) },
         isCut(row) ? "Show the whole message" : "Open this message",
       );
       return h("details", null, h("summary", null, brief(row.value)), contents(row), h("p", null, whole));
@@ -61,103 +45,12 @@ const columns = (topic) => [
 ];
 
 /**
- * The form, with the values of the address.
- * @param {() => void} search
- */
-function searchForm(search) {
-  const text = h("input", { name: "search", type: "search", "aria-label": "Search for" });
-  const place = placeFields("Start from", STARTS);
-  const hint = () => (text.placeholder = SCOPES.find(([scope]) => scope === valuesOf(form).scope)?.[2] ?? "");
-  const change = () => {
-    hint();
-    text.focus();
-  };
-  const scopes = SCOPES.map(([value, title]) =>
-    h(
-      "label",
-      null,
-      h("input", { type: "radio", name: "scope", value, checked: value === "text", change }),
-      title,
-    ),
-  );
-  /** @type {HTMLInputElement} */
-  const uncommitted = h("input", {
-    type: "checkbox",
-    name: "uncommitted",
-    value: "true",
-    change: () => form.requestSubmit(),
-  });
-  /** @param {Event} event */
-  const submit = (event) => {
-    event.preventDefault();
-    search();
-  };
-  const form = h(
-    "form",
-    { submit, role: "search" },
-    h(
-      "div",
-      { class: "tools" },
-      h("div", { class: "scopes", role: "radiogroup", "aria-label": "Search in" }, scopes),
-      text,
-      h("button", { class: "main" }, "Search"),
-    ),
-    h(
-      "div",
-      { class: "tools" },
-      place.fields,
-      field("Partition", h("input", { name: "partition", type: "number", min: 0, placeholder: "all" })),
-      h("label", { class: "check" }, uncommitted, "Include aborted and open transactions"),
-    ),
-  );
-  /** @param {Values} values */
-  const fill = (values) => {
-    for (const [name, value] of Object.entries(values)) {
-      const input = form.elements.namedItem(name);
-      if (input === uncommitted) uncommitted.checked = value === "true";
-      else if (input)
-        Reflect.set(
-          input,
-          "value",
-          name === "time" ? `${day(Number(value))}T${clock(Number(value))}` : value,
-        );
-    }
-    place.arrange();
-    hint();
-  };
-  fill(parameters());
-  return { form, fill };
-}
-
-/**
- * @param {string} topic
- * @param {Values} values
- * @returns {Question}
- */
-const questionOf = (topic, values) => ({
-  topic,
-  start: placeOf({ ...DEFAULTS, ...values, start: values.start || "newest" }),
-  search: values.search,
-  scope: values.scope,
-  partition: optional(values.partition),
-  uncommitted: "uncommitted" in values,
-});
-
-/** A link works in other time zones too. @param {Values} values */
-function addressOf(values) {
-  const given = Object.fromEntries(
-    Object.entries(values).filter(([name, value]) => DEFAULTS[name] !== value),
-  );
-  return values.time ? { ...given, time: String(new Date(values.time).getTime()) } : given;
-}
-
-/**
  * @param {Browser} browser
  * @param {boolean} isFollowing
  */
 function statusOf(browser, isFollowing) {
   const { known, busy, question, interrupted } = browser;
-  const isUnordered = known?.is_cut_short && !question.search && !isFollowing;
+  const isUnordered = known?.is_cut_short && !isSearch(question) && !isFollowing;
   const warnings = [
     ...(known ? gaps(known) : []),
     isFollowing && browser.backlog(),
@@ -185,7 +78,7 @@ function listOf(browser) {
   const { known, question } = browser;
   if (!known) return null;
   // The answers of a long search overlap in time.
-  const isMixed = question.search !== "" && question.partition === null;
+  const isMixed = isSearch(question) && question.partition === null;
   const rows = isMixed
     ? known.messages.toSorted((one, other) => one.timestamp_ms - other.timestamp_ms)
     : known.messages;

@@ -4,7 +4,7 @@
 
 import { ask, NO_RESPONSE, Refusal } from "./api.js";
 import { byId, h, show } from "./dom.js";
-import { clock, sentence } from "./format.js";
+import { moment, sentence } from "./format.js";
 
 /** How soon work is tried again after an outage, and after a refusal that will most likely stay. */
 const RETRY_SECONDS = 2;
@@ -108,7 +108,7 @@ export class Page {
 
   #explain() {
     const problems = [...new Set(this.#problems.values())];
-    const since = this.#currentAt === null ? "" : ` What you see is from ${clock(this.#currentAt)}.`;
+    const since = this.#currentAt === null ? "" : ` What you see is from ${moment(this.#currentAt)}.`;
     show(byId("problem"), problems.length > 0 && h("p", null, problems.join(" "), since));
     document.body.classList.toggle("stale", problems.length > 0);
   }

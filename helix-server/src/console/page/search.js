@@ -8,8 +8,14 @@ import { count, plural, sentence } from "./format.js";
 
 /**
  * @typedef {{ topic: string, start: unknown, search: string, scope: string, partition: number | null,
- *   uncommitted: boolean }} Question
+ *   uncommitted: boolean, conditions: { scope: string, search: string }[], from_ms: number | null,
+ *   until_ms: number | null, key_decoder?: string, value_decoder?: string }} Question
  */
+
+/** Whether it leaves out some messages. @param {Question} question */
+export const isSearch = (question) =>
+  [question, ...question.conditions].some((it) => it.search) ||
+  (question.from_ms ?? question.until_ms) !== null;
 
 /** Characters of a file. The browser has to hold all of it. */
 const MAX_EXPORTED = 256 << 20;
@@ -89,15 +95,27 @@ export function progress(known, isBackwards) {
  * @param {Question} question
  */
 export function extent(
-  { messages, older, newer, searched, missing, held_back: heldBack, unreadable, too_large: tooLarge },
-  { search, partition },
+  {
+    messages,
+    older,
+    newer,
+    searched,
+    missing,
+    held_back: heldBack,
+    unreadable,
+    undecoded,
+    too_large: tooLarge,
+  },
+  question,
 ) {
   const rest = [older > 0 && `${count(older)} older`, newer > 0 && `${count(newer)} newer`]
     .filter(Boolean)
     .join(" and ");
-  const isWhole = !rest && missing.length === 0 && heldBack === 0 && unreadable + tooLarge.length === 0;
-  const all = partition === null ? "the whole topic" : "the whole partition";
-  if (!search)
+  const isWhole =
+    !rest && !undecoded && missing.length === 0 && heldBack === 0 && unreadable + tooLarge.length === 0;
+  const place = question.partition === null ? "the whole topic" : "the whole partition";
+  const all = (question.from_ms ?? question.until_ms) === null ? place : "this range of time";
+  if (!isSearch(question))
     return `${plural(messages.length, "message")}. ${rest ? `Not shown: ${rest}.` : isWhole ? `That is ${all}.` : ""}`;
   const matches = plural(messages.length, "match", "matches");
   if (isWhole) return `${matches} in ${all} (${plural(searched, "message")}).`;
@@ -114,9 +132,7 @@ export const gaps = ({ missing, held_back: heldBack, unreadable, undecoded, too_
     ? [`${plural(unreadable, "batch is", "batches are")} damaged or too large to read.`]
     : []),
   ...(undecoded
-    ? [
-        `${plural(undecoded[0], "key or value was", "keys or values were")} searched only as raw bytes: ${undecoded[1]}.`,
-      ]
+    ? [`Up to ${plural(undecoded[0], "message")} couldn't be searched in full: ${undecoded[1]}.`]
     : []),
 ];
 

@@ -9,9 +9,15 @@ const KINDS = {
   null: "null",
   text: "text",
   json: "JSON",
-  number: "big-endian integer",
+  number: "big-endian number",
   bytes: "hexadecimal",
 };
+
+/** Marks what is not certain, or not what the user has chosen. @param {Shown} shown */
+function doubt({ problem, rival }) {
+  if (problem) return h("span", { class: "warning", title: problem }, "not decoded: ");
+  return rival && h("span", { class: "warning", title: `It could be ${rival}.` }, "guess: ");
+}
 
 /** One line, which the style sheet shortens to the room that it has. @param {Shown} shown */
 export function brief(shown) {
@@ -20,13 +26,13 @@ export function brief(shown) {
     shown.schema && !shown.schema.format && shown.kind === "bytes" && `schema ${shown.schema.id}: `;
   return shown.text === ""
     ? marked("soft", "empty")
-    : [schema && marked("soft", schema), shown.text, shown.is_cut && "…"];
+    : [doubt(shown), schema && marked("soft", schema), shown.text, shown.is_cut && "…"];
 }
 
 /** @param {Shown} shown */
 function about({ kind, size, schema }) {
   const format = schema?.format ?? KINDS[kind];
-  return [format, schema && `schema ID ${schema.id}`, kind !== "null" && bytes(size)]
+  return [format, schema?.message, schema && `schema ID ${schema.id}`, kind !== "null" && bytes(size)]
     .filter(Boolean)
     .join(", ");
 }
@@ -37,7 +43,10 @@ function about({ kind, size, schema }) {
  */
 const part = (title, shown) => [
   h("h3", null, `${title} `, marked("soft", about(shown))),
-  shown.schema?.problem && h("p", { class: "warning" }, `Not decoded: ${shown.schema.problem}.`),
+  [shown.problem, shown.schema?.problem].map(
+    (why) => why && h("p", { class: "warning" }, `Not decoded: ${why}.`),
+  ),
+  shown.rival && h("p", { class: "warning" }, `This is a guess. It could be ${shown.rival}.`),
   shown.text !== "" &&
     h(
       "pre",

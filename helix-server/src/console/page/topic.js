@@ -20,9 +20,17 @@ const key = (row) => row.partition;
 
 /** @type {Column<PartitionRow>[]} */
 const PARTITIONS = [
-  { title: "Partition", kind: "head", cell: key },
+  {
+    title: "Partition",
+    kind: "head",
+    cell: (row) => [row.partition, row.moving_from && marked("soft", " moving")],
+  },
   { title: "Leader", cell: (row) => row.leader ?? marked("error", "none") },
-  { title: "Replicas", kind: "minor", cell: (row) => row.replicas.join(", ") },
+  {
+    title: "Replicas",
+    kind: "minor",
+    cell: (row) => [row.moving_from && `from ${row.moving_from.join(", ")} to `, row.replicas.join(", ")],
+  },
   {
     title: "In sync",
     cell: ({ in_sync: inSync, replicas, leader }) => {

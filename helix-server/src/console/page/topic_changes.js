@@ -9,7 +9,17 @@ import { choices, confirm, dialog, field, notice } from "./forms.js";
 import { messageCount } from "./topics.js";
 
 /** Settings whose change can delete messages. */
-const DELETING = /^(retention\.|cleanup\.policy|delete\.retention\.)/;
+const DELETING = /^(retention\.|cleanup\.policy|delete\.retention\.|min\.compaction\.)/;
+
+/**
+ * A bare number gets the unit at the end of the setting's name.
+ * @param {string} name
+ * @param {string | null} value
+ */
+function spelled(name, value) {
+  const unit = /\.(ms|bytes)$/.exec(name)?.[1];
+  return unit && /^\d+$/.test(value ?? "") ? `${value} ${unit}` : value || "empty";
+}
 
 /**
  * @param {Page} page
@@ -43,13 +53,14 @@ export function changeSetting(page, topic, chosen, refresh) {
       const wanted = given.value.trim() || null;
       const question = { topic: topic.name, configs: { [given.name]: wanted } };
       const [stored] = await page.ask("alter-topic", { ...question, preview: true });
+      const plain = spelled(given.name, stored);
       const next =
-        wanted === null ? "the cluster's default" : stored === wanted ? wanted : `${wanted} (${stored})`;
+        wanted === null ? "the cluster's default" : stored === wanted ? plain : `${wanted} (${plain})`;
       const preview = [
         h(
           "p",
           null,
-          `${given.name} of ${topic.name} will change from ${text(current()) || "empty"} to ${next}.`,
+          `${given.name} of ${topic.name} will change from ${spelled(given.name, text(current()))} to ${next}.`,
         ),
         DELETING.test(given.name) && h("p", { class: "warning" }, "This can permanently delete messages."),
       ];

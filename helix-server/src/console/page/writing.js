@@ -48,11 +48,24 @@ export function publish(page, topic, refresh) {
       "Partition",
       h("input", { name: "partition", type: "number", min: 0, placeholder: "chosen by the key" }),
     ),
+    h(
+      "details",
+      null,
+      h("summary", { class: "more" }, "Encode JSON with a schema"),
+      ["key", "value"].map((side) =>
+        field(
+          `Subject for the ${side}`,
+          h("input", { name: `${side}_subject`, placeholder: `such as ${topic}-${side}` }),
+        ),
+      ),
+    ),
   ];
-  dialog("Publish a message", fields, "Publish", async ({ key, value, headers, partition }) => {
+  dialog("Publish a message", fields, "Publish", async ({ key, value, headers, partition, ...subjects }) => {
     const message = {
       topic,
       key: key || null,
+      key_subject: subjects.key_subject.trim() || null,
+      value_subject: subjects.value_subject.trim() || null,
       value,
       partition: optional(partition),
       headers: headersOf(headers),

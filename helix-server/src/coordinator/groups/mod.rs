@@ -18,6 +18,7 @@ mod later;
 mod offsets;
 mod pending;
 mod records;
+pub(crate) mod shown;
 pub(super) mod space;
 mod transactions;
 mod undecided;

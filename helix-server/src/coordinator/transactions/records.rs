@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use helix_raft::GroupId;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::state::{Member, Phase, RaisedBy, Transaction};
 use crate::coordinator::machine::LogRecord;
@@ -71,11 +72,33 @@ fn put_members(out: &mut BytesMut, members: &[&Member]) {
 /// # Errors
 /// If [`record`] cannot have written it.
 pub(super) fn decode(record: &LogRecord) -> Result<(String, Option<Transaction>), String> {
-    let mut key = &record.key[..];
+    Ok((decode_key(&record.key)?, record.value.as_deref().map(decode_value).transpose()?))
+}
+
+fn decode_key(mut key: &[u8]) -> Result<String, String> {
     expect("the version of the key", key.try_get_i16().map_err(short)?, KEY_VERSION)?;
     let id = text(&mut key)?;
     ended(key)?;
-    Ok((id, record.value.as_deref().map(decode_value).transpose()?))
+    Ok(id)
+}
+
+/// A key as JSON, for people.
+pub(crate) fn shown_key(bytes: &[u8]) -> Result<Value, String> {
+    decode_key(bytes).map(|id| json!({"transactional_id": id}))
+}
+
+pub(crate) fn shown_value(bytes: &[u8]) -> Result<Value, String> {
+    let state = decode_value(bytes)?;
+    let partitions = state.members.iter().map(|it| format!("{}-{}", it.topic, it.partition));
+    Ok(json!({
+        "state": state.phase.name(),
+        "producer_id": state.producer.id,
+        "producer_epoch": state.producer.epoch,
+        "timeout_ms": state.timeout_ms,
+        "partitions": Value::from_iter(partitions),
+        "started_ms": state.started_ms,
+        "updated_ms": state.updated_ms,
+    }))
 }
 
 /// For the fuzzer: decodes a record of `__transaction_state`, and encodes its value again.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json, to_value};
 
 use super::member::{Assignment, Pattern, Subscription};
 use crate::coordinator::machine::LogRecord;
@@ -122,4 +123,19 @@ fn check(part: &Part, value: &[u8]) -> Result<(), String> {
         Part::Subscription(_) => decode::<Subscription>(value).map(drop),
         Part::Assignment(_) => decode::<Assignment>(value).map(drop),
     }
+}
+
+/// A value as JSON, for people.
+pub(in super::super) fn shown(part: &Part, value: &[u8]) -> Result<Value, String> {
+    let json = match part {
+        Part::Epochs => to_value(decode::<Epochs>(value)?),
+        Part::Matches => to_value(Vec::from_iter(decode::<Matches>(value)?)),
+        Part::Subscription(_) => to_value(decode::<Subscription>(value)?),
+        Part::Assignment(_) => {
+            let Assignment { epoch, assigned, revoking, target, .. } = decode(value)?;
+            let [assigned, revoking] = [assigned, revoking].map(|it| Vec::from_iter(it.into_keys()));
+            Ok(json!({"epoch": epoch, "assigned": assigned, "revoking": revoking, "target": target}))
+        }
+    };
+    json.map_err(|error| error.to_string())
 }
