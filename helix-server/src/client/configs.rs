@@ -11,6 +11,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 use super::cluster::{Cluster, text};
 use super::error::{ClientError, check};
 use crate::ops::move_report::ORIGIN_TAG;
+use crate::security::acl::Operation;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -72,6 +73,8 @@ pub(crate) struct Config {
     /// Whether somebody has set it for this very topic or broker while the cluster ran. Loggers don't tell.
     pub(crate) is_own: bool,
     pub(crate) is_read_only: bool,
+    /// The values that are set, the one in force first, each with Kafka's number for its source and its name.
+    pub(crate) synonyms: Vec<(i8, String, String)>,
 }
 
 impl Config {
@@ -95,6 +98,11 @@ impl Config {
                 .map_or_else(|| source.to_owned(), |node| format!("inherited from node {node}")),
             is_own: origin.is_some() || matches!(result.config_source, 1..=3 | 6 | 8),
             is_read_only: result.read_only,
+            synonyms: result
+                .synonyms
+                .iter()
+                .filter_map(|it| Some((it.source, it.name.to_string(), it.value.as_ref()?.to_string())))
+                .collect(),
         }
     }
 }
@@ -107,7 +115,8 @@ impl Cluster {
             .with_resource_name(text(&resource.name()))
             .with_configuration_keys(None)
             .with_unknown_tagged_field(ORIGIN_TAG, Default::default());
-        let request = DescribeConfigsRequest::default().with_resources(vec![wanted]);
+        let request =
+            DescribeConfigsRequest::default().with_resources(vec![wanted]).with_include_synonyms(true);
         let response = match resource {
             Resource::Broker(id) | Resource::Loggers(id) => {
                 self.node(self.known(*id)?, &request, 1..=4).await?
@@ -121,6 +130,14 @@ impl Cluster {
         }
         configs.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(configs)
+    }
+
+    /// Those of a topic; none if the user may not see them. Asking would log a denial.
+    pub(crate) async fn visible_configs(&mut self, topic: &str) -> Vec<Config> {
+        match self.denied([topic].into(), Operation::DescribeConfigs).await.is_empty() {
+            true => self.configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default(),
+            false => Vec::new(),
+        }
     }
 
     /// Sets configurations, and resets those without a value.

@@ -8,14 +8,13 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use super::cluster::{Cluster, topic_name};
-use super::configs::Resource;
+
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
 use crate::config::StoredCompression;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 use crate::partition::batch::{BATCH_HEADER_BYTES, add_sequence};
-use crate::security::acl::Operation;
 
 /// How long the leader may wait for other replicas.
 const TIMEOUT_MS: i32 = 30_000;
@@ -189,10 +188,7 @@ impl Producer {
 
 /// A user who may not see the topic's limit finds it when batches are refused.
 async fn batch_bytes(cluster: &mut Cluster, topic: &str) -> usize {
-    let configs = match cluster.denied([topic].into(), Operation::DescribeConfigs).await.is_empty() {
-        true => cluster.configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default(),
-        false => Vec::new(),
-    };
+    let configs = cluster.visible_configs(topic).await;
     let limit = configs.into_iter().find(|config| config.name == "max.message.bytes");
     let limit = limit.and_then(|config| config.value?.parse::<usize>().ok());
     limit.map_or(MAX_BATCH_BYTES, |limit| limit.saturating_sub(BATCH_HEADER_BYTES).min(MAX_BATCH_BYTES))

@@ -6,10 +6,12 @@ use clap::{Args, Subcommand};
 
 use super::arguments::configuration;
 use super::config_names;
+use super::confirm::Confirmation;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::groups::warn_if_unknown;
 use super::output::{Change, Output};
+use super::retention;
 use super::table::Table;
 use crate::client::cluster::Cluster;
 use crate::client::configs::Resource;
@@ -42,6 +44,8 @@ enum Action {
         /// The configurations. Durations and sizes may have a unit, as in 7d or 1GiB
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = configuration)]
         configs: Vec<(String, String)>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
     /// Give configurations their default values again
     Unset {
@@ -50,6 +54,8 @@ enum Action {
         /// The configurations
         #[arg(value_name = "NAME", required = true)]
         configs: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -115,17 +121,22 @@ impl ConfigsArgs {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let mut cluster = self.connection.connect().await?;
         let mut output = Output::new(self.connection.json);
-        let (of, changes): (&Of, Vec<(String, Option<String>)>) = match &self.action {
+        let (of, confirmation, changes): (&Of, _, Vec<(String, Option<String>)>) = match &self.action {
             Action::Describe { of, all } => return describe(of, *all, &mut cluster, &mut output).await,
-            Action::Set { of, configs } => {
-                (of, configs.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect())
+            Action::Set { of, configs, confirmation } => (
+                of,
+                confirmation,
+                configs.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect(),
+            ),
+            Action::Unset { of, configs, confirmation } => {
+                (of, confirmation, configs.iter().map(|name| (name.clone(), None)).collect())
             }
-            Action::Unset { of, configs } => (of, configs.iter().map(|name| (name.clone(), None)).collect()),
         };
         let resource = of.existing(&mut cluster).await?;
         if let Action::Unset { configs, .. } = &self.action {
             config_names::check(&mut cluster, &resource, configs).await?;
         }
+        retention::confirm(&mut cluster, *confirmation, &resource, &changes).await?;
         cluster.alter_configs(&resource, &changes).await?;
         let changes = changes.into_iter().map(|(name, value)| {
             let text = match value {

@@ -8,16 +8,23 @@ use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
 use crate::client::settings::{PASSWORD_VARIABLE, Secrets, Settings};
 use crate::client::token::TOKEN_VARIABLE;
+use crate::config::RegistryUrl;
+use crate::schemas::Registry;
 
 const BOOTSTRAP_VARIABLE: &str = "HELIX_BOOTSTRAP";
 const CONFIG_VARIABLE: &str = "HELIX_COMMAND_CONFIG";
-pub(super) const REGISTRY_LOGIN_VARIABLE: &str = "HELIX_SCHEMA_REGISTRY_USER_INFO";
+const REGISTRY_LOGIN_VARIABLE: &str = "HELIX_SCHEMA_REGISTRY_USER_INFO";
 
 const HEADING: &str = "Cluster and output";
 
 /// The variables of commands for clusters. They mean nothing to a server.
 pub(crate) const VARIABLES: [&str; 5] =
     [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE, TOKEN_VARIABLE, REGISTRY_LOGIN_VARIABLE];
+
+/// The registry at this address, with the login from the environment.
+pub(super) fn registry(url: &RegistryUrl) -> Registry {
+    Registry::new(url.clone(), std::env::var(REGISTRY_LOGIN_VARIABLE).ok().filter(|text| !text.is_empty()))
+}
 
 /// The cluster that a command is for, and the form of its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]

@@ -1,6 +1,8 @@
 //! The entry of the fuzz target for what commands read.
 
 use crate::client::assignment::MemberReader;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::decoding::{Decodings, Part, Side};
 use crate::partition::batch::export;
 
 /// Reads the bytes as each kind of input.
@@ -8,6 +10,20 @@ use crate::partition::batch::export;
 /// # Panics
 /// If a record changes when it is exported and read again.
 pub fn read_input(bytes: &[u8]) {
+    super::produce::read_import(bytes);
+    if let Some((key, value)) = bytes.split_first().and_then(|(at, rest)| rest.split_at_checked((*at).into()))
+    {
+        let header = [(Side::Value.schema_header().as_bytes(), Some(key))];
+        for part in Side::BOTH
+            .into_iter()
+            .filter_map(|side| Part::of(side, [Some(key), Some(value)], header.into_iter()))
+        {
+            drop(
+                ["topic", GROUPS_TOPIC, TRANSACTIONS_TOPIC]
+                    .map(|topic| Decodings::default().read(topic, part)),
+            );
+        }
+    }
     let mut reader = MemberReader::default();
     drop((reader.assignment(bytes), reader.subscription(bytes)));
     if let Ok((record, _)) = export::from_json(bytes, 0) {

@@ -3,6 +3,7 @@
 
 pub mod acls;
 pub(crate) mod arguments;
+mod blocking;
 mod cluster;
 mod config_names;
 mod configs;
@@ -23,6 +24,7 @@ mod produce;
 mod progress;
 mod quotas;
 mod record_format;
+mod retention;
 mod table;
 mod time;
 mod topics;

@@ -1,5 +1,6 @@
 //! Writes what a command has found or done to standard output, as text or as JSON.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 
@@ -99,8 +100,10 @@ impl<W: Write> Write for Escaping<W> {
             for character in chunk.valid().chars() {
                 match escapes {
                     _ if !is_harmful(character) => write!(self.out, "{character}")?,
-                    Escapes::Json => write!(self.out, "\\u{:04x}", u32::from(character))?,
-                    Escapes::Text => self.write_hex(character.encode_utf8(&mut [0; 4]).as_bytes())?,
+                    Escapes::Text if character.is_control() => {
+                        self.write_hex(character.encode_utf8(&mut [0; 4]).as_bytes())?;
+                    }
+                    _ => write!(self.out, "\\u{:04x}", u32::from(character))?,
                 }
             }
             self.write_hex(chunk.invalid())?;
@@ -119,14 +122,41 @@ pub(super) fn warn(text: &str) {
     let _ = writeln!(io::stderr(), "helix-server: warning: {}", masked(text));
 }
 
+/// Gives each warning once, and only a few in all.
+#[derive(Default)]
+pub(super) struct Warnings {
+    given: BTreeSet<String>,
+    is_muted: bool,
+}
+
+impl Warnings {
+    const MAX: usize = 10;
+
+    /// For the fuzzer.
+    pub(super) fn muted() -> Self {
+        Self { is_muted: true, ..Self::default() }
+    }
+
+    pub(super) fn once(&mut self, about: &str, text: impl Display) {
+        if !self.is_muted && self.given.len() < Self::MAX && self.given.insert(about.to_owned()) {
+            warn(&text.to_string());
+        }
+    }
+}
+
 /// `1 record`, `2 records`.
 pub(super) fn counted(count: impl Display, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
+/// Whether it controls a terminal, or the direction of the text that follows.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}')
+}
+
 fn is_harmful(character: char) -> bool {
-    character.is_control() && !matches!(character, '\n' | '\t')
+    is_control(character) && !matches!(character, '\n' | '\t')
 }
 
 /// Text that can't control a terminal: such characters, and bytes that are not UTF-8, become `\x1b`.

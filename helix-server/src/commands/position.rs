@@ -53,7 +53,8 @@ impl Position {
         next: &Offsets,
     ) -> Result<Offsets, ClientError> {
         let at_time = match self {
-            Self::Time(time_ms) => cluster.offsets_at(partitions, time_ms).await?,
+            // Negative times have other meanings in the request.
+            Self::Time(time_ms) => cluster.offsets_at(partitions, time_ms.max(0)).await?,
             _ => Offsets::new(),
         };
         let limit =

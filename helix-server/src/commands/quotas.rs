@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 };
 use serde_json::Value;
 
-use super::arguments::assignment;
+use super::arguments::configuration;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::{Change, Output};
@@ -39,7 +39,7 @@ enum Action {
         #[command(flatten)]
         of: Of,
         /// The quotas: producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate,
-        /// and connection_creation_rate for --ip
+        /// and connection_creation_rate for --ip. Bytes may have a unit, as in 1MiB
         #[arg(value_name = "NAME=NUMBER", required = true, value_parser = quota)]
         quotas: Vec<Quota>,
     },
@@ -74,8 +74,8 @@ struct Quota {
     value: String,
 }
 
-fn quota(text: &str) -> Result<Quota, &'static str> {
-    let (name, value) = assignment(text)?;
+fn quota(text: &str) -> Result<Quota, String> {
+    let (name, value) = configuration(text)?;
     value.parse::<f64>().map_err(|_| "the value must be a number")?;
     Ok(Quota { name, value })
 }

@@ -43,16 +43,7 @@ pub(super) fn parse(text: &str, now_ms: i64) -> Option<i64> {
 
 /// Reads `90m` and the like, in milliseconds.
 pub(super) fn parse_duration(text: &str) -> Option<i64> {
-    let unit = text.chars().next_back()?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 86_400,
-        _ => return None,
-    };
-    let count: i64 = text[..text.len() - 1].parse().ok().filter(|count| *count >= 0)?;
-    count.checked_mul(seconds)?.checked_mul(1000)
+    crate::config::units::duration_ms(text.strip_prefix('+').unwrap_or(text))
 }
 
 #[cfg(test)]
@@ -68,7 +59,11 @@ mod tests {
         }
         assert_eq!(parse("2026-03-01", now), Some(noon - 12 * 3_600_000));
         assert_eq!(parse("90m", now), Some(now - 90 * 60_000));
-        for text in ["", "m", "-5m", "yesterday", "2026-13-01", "ä", "2026-03-01T25:00:00Z"] {
+        assert_eq!(
+            ["2min", "1w", "5ms", "5"].map(parse_duration),
+            [Some(120_000), Some(604_800_000), Some(5), None]
+        );
+        for text in ["", "m", "1M", "-5m", "yesterday", "2026-13-01", "ä", "2026-03-01T25:00:00Z"] {
             assert_eq!(parse(text, now), None, "{text}");
         }
         assert_eq!(format(noon + 7), "2026-03-01T12:00:00.007Z");

@@ -46,7 +46,9 @@ impl Quantity {
             "minutes" => Some(Self::Time(60_000)),
             "hours" => Some(Self::Time(3_600_000)),
             "bytes" => Some(Self::Bytes),
-            _ if name.ends_with(".replication.throttled.rate") => Some(Self::Bytes),
+            _ if name.ends_with(".replication.throttled.rate") || name.ends_with("_byte_rate") => {
+                Some(Self::Bytes)
+            }
             _ => (name == "helix.move.bytes.per.second").then_some(Self::Bytes),
         }
     }
@@ -105,6 +107,11 @@ pub(crate) fn plain_value(name: &str, text: &str) -> Result<String, String> {
         return Err(format!("{name}={text}: it must be a whole number; {}", quantity.example()));
     }
     Ok(plain.into_owned())
+}
+
+/// Reads a duration that has a unit. `1M` could mean a month.
+pub(crate) fn duration_ms(text: &str) -> Option<i64> {
+    Quantity::Time(1).plain(text).ok().filter(|plain| plain != text && !text.ends_with('M'))?.parse().ok()
 }
 
 /// A plain value in the largest unit that loses nothing, if that is larger than the unit of its name.

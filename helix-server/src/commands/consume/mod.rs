@@ -1,5 +1,7 @@
 //! `helix-server consume`.
 
+mod decoder;
+mod held_back;
 mod in_group;
 mod printer;
 mod reader;
@@ -7,14 +9,15 @@ mod reader;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::connection::{ConnectionArgs, REGISTRY_LOGIN_VARIABLE};
+use super::connection::{ConnectionArgs, registry};
 use super::failure::Failure;
 use super::position::Position;
 use super::record_format::Field;
 use super::time;
 use crate::client::offsets::{Isolation, Offsets};
 use crate::config::RegistryUrl;
-use crate::schemas::Registry;
+use crate::decoding::{Decoding, Decodings};
+use decoder::Decoder;
 use printer::Printer;
 use reader::{Range, Reader};
 
@@ -27,7 +30,8 @@ pub struct ConsumeArgs {
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
     /// Where to begin: beginning, end, an offset, -N for the last N offsets of each partition, or a time
-    /// (2026-03-01T12:00:00Z, or 90m for 90 minutes ago) [default: beginning; with --follow: end]
+    /// (2026-03-01T12:00:00Z, or 90m for 90 minutes ago). A time without a zone is in UTC
+    /// [default: beginning; with --follow: end]
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Position>,
     /// Stop in each partition before its first record of this time or later
@@ -58,6 +62,24 @@ pub struct ConsumeArgs {
     /// from HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
+    /// How to read keys. auto decodes those with a schema, and the internal topics
+    #[arg(
+        long,
+        value_name = "HOW",
+        value_enum,
+        default_value = "auto",
+        requires_if("schema", "schema_registry")
+    )]
+    key_decoder: Decoding,
+    /// The same for values
+    #[arg(
+        long,
+        value_name = "HOW",
+        value_enum,
+        default_value = "auto",
+        requires_if("schema", "schema_registry")
+    )]
+    value_decoder: Decoding,
 }
 
 fn time_ms(text: &str) -> Result<i64, String> {
@@ -74,9 +96,11 @@ impl ConsumeArgs {
         }
         partitions.sort_unstable();
         partitions.dedup();
-        let user_info = std::env::var(REGISTRY_LOGIN_VARIABLE).ok().filter(|text| !text.is_empty());
-        let registry = self.schema_registry.clone().map(|url| Registry::new(url, user_info));
-        let printer = Printer::new(self.connection.json, &self.print, &self.null, registry);
+        let decoder = Decoder::new(
+            Decodings([self.key_decoder, self.value_decoder]),
+            self.schema_registry.as_ref().map(registry),
+        );
+        let printer = Printer::new(self.connection.json, &self.print, &self.null, decoder);
         let mut reader = Reader::new(range, self.count, printer);
         if let Some(group) = &self.group {
             return in_group::read(&mut cluster, group, &self.topics, reader).await;

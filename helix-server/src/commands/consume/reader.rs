@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use super::held_back::HeldBack;
 use super::printer::Printer;
 use crate::client::cluster::Cluster;
 use crate::client::consumer::{Consumer, Polled};
 use crate::client::offsets::{Isolation, LATEST, Offsets};
 use crate::client::topics::TopicPartition;
 use crate::commands::failure::Failure;
-use crate::commands::output::warn;
+use crate::commands::output::{counted, warn};
 use crate::commands::position::{Position, limits};
 use crate::commands::time;
 use crate::partition::batch::{Allowance, BatchError, BatchHeader, Effort};
@@ -33,6 +34,7 @@ pub(super) struct Reader<'a> {
     consumer: Consumer,
     /// Where to stop; `None` while new records are wanted.
     ends: Option<Offsets>,
+    held_back: HeldBack,
     /// Everything before these offsets has reached standard output.
     printed: Offsets,
 }
@@ -46,6 +48,7 @@ impl<'a> Reader<'a> {
             printer,
             consumer,
             ends: None,
+            held_back: HeldBack::default(),
             printed: Offsets::new(),
         }
     }
@@ -57,7 +60,9 @@ impl<'a> Reader<'a> {
         partitions: &[TopicPartition],
         committed: &Offsets,
     ) -> Result<(), Failure> {
-        let (first, mut next) = limits(cluster, partitions).await?;
+        let (first, all) = limits(cluster, partitions).await?;
+        self.warn_if_beyond(all.iter().filter(|(partition, _)| !committed.contains_key(partition)));
+        let mut next = all.clone();
         // An open transaction would keep the reader waiting for the end.
         next.extend(cluster.list_offsets(partitions, LATEST, self.range.isolation).await?);
         self.printed = self.range.from.offsets(cluster, partitions, &first, &next).await?;
@@ -75,9 +80,24 @@ impl<'a> Reader<'a> {
         self.consumer = Consumer::new(self.printed.clone(), self.range.isolation);
         // A group must not get an offset that doesn't exist.
         self.printed.retain(|it, at| (first.get(it)..=next.get(it)).contains(&Some(&*at)));
+        match HeldBack::find(cluster, all, &next).await {
+            found if self.range.follows => found.warn("some records have to wait"),
+            found => self.held_back = found,
+        }
         self.ends = (!self.range.follows).then_some(next);
         self.leave_ended();
         Ok(())
+    }
+
+    fn warn_if_beyond<'o>(&self, ends: impl Iterator<Item = (&'o TopicPartition, &'o i64)>) {
+        let Position::Offset(offset) = self.range.from else { return };
+        let shorter = Vec::from_iter(ends.filter(|(_, end)| **end < offset));
+        if let Some(((topic, index), end)) = shorter.first() {
+            let (partitions, formats) = (counted(shorter.len(), "partition"), time::FORMATS);
+            warn(&format!(
+                "offset {offset} is beyond the end of {partitions}: {topic}-{index} ends at {end}. For a time, write {formats}"
+            ));
+        }
     }
 
     pub(super) fn printed(&self) -> &Offsets {
@@ -98,7 +118,9 @@ impl<'a> Reader<'a> {
         // A partition without new records would never reach the time.
         if self.ends.is_none() && self.range.until_ms.is_some_and(|until_ms| time::now_ms() >= until_ms) {
             let partitions: Vec<TopicPartition> = self.consumer.positions().keys().cloned().collect();
-            self.ends = Some(cluster.list_offsets(&partitions, LATEST, self.range.isolation).await?);
+            let all = cluster.offsets_at(&partitions, LATEST).await?;
+            let ends = cluster.list_offsets(&partitions, LATEST, self.range.isolation).await?;
+            (self.held_back, self.ends) = (HeldBack::find(cluster, all, &ends).await, Some(ends));
         }
         self.leave_ended();
         Ok(())
@@ -133,6 +155,9 @@ impl<'a> Reader<'a> {
                     continue;
                 }
                 let is_late = self.range.until_ms.is_some_and(|until_ms| record.timestamp_ms >= until_ms);
+                if is_late {
+                    self.held_back.forget(partition);
+                }
                 if self.left == 0 || record.offset >= end || is_late {
                     return Ok(Some(record.offset));
                 }
@@ -149,6 +174,9 @@ impl<'a> Reader<'a> {
         let ended = positions.filter(|(partition, at)| ends.get(*partition).is_none_or(|end| *at >= end));
         let ended: Vec<TopicPartition> = ended.map(|(partition, _)| partition.clone()).collect();
         ended.iter().for_each(|partition| self.consumer.leave(partition));
+        if self.left > 0 && self.is_finished() {
+            std::mem::take(&mut self.held_back).warn("the output is partial");
+        }
     }
 }
 

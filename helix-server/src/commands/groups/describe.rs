@@ -1,19 +1,19 @@
 //! `groups describe`.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::blocking::{BlockedPartitions, pending_offsets};
+use super::lag::{Extents, Group};
+use super::list;
 use super::members::GroupState;
-use super::{list, members};
 use crate::client::cluster::Cluster;
 use crate::client::committed;
 use crate::client::error::ClientError;
-use crate::client::offsets::{Isolation, LATEST, Offsets};
-use crate::client::topics::{TopicPartition, exists, unknown};
+use crate::client::offsets::Offsets;
+use crate::client::topics::{TopicPartition, unknown};
+use crate::commands::blocking::{BlockedPartitions, pending_offsets};
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::table::Table;
@@ -29,16 +29,12 @@ impl DescribeArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let (groups, mut errors) = self.groups(cluster).await?;
         let topics = cluster.all_topics().await?;
-        // Groups keep the offsets of deleted topics for a while.
-        let read = groups.iter().flat_map(|group| &group.partitions).filter(|it| exists(&topics, it));
-        let read = Vec::from_iter(read.cloned().collect::<BTreeSet<_>>());
-        let (ends, missing) = cluster.offsets_now(&read, LATEST, Isolation::Uncommitted).await;
-        errors.extend(missing);
-        let blocked = BlockedPartitions::find(cluster, &topics, &ends).await;
+        let extents = Extents::find(cluster, &topics, &groups, &mut errors).await;
+        let blocked = BlockedPartitions::find(cluster, &topics, &extents.ends).await;
         let mut described = Vec::new();
         for group in groups {
-            let records_ends = cluster.records_ends(&group.committed, &ends).await?;
-            let offsets = offsets(&group.partitions, [&group.committed, &ends, &records_ends], &group.state);
+            let lags = extents.lags(&group);
+            let offsets = offsets(&group.partitions, [&group.committed, &extents.ends, &lags], &group.state);
             let pending = pending_offsets(cluster, &topics, &group.name, &mut errors).await;
             described.push(Described {
                 offsets,
@@ -67,7 +63,7 @@ impl DescribeArgs {
         };
         let mut groups = Vec::new();
         for name in names {
-            match Group::read(cluster, name).await {
+            match existing(cluster, name).await {
                 Ok(group) => groups.push(group),
                 Err(error) if self.groups.len() == 1 => return Err(error),
                 Err(error) => errors.push(error),
@@ -77,30 +73,16 @@ impl DescribeArgs {
     }
 }
 
-/// What its coordinator knows of a group.
-struct Group {
-    name: String,
-    state: GroupState,
-    committed: Offsets,
-    /// Those with an offset or a member, in order.
-    partitions: Vec<TopicPartition>,
-}
-
-impl Group {
-    async fn read(cluster: &mut Cluster, name: String) -> Result<Self, ClientError> {
-        let state = members::describe(cluster, &name).await?;
-        let committed = committed::read(cluster, &name).await?;
-        if state.is_dead()
-            && committed.is_empty()
-            && committed::pending(cluster, &name).await.unwrap_or_default().is_empty()
-        {
-            let (groups, _) = list::all(cluster).await;
-            return Err(unknown("group", &name, groups.keys().map(String::as_str)));
-        }
-        let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
-        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
-        Ok(Self { name, state, committed, partitions: Vec::from_iter(partitions) })
+async fn existing(cluster: &mut Cluster, name: String) -> Result<Group, ClientError> {
+    let group = Group::read(cluster, name).await?;
+    if group.state.is_dead()
+        && group.committed.is_empty()
+        && committed::pending(cluster, &group.name).await.unwrap_or_default().is_empty()
+    {
+        let (groups, _) = list::all(cluster).await;
+        return Err(unknown("group", &group.name, groups.keys().map(String::as_str)));
     }
+    Ok(group)
 }
 
 /// A group, and what the leaders of its partitions add.
@@ -145,7 +127,7 @@ impl fmt::Display for Described {
 
 fn offsets(
     partitions: &[TopicPartition],
-    [committed, next, records_ends]: [&Offsets; 3],
+    [committed, next, lags]: [&Offsets; 3],
     state: &GroupState,
 ) -> Table {
     const COLUMNS: &[&str] =
@@ -154,7 +136,7 @@ fn offsets(
     let mut table = Table::new(&COLUMNS[..shown]);
     for key in partitions {
         let (committed, next) = (committed.get(key).copied(), next.get(key).copied());
-        let lag = committed.zip(records_ends.get(key)).map(|(committed, end)| (end - committed).max(0));
+        let lag = lags.get(key).copied().filter(|lag| committed.is_some() || *lag > 0);
         let member = state.readers.get(key).and_then(|at| state.members.get(*at));
         let target = state.targets.as_ref().and_then(|targets| state.members.get(*targets.get(key)?));
         let cells: [Value; 9] = [

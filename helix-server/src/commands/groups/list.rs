@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 
+use super::lag::{Extents, Group};
+use super::members::GroupState;
 use crate::client::cluster::Cluster;
 use crate::client::error::{ClientError, check};
-use crate::client::topics::{Topic, nearest};
+use crate::client::topics::{Topic, exists, nearest};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
@@ -17,15 +19,49 @@ const PARTIAL: &str = "the list is partial; start the nodes that are down, or tr
 
 pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
     let (groups, errors) = all(cluster).await;
-    let mut table = Table::new(&["group", "state", "protocol"]);
+    let lags = lags(cluster, &groups).await;
+    let mut table = Table::new(&["group", "state", "protocol", "lag"]);
     for (name, group) in groups {
         let protocol = [&group.group_type, &group.protocol_type].map(|text| text.as_str());
         let mut protocol: Vec<&str> = protocol.into_iter().filter(|text| !text.is_empty()).collect();
         protocol.dedup();
-        table.row([name.into(), group.group_state.as_str().into(), protocol.join(" ").into()]);
+        let lag = lags.get(&name).copied();
+        table.row([name.into(), group.group_state.as_str().into(), protocol.join(" ").into(), lag.into()]);
     }
     output.table(&table)?;
     Failure::because(PARTIAL, &errors)
+}
+
+/// The lag of each group that has one, if all of it is known. The list is whole without it, so failures only warn.
+async fn lags(cluster: &mut Cluster, listed: &BTreeMap<String, ListedGroup>) -> BTreeMap<String, i64> {
+    let (mut groups, mut sums, mut errors) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for (name, group) in listed {
+        let read = match group.group_state.as_str() {
+            "Empty" => Group::with_state(cluster, name.clone(), GroupState::default()).await,
+            _ => Group::read(cluster, name.clone()).await,
+        };
+        match read {
+            Ok(group) => groups.push(group),
+            Err(error @ ClientError::Refused { .. }) if !error.is_retriable() => errors.push(error),
+            // Each further group might wait as long.
+            Err(error) => {
+                errors.push(error);
+                break;
+            }
+        }
+    }
+    let topics = cluster.all_topics().await.map_err(|error| errors.push(error)).unwrap_or_default();
+    let extents = Extents::find(cluster, &topics, &groups, &mut errors).await;
+    for group in groups {
+        let lags = extents.lags(&group);
+        let read = group.partitions.iter().filter(|it| exists(&topics, it));
+        let sum = read.map(|it| lags.get(it)).sum::<Option<i64>>().filter(|_| !lags.is_empty());
+        sums.extend(sum.map(|sum| (group.name, sum)));
+    }
+    if let Some(error) = errors.first() {
+        warn(&format!("the lag of some groups is unknown: {error}"));
+    }
+    sums
 }
 
 /// Warns if there is no such group, for commands that work without one.

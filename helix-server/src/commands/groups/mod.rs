@@ -1,9 +1,9 @@
 //! `helix-server groups`.
 
-mod blocking;
 mod delete;
 mod delete_offsets;
 mod describe;
+mod lag;
 mod list;
 mod members;
 mod reset_offsets;
@@ -26,7 +26,7 @@ pub struct GroupsArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// List all groups with their states
+    /// List all groups, with their state and lag
     List,
     /// Show the offsets, the lag and the members of groups
     Describe(describe::DescribeArgs),

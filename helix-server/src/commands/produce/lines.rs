@@ -5,7 +5,8 @@ use std::io::{BufRead, BufReader, Read};
 use super::parse::Parsed;
 
 /// Brokers take requests of 100 MiB by default, and JSON can be several times as long as its record.
-const MAX_LINE_BYTES: u64 = 512 << 20;
+pub(super) const MAX_LINE_BYTES: u64 = 512 << 20;
+pub(super) const BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct BadLine {
@@ -22,7 +23,7 @@ pub(super) struct Lines<R, P> {
     next: Option<Result<Parsed, BadLine>>,
 }
 
-impl<R: Read, P: Fn(i64, Vec<u8>) -> Result<Option<Parsed>, String>> Lines<R, P> {
+impl<R: Read, P: FnMut(i64, Vec<u8>) -> Result<Option<Parsed>, String>> Lines<R, P> {
     pub(super) fn new(input: BufReader<R>, parse: P) -> Self {
         Self { input, parse, number: 0, next: None }
     }

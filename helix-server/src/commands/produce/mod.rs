@@ -1,7 +1,10 @@
 //! `helix-server produce`.
 
+mod import;
 mod lines;
 mod parse;
+mod saved;
+mod subjects;
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, IsTerminal};
@@ -10,18 +13,18 @@ use clap::{Args, ValueEnum};
 
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
-use super::output::{Change, Output, counted};
+use super::output::{Change, Output, Warnings, counted};
 use super::progress::Progress;
+use super::retention::Expiry;
 use super::time;
 use crate::client::error::ClientError;
 use crate::client::producer::Producer;
 use crate::config::StoredCompression;
 use crate::partition::batch::codec::Record;
 use crate::partition::partitioner::partition_of;
-use lines::{BadLine, Lines};
+use lines::{BUFFER_BYTES, BadLine, Lines};
 use parse::{LineFormat, Parsed};
-
-const INPUT_BUFFER_BYTES: usize = 1 << 20;
+use subjects::{Encoders, SubjectArgs};
 
 /// The arguments of `produce`.
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -32,6 +35,8 @@ pub struct ProduceArgs {
     topic: String,
     #[command(flatten)]
     format: LineFormat,
+    #[command(flatten)]
+    subjects: SubjectArgs,
     /// The partition [default: by the key as in Java, or spread evenly]
     #[arg(long, short, value_name = "N", conflicts_with = "keep_partitions")]
     partition: Option<i32>,
@@ -64,14 +69,27 @@ impl From<Codec> for StoredCompression {
 
 impl ProduceArgs {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        self.format.check().map_err(Failure::new)?;
+        let (encoders, mut warnings) = (self.subjects.load(&self.topic).await?, Warnings::default());
+        self.format.check(&encoders).map_err(Failure::new)?;
         let mut cluster = self.connection.connect().await?;
         let wanted: Vec<i32> = self.partition.into_iter().collect();
         let partitions = cluster.partitions(&self.topic, &wanted).await?;
         let partitions: Vec<i32> = partitions.into_iter().map(|(_, index)| index).collect();
         let mut producer = Producer::new(&mut cluster, &self.topic, self.compression.into()).await?;
-        let input = BufReader::with_capacity(INPUT_BUFFER_BYTES, std::io::stdin());
-        let mut lines = Lines::new(input, |number, line| self.format.parse(number, line, partitions.len()));
+        let mut expiry = if self.format.has_timestamps() {
+            Some(Expiry::of(&mut cluster, &self.topic).await)
+        } else {
+            None
+        };
+        let input = match self.format.is_raw() {
+            true => Box::new(std::io::stdin()),
+            false => saved::normalised(std::io::stdin(), &mut warnings)
+                .map_err(|error| Failure::new(format!("can't read standard input: {error}")))?,
+        };
+        let input = BufReader::with_capacity(BUFFER_BYTES, input);
+        let mut lines = Lines::new(input, |number, line| {
+            self.format.parse(number, line, partitions.len(), (&encoders, &mut warnings))
+        });
         let mut progress = Progress::new("written", !std::io::stdin().is_terminal());
         // Scripts may start this command for each record. All partitions get some of them, too.
         for batch_number in time::now_ms() as usize.. {
@@ -83,8 +101,12 @@ impl ProduceArgs {
                     ))
                 })?;
             let Some(last_line) = records.last().map(|(record, _)| record.offset) else { break };
+
             let count = records.len();
             let mut waiting = distribute(records, &partitions, batch_number);
+            if let Some(expiry) = &mut expiry {
+                expiry.check(&waiting);
+            }
             let outcome = producer.send(&mut cluster, &mut waiting).await;
             let missing: Vec<i64> = waiting.values().flatten().map(|record| record.offset).collect();
             progress.add(count - missing.len());
@@ -95,6 +117,13 @@ impl ProduceArgs {
         let text = format!("{} written", counted(progress.records(), "record"));
         drop(progress);
         Ok(Output::new(self.connection.json).changes(&[Change { name: self.topic.clone(), text }])?)
+    }
+}
+
+/// For the fuzzer: reads an import.
+pub(super) fn read_import(bytes: &[u8]) {
+    if let Ok(text) = saved::normalised(bytes, &mut Warnings::muted()).and_then(std::io::read_to_string) {
+        drop(import::read(text.as_bytes(), &Encoders::default(), &mut Warnings::muted()));
     }
 }
 

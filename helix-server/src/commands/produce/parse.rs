@@ -4,9 +4,12 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use regex::{Captures, Regex};
 
+use super::import;
+use super::subjects::Encoders;
 use crate::commands::arguments::assignment;
-use crate::commands::output::warn;
+use crate::commands::output::{Warnings, warn};
 use crate::commands::time;
+use crate::decoding::Side;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
 
@@ -37,7 +40,7 @@ pub(super) struct LineFormat {
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Input {
-    /// Text that ends in LF or CR LF, without a byte order mark
+    /// Text in UTF-8 or UTF-16, without its line ends and its byte order mark
     #[default]
     Text,
     /// All bytes up to each LF
@@ -57,9 +60,20 @@ fn separator(text: &str) -> Result<String, &'static str> {
 }
 
 impl LineFormat {
+    pub(super) fn is_raw(&self) -> bool {
+        self.input == Input::Raw
+    }
+
+    pub(super) fn has_timestamps(&self) -> bool {
+        self.input == Input::Json
+    }
+
     /// Fails at flags that the format would ignore.
-    pub(super) fn check(&self) -> Result<(), &'static str> {
+    pub(super) fn check(&self, encoders: &Encoders) -> Result<(), &'static str> {
         match self.input {
+            Input::Text | Input::Raw if encoders.has(Side::Key) && self.key_separator.is_none() => {
+                Err("--key-subject needs --key-separator or --input json")
+            }
             Input::Json if self.key_separator.is_some() || self.null.is_some() => {
                 Err("--input json has its own keys and nulls: leave out --key-separator and --null")
             }
@@ -74,10 +88,11 @@ impl LineFormat {
         number: i64,
         mut line: Vec<u8>,
         partitions: usize,
+        (encoders, warnings): (&Encoders, &mut Warnings),
     ) -> Result<Option<Parsed>, String> {
         if self.input != Input::Raw {
             line.pop_if(|last| *last == b'\r');
-            if number == 1 && line.starts_with(BYTE_ORDER_MARK) {
+            if (number == 1 || self.input == Input::Json) && line.starts_with(BYTE_ORDER_MARK) {
                 line.drain(..BYTE_ORDER_MARK.len());
             }
         }
@@ -90,10 +105,15 @@ impl LineFormat {
             );
         }
         let (mut record, partition) = match self.input {
-            Input::Json if line.trim_ascii().is_empty() => return Ok(None),
-            Input::Json => export::from_json(&line, time::now_ms())?,
+            _ if (self.input == Input::Json || encoders.has(Side::Value)) && line.trim_ascii().is_empty() => {
+                return Ok(None);
+            }
+            Input::Json => import::read(&line, encoders, warnings)?,
             Input::Text | Input::Raw => (self.split(line.into())?, None),
         };
+        if self.input != Input::Json {
+            encoders.apply(&mut record, &[None, None])?;
+        }
         record.offset = number;
         record
             .headers
@@ -133,7 +153,8 @@ mod tests {
         let (key_separator, null) =
             (key_separator.map(|text| separator(text).unwrap()), Some("NULL".to_owned()));
         let format = LineFormat { input, key_separator, null, ..LineFormat::default() };
-        let (record, _) = format.parse(1, line.into(), 1)?.unwrap();
+        let (record, _) =
+            format.parse(1, line.into(), 1, (&Encoders::default(), &mut Warnings::default()))?.unwrap();
         Ok([record.key, record.value])
     }
 

@@ -14,8 +14,8 @@ use crate::commands::arguments::{at_least_one, configuration};
 use crate::commands::config_names;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
-use crate::commands::moving;
 use crate::commands::output::{Change, Output, counted};
+use crate::commands::{moving, retention};
 use crate::ops::move_report::MoveReport;
 
 const TIMEOUT_MS: i32 = 30_000;
@@ -72,12 +72,14 @@ impl AlterArgs {
         Ok(output.changes(&changes.collect::<Vec<_>>())?)
     }
 
-    async fn configure(&self, cluster: &mut Cluster) -> Result<Vec<String>, ClientError> {
+    async fn configure(&self, cluster: &mut Cluster) -> Result<Vec<String>, Failure> {
         let set = self.config.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
         let unset = self.unset.iter().map(|name| (name.clone(), None));
         let configs: Vec<(String, Option<String>)> = set.chain(unset).collect();
         if !configs.is_empty() {
-            cluster.alter_configs(&Resource::Topic(self.topic.clone()), &configs).await?;
+            let resource = Resource::Topic(self.topic.clone());
+            retention::confirm(cluster, self.confirmation, &resource, &configs).await?;
+            cluster.alter_configs(&resource, &configs).await?;
         }
         let text = |(name, value): (String, Option<String>)| {
             value.map_or(format!("{name} is not set now"), |value| format!("{name} is {value} now"))

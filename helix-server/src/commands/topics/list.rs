@@ -30,7 +30,7 @@ impl ListArgs {
         for topic in topics {
             let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
             let lagging = topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count();
-            let bytes = sizes.get(&topic.name).copied().unwrap_or_default();
+            let bytes: i64 = sizes.get(&topic.name).into_iter().flatten().map(|(_, bytes)| bytes).sum();
             let (name, partitions) = (topic.name.into(), topic.partitions.len().into());
             let (replicas, lagging) = (replicas.unwrap_or_default().into(), lagging.into());
             match self.sizes {
@@ -42,9 +42,11 @@ impl ListArgs {
     }
 }
 
-/// The bytes of each topic on the disks of all running nodes.
-async fn sizes(cluster: &mut Cluster) -> Result<BTreeMap<String, i64>, ClientError> {
-    let mut sizes = BTreeMap::new();
+/// By topic, the partition and the bytes of each replica on the running nodes.
+pub(in crate::commands) type Sizes = BTreeMap<String, Vec<(i32, i64)>>;
+
+pub(in crate::commands) async fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
+    let mut sizes = Sizes::new();
     let down: Vec<i32> = cluster.fenced().await.iter().map(|broker| broker.broker_id.0).collect();
     for node in &down {
         warn(&format!("the sizes leave out the replicas of node {node}, which is down"));
@@ -57,8 +59,8 @@ async fn sizes(cluster: &mut Cluster) -> Result<BTreeMap<String, i64>, ClientErr
         for disk in &response.results {
             check(&format!("{} of node {node}", disk.log_dir.as_str()), disk.error_code, None)?;
             for topic in &disk.topics {
-                let bytes: i64 = topic.partitions.iter().map(|partition| partition.partition_size).sum();
-                *sizes.entry(topic.name.as_str().to_owned()).or_default() += bytes;
+                let replicas = topic.partitions.iter().map(|it| (it.partition_index, it.partition_size));
+                sizes.entry(topic.name.as_str().to_owned()).or_default().extend(replicas);
             }
         }
     }

@@ -7,7 +7,7 @@ mod delete_records;
 mod describe;
 mod drop_damaged;
 mod internal;
-mod list;
+pub(super) mod list;
 mod resize;
 
 use clap::{Args, Subcommand};

@@ -46,7 +46,7 @@ pub(super) struct ListArgs {
 }
 
 fn duration_ms(text: &str) -> Result<i64, &'static str> {
-    parse_duration(text).ok_or("write a number and s, m, h or d, such as 5m")
+    parse_duration(text).ok_or("write a number and ms, s, min, h, d or w, such as 5m")
 }
 
 impl ListArgs {

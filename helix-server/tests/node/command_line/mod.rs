@@ -2,6 +2,7 @@
 
 mod access;
 mod careless;
+mod decoders;
 mod exports;
 mod groups;
 mod local;
@@ -9,6 +10,7 @@ mod nodes;
 mod outages;
 mod records;
 mod scaling;
+mod slips;
 mod terminal;
 mod topics;
 mod transactions;

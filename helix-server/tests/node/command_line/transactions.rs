@@ -58,6 +58,10 @@ async fn an_open_transaction_is_listed_described_and_aborted() {
     shop.write("open", 2).await.unwrap();
     cluster.run_with("produce orders", "plain\n").ok();
 
+    let partial = cluster.run("consume orders");
+    assert!(partial.errors.contains("transaction shop holds back 3 offsets of orders-0"), "{partial:?}");
+    assert_eq!([partial.ok(), cluster.run("consume orders --uncommitted").errors], ["", ""]);
+    assert!(cluster.run("consume __transaction_state").ok().contains(r#""state":"Ongoing""#));
     assert!(cluster.run("transactions abort shpo").error().contains("did you mean `shop`?"));
     let list = |flags: &str| cluster.run(&format!("transactions list --json {flags}")).json();
     assert_eq!(column(&list(""), "transactional_id"), json!(["a\x1b[2J", "shop"]));

@@ -12,6 +12,7 @@ use crate::client::topics::{Topic, TopicPartition};
 use crate::client::transactions::OPEN_STATES;
 use crate::commands::table::Table;
 use crate::commands::time::now_ms;
+use crate::ops::transaction_report::shell_word;
 
 /// The oldest open transaction of a partition. The user may lack the rights to learn more than its offset.
 #[derive(Default)]
@@ -52,6 +53,15 @@ impl BlockedPartitions {
             blocking.age_ms = owner.and_then(|owner| owner.age_ms(now_ms()));
         }
         Self(found)
+    }
+
+    /// Names the transaction in a partition, as far as it is known.
+    pub(super) fn name(&self, partition: &TopicPartition) -> String {
+        match self.0.get(partition) {
+            Some(Blocking { id: Some(id), .. }) => format!("the open transaction {}", shell_word(id)),
+            Some(Blocking { producer_id: Some(id), .. }) => format!("an open transaction of producer {id}"),
+            _ => "an open transaction".to_owned(),
+        }
     }
 
     /// Those in these partitions.

@@ -1,0 +1,84 @@
+//! How much a group has not read yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::members::{self, GroupState};
+use crate::client::cluster::Cluster;
+use crate::client::committed;
+use crate::client::error::ClientError;
+use crate::client::offsets::Offsets;
+use crate::client::topics::{Topic, TopicPartition, exists};
+use crate::commands::position::limits_now;
+
+/// What its coordinator knows of a group.
+pub(super) struct Group {
+    pub(super) name: String,
+    pub(super) state: GroupState,
+    pub(super) committed: Offsets,
+    /// Those with an offset or a member, in order.
+    pub(super) partitions: Vec<TopicPartition>,
+}
+
+impl Group {
+    pub(super) async fn read(cluster: &mut Cluster, name: String) -> Result<Self, ClientError> {
+        let state = members::describe(cluster, &name).await?;
+        Self::with_state(cluster, name, state).await
+    }
+
+    pub(super) async fn with_state(
+        cluster: &mut Cluster,
+        name: String,
+        state: GroupState,
+    ) -> Result<Self, ClientError> {
+        let committed = committed::read(cluster, &name).await?;
+        let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
+        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
+        Ok(Self { name, state, committed, partitions: Vec::from_iter(partitions) })
+    }
+
+    /// The first unread offset of each partition. Without a commit, that is its start.
+    fn unread(&self, starts: &Offsets) -> impl Iterator<Item = (&TopicPartition, i64)> {
+        self.partitions.iter().filter_map(|key| Some((key, *self.committed.get(key).or(starts.get(key))?)))
+    }
+}
+
+/// The limits of the partitions that some groups read.
+pub(super) struct Extents {
+    starts: Offsets,
+    pub(super) ends: Offsets,
+    /// After the last records. Only markers and aborted records follow.
+    records_ends: Offsets,
+}
+
+impl Extents {
+    pub(super) async fn find(
+        cluster: &mut Cluster,
+        topics: &[Topic],
+        groups: &[Group],
+        errors: &mut Vec<ClientError>,
+    ) -> Self {
+        // Groups keep the offsets of deleted topics for a while.
+        let read = groups.iter().flat_map(|group| &group.partitions).filter(|it| exists(topics, it));
+        let (starts, ends, missing) =
+            limits_now(cluster, &Vec::from_iter(BTreeSet::from_iter(read.cloned()))).await;
+        errors.extend(missing);
+        let mut lowest = Offsets::new();
+        for (key, from) in groups.iter().flat_map(|group| group.unread(&starts)) {
+            lowest.entry(key.clone()).and_modify(|it| *it = from.min(*it)).or_insert(from);
+        }
+        let records_ends = cluster
+            .records_ends(&lowest, &ends)
+            .await
+            .map_err(|error| errors.push(error))
+            .unwrap_or_default();
+        Self { starts, ends, records_ends }
+    }
+
+    /// The lag in each partition whose limits are known.
+    pub(super) fn lags(&self, group: &Group) -> Offsets {
+        group
+            .unread(&self.starts)
+            .filter_map(|(key, from)| Some((key.clone(), (self.records_ends.get(key)? - from).max(0))))
+            .collect()
+    }
+}

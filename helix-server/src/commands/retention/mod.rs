@@ -1,0 +1,163 @@
+//! Tells the user before retention or compaction removes records by surprise.
+
+mod expiry;
+mod policy;
+
+use std::collections::BTreeMap;
+
+use super::confirm::Confirmation;
+use super::failure::Failure;
+use super::output::counted;
+use super::position::limits_now;
+use super::time;
+use super::topics::list::{Sizes, sizes};
+use crate::client::cluster::Cluster;
+use crate::client::configs::{Config, Resource};
+use crate::client::offsets::Isolation;
+use crate::client::topics::Topic;
+pub(super) use expiry::Expiry;
+use policy::{Changes, Policy, Removal};
+
+/// With a shorter retention, all records count as deleted: its unit may be a slip.
+const SOON_MS: i64 = 3_600_000;
+const MAX_NAMED_TOPICS: usize = 10;
+
+/// Asks if these changes would delete records, or if that can't be found out.
+pub(super) async fn confirm(
+    cluster: &mut Cluster,
+    confirmation: Confirmation,
+    resource: &Resource,
+    changes: &Changes,
+) -> Result<(), Failure> {
+    let (topics, node) = match resource {
+        _ if !confirmation.is_needed() || !policy::is_affected(changes) => return Ok(()),
+        Resource::Group(_) | Resource::Loggers(_) => return Ok(()),
+        Resource::Topic(name) => (cluster.topics(std::slice::from_ref(name)).await?, cluster.controller_id()),
+        Resource::AllBrokers => (cluster.all_topics().await?, cluster.controller_id()),
+        Resource::Broker(node) => (cluster.all_topics().await?, *node),
+    };
+    let is_default = !matches!(resource, Resource::Topic(_));
+    let of_broker = match is_default || changes.iter().any(|(_, value)| value.is_none()) {
+        true => cluster.configs(&Resource::Broker(node)).await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    let (mut previews, mut sizes) = (Vec::new(), None);
+    for topic in &topics {
+        let configs = cluster.visible_configs(&topic.name).await;
+        let (old, new) = (Policy::of(&configs), Policy::after(&configs, &of_broker, resource, changes));
+        let losses = losses(cluster, topic, &old.removals(&new), &mut sizes).await;
+        if !losses.is_empty() && previews.len() == MAX_NAMED_TOPICS {
+            previews.push("Further topics lose records too.\n".to_owned());
+            break;
+        }
+        previews.extend(
+            (!losses.is_empty()).then(|| format!("Topic {}:\n{}{losses}", topic.name, old.differences(&new))),
+        );
+    }
+    previews.extend(hidden_losses(&of_broker, resource, changes).filter(|_| is_default));
+    if previews.is_empty() { Ok(()) } else { confirmation.ask(&previews.concat()) }
+}
+
+/// With ACLs, a default also holds for topics that the user's list lacks.
+fn hidden_losses(of_broker: &[Config], resource: &Resource, changes: &Changes) -> Option<String> {
+    let is_authorizer = |it: &Config| {
+        it.name == "authorizer.class.name" && it.value.as_ref().is_some_and(|name| !name.is_empty())
+    };
+    let (old, new) = (Policy::of(of_broker), Policy::after(of_broker, of_broker, resource, changes));
+    let may_lose =
+        (of_broker.is_empty() || of_broker.iter().any(is_authorizer)) && !old.removals(&new).is_empty();
+    may_lose.then(|| format!("Topics that you may not see can lose records.\n{}", old.differences(&new)))
+}
+
+/// A line for each removal that finds records.
+async fn losses(
+    cluster: &mut Cluster,
+    topic: &Topic,
+    removals: &[Removal],
+    known: &mut Option<Sizes>,
+) -> String {
+    if removals.is_empty() {
+        return String::new();
+    }
+    let partitions = Vec::from_iter(topic.partitions.iter().map(|it| (topic.name.clone(), it.index)));
+    let (first, next, mut errors) = limits_now(cluster, &partitions).await;
+    let span = |(key, end): (_, &i64)| first.get(key).map_or(0, |first| (end - first).max(0));
+    let (all, mut lines) = (next.iter().map(span).sum::<i64>(), Vec::new());
+    for removal in removals.iter().filter(|_| all > 0) {
+        lines.extend(match *removal {
+            Removal::OlderThanMs(..SOON_MS) => {
+                Some(format!("This deletes all records within that time: up to {all}."))
+            }
+            Removal::OlderThanMs(age_ms) => {
+                let before_ms = (time::now_ms() - age_ms).max(0);
+                let (kept, more) = cluster.offsets_now(&partitions, before_ms, Isolation::Uncommitted).await;
+                errors.extend(more);
+                let lost: i64 = next.iter().map(|(key, end)| span((key, kept.get(key).unwrap_or(end)))).sum();
+                let (all, before) = (counted(all, "record"), time::format(before_ms));
+                (lost > 0).then(|| format!("This deletes up to {lost} of {all}: those from before {before}."))
+            }
+            Removal::BeyondBytes(max_bytes) => {
+                if known.is_none() {
+                    *known = sizes(cluster).await.map_err(|error| errors.push(error)).ok();
+                }
+                known.as_ref().and_then(|sizes| excess(sizes.get(&topic.name)?, max_bytes))
+            }
+            Removal::Superseded => {
+                Some(format!("Of {}, compaction keeps only the newest of each key.", counted(all, "record")))
+            }
+            Removal::Tombstones => {
+                Some("Compaction deletes old tombstones, which consumers may not have read.".to_owned())
+            }
+            Removal::Unknown => Some(format!(
+                "Some settings are unknown, so this may delete up to {}.",
+                counted(all, "record")
+            )),
+        });
+    }
+    lines.extend(
+        errors.first().map(|error| format!("This may delete records that can't be counted: {error}")),
+    );
+    lines.iter().flat_map(|line| ["  ", line, "\n"]).collect()
+}
+
+fn excess(replicas: &[(i32, i64)], max_bytes: i64) -> Option<String> {
+    let larger = BTreeMap::from_iter(replicas.iter().copied().filter(|(_, bytes)| *bytes > max_bytes));
+    let (all, partitions): (i64, _) = (larger.values().sum(), counted(larger.len(), "partition"));
+    let percent = 100 - (100 * larger.len() as i64 * max_bytes).checked_div(all)?;
+    Some(format!("This deletes the oldest records of {partitions}: up to {percent} % of {all} bytes."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lower_or_unknown_default_may_cost_hidden_topics_their_records() {
+        let config = |(name, value): (&str, Option<&str>)| Config {
+            name: name.to_owned(),
+            value: value.map(str::to_owned),
+            source: String::new(),
+            is_own: false,
+            is_read_only: false,
+            synonyms: Vec::new(),
+        };
+        let secured = [
+            ("authorizer.class.name", Some("acl")),
+            ("log.cleanup.policy", Some("delete")),
+            ("log.retention.bytes", Some("-1")),
+            ("log.retention.hours", Some("1")),
+            ("log.retention.ms", None),
+        ]
+        .map(config);
+        let asks = |of_broker, age_ms: i64| {
+            hidden_losses(
+                of_broker,
+                &Resource::AllBrokers,
+                &[("log.retention.ms".to_owned(), Some(age_ms.to_string()))],
+            )
+            .is_some()
+        };
+        assert!(asks(&secured, 7) && asks(&[], 3_600_001));
+        assert!(!asks(&secured, 3_600_001) && !asks(&secured[1..], 7));
+    }
+}

@@ -1,0 +1,64 @@
+//! Typos that would lose records, or store other ones.
+
+use super::terminal::Terminal;
+use crate::program::Cluster;
+
+const OLD_AND_NEW: &str =
+    "{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":5}\n{\"key\":\"k\",\"value\":\"new\"}\n";
+
+#[tokio::test]
+async fn a_terminal_is_asked_before_a_setting_deletes_records() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.run("topics create kept -p 1 --config retention.ms=-1").ok();
+    cluster.run("topics create usual -p 1").ok();
+    assert_eq!(cluster.run_with("produce kept --input json", OLD_AND_NEW).errors, "");
+    cluster.run_with("produce usual", "a\n").ok();
+    let run = |line: &str| Terminal::run(&Vec::from_iter(line.split(' ').chain(["-b", &cluster.node.kafka])));
+    for (line, expected) in [
+        (
+            "configs set --topic kept retention.ms=7",
+            ["from no limit to 7 ms", "all records within that time: up to 2"],
+        ),
+        ("configs unset --topic kept retention.ms", ["from no limit to 7d", "up to 1 of 2 records"]),
+        ("topics alter kept --config retention.bytes=5", ["to 5 bytes", "records of 1 partition"]),
+        ("configs set --topic kept cleanup.policy=compact", ["from delete to compact", "newest of each key"]),
+        ("configs set --broker all log.retention.ms=7", ["Topic usual", "from 7d to 7 ms"]),
+    ] {
+        let mut terminal = run(line);
+        let seen = terminal.see("[y/N]");
+        assert!(expected.iter().all(|it| seen.contains(it)) && seen.matches("Topic").count() == 1, "{seen}");
+        terminal.type_keys("n\n");
+        assert!(!terminal.end().0);
+    }
+    assert_eq!(cluster.run("consume kept").ok(), "old\nnew\n");
+    for harmless in
+        ["configs set --topic usual retention.ms=1d", "configs set --topic kept retention.ms=7 --yes"]
+    {
+        let mut terminal = run(harmless);
+        terminal.type_keys("n\n");
+        assert!(terminal.end().0, "{harmless}");
+    }
+    cluster.run("configs set --topic usual retention.bytes=5").ok();
+    let warnings = cluster.run_with("produce usual --input json", OLD_AND_NEW).errors;
+    assert!(
+        warnings.contains("retention.ms is 1d") && warnings.contains("retention.bytes is 5 bytes"),
+        "{warnings}"
+    );
+}
+
+#[tokio::test]
+async fn input_that_is_nearly_right_is_noticed() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.run("topics create t -p 1").ok();
+    let import = |line| cluster.run_with("produce t --input json", line);
+    assert!(import(r#"{"Key":"k","value":"a"}"#).error().contains("did you mean `key`?"));
+    assert!(import(r#"{"value":"a","headers":[{"name":"h","vaule":"v"}]}"#).error().contains("`value`?"));
+    assert!(import(r#"{"value":"a","timestamp":1}"#).errors.contains("`timestamp` is ignored"));
+    assert!(import(r#"{"value":"x","value_base64":"Yg=="}"#).errors.contains("remove `value_base64`"));
+    cluster.run_with("produce t", "c\rd\r").ok();
+    assert_eq!(cluster.run("consume t --from 1w").ok(), "a\nb\nc\nd\n");
+    assert!(cluster.run("consume t --from 1772366400000").errors.contains("t-0 ends at 4"));
+    assert_eq!(cluster.run("consume t --from 4").errors, "");
+    cluster.run("quotas set --user u producer_byte_rate=1MiB").ok();
+    assert_eq!(cluster.run("quotas list --json").json()[0]["value"], 1 << 20);
+}
