@@ -1,24 +1,29 @@
 //! Writes messages: new ones, and copies of stored ones.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TopicName};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use super::messages::{self, Readers};
-use super::question;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
+use super::{offsets, question};
 use crate::config::StoredCompression;
 use crate::controller::image::TopicImage;
 use crate::partition::batch::codec::{Record, Sequence, encode};
 use crate::partition::partitioner::partition_of;
+use crate::partition::view::PartitionView;
 use crate::security::acl::Operation;
 
 const PRODUCE_VERSION: i16 = 9;
 const TIMEOUT_MS: i32 = 10_000;
+const FOLLOWER_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A message to write.
 #[derive(Debug, Deserialize)]
@@ -129,7 +134,20 @@ async fn write(
     let written = response.responses.first().and_then(|topic| topic.partition_responses.first());
     let written = written.ok_or_else(Refusal::no_response)?;
     Refusal::check(written.error_code, written.error_message.as_deref())?;
+    if let Some(replica) = offsets::local(viewer, group) {
+        // The page reads from it next, and a follower learns of the commit after the leader's response.
+        let _lagging =
+            tokio::time::timeout(FOLLOWER_PATIENCE, committed(&replica, written.base_offset)).await;
+    }
     Ok(Written { partition: written.index, offset: written.base_offset })
+}
+
+async fn committed(replica: &Arc<PartitionView>, offset: i64) {
+    let changed = Arc::new(Notify::new());
+    let _watching = replica.watch(&changed);
+    while replica.high_watermark() <= offset {
+        changed.notified().await;
+    }
 }
 
 /// A partition that this node leads if possible: no other node is needed then.

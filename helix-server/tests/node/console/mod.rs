@@ -291,6 +291,28 @@ async fn every_node_of_an_open_cluster_shows_everything() {
     }
 }
 
+#[tokio::test]
+async fn a_follower_shows_a_message_as_soon_as_it_has_published_it() {
+    let nodes = Node::cluster(&["a", "b", "c"], &[CHANGES]);
+    for node in &nodes {
+        ready(node).await;
+    }
+    let topic = json!({ "topic": "t", "partitions": 1, "replicas": 3 });
+    assert_eq!(ask(&nodes[0], "create-topic", topic).await.status, 200);
+    for node in nodes.iter().cycle().take(30) {
+        let done = async |call, question: Value| {
+            let answer = async || Some(ask(node, call, question.clone()).await).filter(|it| it.status == 200);
+            until(call, answer).await.json()
+        };
+        let written = done("produce", json!({ "topic": "t", "value": "v" })).await;
+        let newest = done("messages", json!({ "topic": "t", "limit": 1 })).await;
+        assert_eq!(newest["messages"][0]["offset"], written["offset"]);
+    }
+    for node in nodes {
+        node.end().await;
+    }
+}
+
 /// The users have proved who they are to one node only, and each node checks what they may do.
 #[tokio::test]
 async fn every_node_of_a_secured_cluster_shows_what_its_users_may_see() {
