@@ -11,6 +11,7 @@ use super::machine::{LogRecord, ReplayError, WriteError};
 use crate::config::{StoredCompression, TimestampRule};
 use crate::partition::append_request::{AppendError, Role};
 use crate::partition::batch::{ProduceRules, ValidBatch, validate_produce};
+use crate::partition::slices::Slice;
 
 /// Largest batch. An entry gathers batches up to `helix.batch.max.bytes`; a larger batch gets an entry of its
 /// own.
@@ -110,7 +111,7 @@ fn to_record(offset: i64, record: &LogRecord, now_ms: i64) -> Record {
 ///
 /// # Errors
 /// If the bytes are not batches that [`batch_of_write`] could have written.
-pub(super) fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, Logged)>, ReplayError> {
+fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, Logged)>, ReplayError> {
     let unreadable = |reason: String| ReplayError { offset: at, reason };
     let sets = RecordBatchDecoder::decode_all(&mut bytes).map_err(|error| unreadable(error.to_string()))?;
     let records = sets.into_iter().flat_map(|set| set.records);
@@ -127,10 +128,24 @@ pub(super) fn from_batches(mut bytes: Bytes, at: i64) -> Result<Vec<(i64, Logged
     decoded.collect()
 }
 
+/// One read of the log.
+pub(super) struct Read {
+    pub(super) records: Vec<(i64, Logged)>,
+    /// The offset at which to go on.
+    pub(super) next: i64,
+}
+
+/// Decodes what was read at an offset; `None` if that is nothing.
+pub(super) fn from_slice(slice: Slice, at: i64) -> Result<Option<Read>, ReplayError> {
+    // Compaction may have removed the last records of a batch. A read at their offsets would return it again.
+    let Some(next) = slice.headers().last().map(|batch| batch.next_offset()) else { return Ok(None) };
+    Ok(Some(Read { records: from_batches(slice.into_bytes(), at)?, next }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::batch::{Marker, Producer};
+    use crate::partition::batch::{Marker, Producer, thin};
     use crate::partition::transactions::Permission;
 
     fn record(key: &'static str, value: Option<&'static str>) -> LogRecord {
@@ -151,6 +166,16 @@ mod tests {
             let read = from_batches(batch.chunks(40, 3).concat().into(), 40).expect("just written");
             assert_eq!(read, (40..).zip(Logged::of_write(records.clone(), role)).collect::<Vec<_>>());
         }
+    }
+
+    #[test]
+    fn reading_goes_on_after_a_batch_that_has_lost_its_last_records() {
+        let batch =
+            to_batch(&[record("a", Some("1")), record("b", None), record("c", None)], 0).expect("small");
+        let thinned = thin::thin(&batch.chunks(40, 3).concat(), &[40]).expect("just written");
+        let slice = Slice { bytes: thinned.len(), chunks: vec![thinned], cut: true };
+        let read = from_slice(slice, 40).expect("valid").expect("a batch");
+        assert_eq!((read.records, read.next), (vec![(40, Logged::Record(record("a", Some("1"))))], 43));
     }
 
     #[test]

@@ -284,12 +284,10 @@ impl<M: StateMachine> Runtime<M> {
     async fn load_next(&mut self, offset: i64) -> Result<i64, LoadError> {
         let slice = self.partition.read(offset, LOAD_BYTES).await?;
         let slice_bytes = slice.bytes as u64;
-        // Compaction may have removed the last records of a batch. A read at their offsets would return it again.
-        let Some(next) = slice.headers().last().map(|batch| batch.next_offset()) else {
+        let Some(log::Read { records, next }) = log::from_slice(slice, offset)? else {
             // Nothing is left to read at this offset: the start of the log has moved.
             return Ok(self.view().log_start().max(offset.saturating_add(1)));
         };
-        let records = log::from_batches(slice.into_bytes(), offset)?;
         self.garbage.log_bytes += slice_bytes;
         for (at, logged) in records.into_iter().filter(|(at, _)| *at >= offset) {
             self.has_loaded_pending |= matches!(logged, Logged::Pending(..));
