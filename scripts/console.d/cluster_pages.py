@@ -128,7 +128,7 @@ def lose_the_node_of_the_page(user: User) -> None:
     user.go("")
     see_no_trouble(user)
     user.cluster.kill(1)
-    user.see(re.compile(r"This node isn't responding.* is from \d\d:\d\d:\d\d"), "#problem")
+    user.see(re.compile(r"This node isn't responding.* is from [\d-]+T[\d:]+[+-]\d\d"), "#problem")
     expect(user.page.get_by_text("No alarms")).to_be_hidden()
     user.link("Events").click()
     user.see("This node isn't responding", "#problem")

@@ -57,6 +57,7 @@ async fn input_that_is_nearly_right_is_noticed() {
     assert!(import(r#"{"value":"x","value_base64":"Yg=="}"#).errors.contains("remove `value_base64`"));
     cluster.run_with("produce t", "c\rd\r").ok();
     assert_eq!(cluster.run("consume t --from 1w").ok(), "a\nb\nc\nd\n");
+    assert_eq!(cluster.run("consume t --from 90min").ok(), "a\nb\nc\nd\n");
     assert!(cluster.run("consume t --from 1772366400000").errors.contains("t-0 ends at 4"));
     assert_eq!(cluster.run("consume t --from 4").errors, "");
     cluster.run("quotas set --user u producer_byte_rate=1MiB").ok();

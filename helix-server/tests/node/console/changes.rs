@@ -110,3 +110,14 @@ async fn users_and_acls_come_and_go_and_become_events() {
     assert_eq!(by(&bob, "welcome", json!({})).await.status, 401);
     node.end().await;
 }
+
+#[tokio::test]
+async fn a_topic_that_a_client_creates_by_using_it_has_an_event() {
+    let node = Node::alone(&[]);
+    ready(&node).await;
+    node.connect_to("ordres").await;
+    let events = ask(&node, "history", json!({})).await.body;
+    assert_eq!(events.matches("Topic created").count(), 1, "{events}");
+    assert!(events.contains("ordres") && events.contains("auto.create.topics.enable"), "{events}");
+    node.end().await;
+}
