@@ -15,6 +15,7 @@ use super::removals;
 use super::row::KafkaPart;
 use super::scale::Scale;
 use super::system::{ClusterInfo, System};
+use super::warm_up::{self, Costs};
 use crate::certificates::{self, Authority};
 use crate::client::TopicSpec;
 use crate::cluster::{Cluster, ClusterOptions, free_ports};
@@ -23,9 +24,6 @@ use crate::profile::Profile;
 use crate::progress::Progress;
 
 const NODES: u32 = 3;
-const WARMUP_PARTS: u32 = 4;
-/// A smaller change between two parts of the warm-up is noise.
-const FALLING: f64 = 0.97;
 const FAILED_WRITES: &str = "helix_wal_appends_failed_total";
 /// The number of partitions of a topic, unless a row needs another one.
 pub(super) const PARTITIONS: u32 = 12;
@@ -51,7 +49,9 @@ pub(super) struct Clusters {
     /// The payload that Apache Kafka got before its first measurement.
     kafka_warmup_gb: Option<f64>,
     /// In each part of that load.
-    kafka_cpu_s_per_gb: Vec<f64>,
+    kafka_cpu_s_per_gb: Costs,
+    /// The same with a consumer, before the first row that has one.
+    consumer_warmup: Costs,
     /// What the Java client added to it.
     java_warmup_gb: Option<f64>,
     /// The transactions that Apache Kafka got before their row.
@@ -81,7 +81,8 @@ impl Clusters {
             helix_fsync: None,
             kafka: None,
             kafka_warmup_gb: None,
-            kafka_cpu_s_per_gb: Vec::new(),
+            kafka_cpu_s_per_gb: Costs::default(),
+            consumer_warmup: Costs::default(),
             java_warmup_gb: None,
             transactions_warmup: None,
             large_group_rounds: BTreeMap::new(),
@@ -147,8 +148,10 @@ impl Clusters {
         let transactions =
             self.transactions_warmup.map(|count| format!(", and {count} transactions before their row"));
         let transactions = transactions.unwrap_or_default();
-        let costs =
-            Vec::from_iter(self.kafka_cpu_s_per_gb.iter().map(|cost| format!("{cost:.1}"))).join(", ");
+        let costs = match &self.consumer_warmup {
+            more if more.0.is_empty() => self.kafka_cpu_s_per_gb.to_string(),
+            more => format!("{}; then with a consumer, per GB in or out: {more}", self.kafka_cpu_s_per_gb),
+        };
         Some(format!(
             "before its first measurement, Apache Kafka was given {gb:.0} GB of load, until its CPU s/GB stopped falling ({costs}){java}{transactions}"
         ))
@@ -167,6 +170,20 @@ impl Clusters {
         let topic = self.topic(PARTITIONS, &SHORT_LIVED);
         self.java_warmup_gb = Some(load(self, &topic, self.options.kafka_warmup / 2)?);
         self.settle()
+    }
+
+    /// The same for consumers: the first call repeats `load`, which returns its CPU s/GB, while that falls.
+    pub(super) fn warm_kafka_for_consumers(
+        &mut self,
+        load: impl Fn(&mut Self, Duration) -> Result<f64, CompareError>,
+    ) -> Result<(), CompareError> {
+        while !self.options.kafka_warmup.is_zero() && !self.consumer_warmup.have_settled() {
+            let cost = load(self, self.options.kafka_warmup / (2 * warm_up::PARTS))?;
+            self.progress.note(&format!("warming Apache Kafka up with a consumer: {cost:.1} CPU s/GB"));
+            self.consumer_warmup.0.push(cost);
+            self.settle()?;
+        }
+        Ok(())
     }
 
     /// The same for transactions: the first call runs `load`, which returns their number.
@@ -350,7 +367,7 @@ impl Clusters {
     /// Gives it load for at least the time of the options, and until its CPU time per GB stops falling.
     fn warm_kafka(&mut self, info: &ClusterInfo) -> Result<(), CompareError> {
         loop {
-            let profile = profile("throughput", self.scale(), self.options.kafka_warmup / WARMUP_PARTS);
+            let profile = profile("throughput", self.scale(), self.options.kafka_warmup / warm_up::PARTS);
             let mut load = self.producer_load(System::Kafka, profile);
             load.topic.settings = SHORT_LIVED.map(|(name, value)| (name.into(), value.into())).into();
             let report = load.run_on(info)?;
@@ -360,9 +377,8 @@ impl Clusters {
                 .ok_or_else(|| CompareError::Invalid("Apache Kafka's CPU time is unknown".into()))?
                 .cpu_s_per_gb;
             self.progress.note(&format!("warming Apache Kafka up: {cost:.1} CPU s/GB"));
-            let is_falling = self.kafka_cpu_s_per_gb.iter().all(|earlier| cost < earlier * FALLING);
-            self.kafka_cpu_s_per_gb.push(cost);
-            if !is_falling && self.kafka_cpu_s_per_gb.len() >= WARMUP_PARTS as usize {
+            self.kafka_cpu_s_per_gb.0.push(cost);
+            if self.kafka_cpu_s_per_gb.have_settled() {
                 return Ok(());
             }
         }

@@ -46,6 +46,7 @@ mod rows_transactions;
 mod scale;
 mod system;
 mod transaction_load;
+mod warm_up;
 
 use std::path::PathBuf;
 use std::time::Duration;

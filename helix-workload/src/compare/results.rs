@@ -126,7 +126,13 @@ impl fmt::Display for Results {
             writeln!(f, "{}", results.row.name)?;
             for target in results.row.targets {
                 let reached = results.reached(target).map_or("not measured".into(), |reached| {
-                    let verdict = if target.bound.holds(reached.median) { "met" } else { "NOT met" };
+                    let verdict = match [reached.least, reached.median, reached.most]
+                        .map(|it| target.bound.holds(it))
+                    {
+                        [true, true, true] => "met",
+                        [_, true, _] => "met by the median, but NOT in every round",
+                        _ => "NOT met",
+                    };
                     format!("{reached}; {verdict}")
                 });
                 writeln!(f, "  {target}: {reached}")?;
@@ -172,6 +178,18 @@ mod tests {
         assert_eq!(reached(Basis::One), Spread { median: 90.0, least: 70.0, most: 300.0 });
         assert_eq!(row.figure(System::Kafka, "MB/s").unwrap().median, 80.0);
         assert_eq!(row.figure(System::Kafka, "floor"), None);
+    }
+
+    #[test]
+    fn a_target_is_met_only_if_every_round_meets_it() {
+        for (kafka, verdict) in
+            [([40.0, 50.0], "; met"), ([40.0, 68.0], "NOT in every round"), ([60.0, 68.0], "; NOT met")]
+        {
+            let rounds = kafka.map(|kafka| round(90.0, 90.0, Some(kafka))).into();
+            let rows = vec![RowResults { row: &ROWS[0], rounds, faults: Vec::new() }];
+            let text = Results { about: Vec::new(), rows }.to_string();
+            assert!(text.lines().any(|line| line.contains("1.60") && line.ends_with(verdict)), "{text}");
+        }
     }
 
     #[test]

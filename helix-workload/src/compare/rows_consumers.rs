@@ -1,7 +1,9 @@
 //! Rows with a producer and consumers at the same time.
 
+use std::time::Duration;
+
 use super::clusters::{Clusters, PARTITIONS};
-use super::end_to_end::{self, Traffic};
+use super::end_to_end::{self, Measured, Traffic};
 use super::error::CompareError;
 use super::figures::{CORES, CPU_PER_GB, Figures, MB_PER_S, P50_MS, P99_MS, PEAK_MB, WRITTEN_MB_PER_S};
 use super::system::System;
@@ -26,19 +28,38 @@ pub(super) fn quiet(clusters: &mut Clusters, system: System) -> Result<Figures, 
     measure(clusters, system, QUIET)
 }
 
-fn measure(clusters: &mut Clusters, system: System, traffic: Traffic) -> Result<Figures, CompareError> {
+fn run(
+    clusters: &mut Clusters,
+    system: System,
+    traffic: Traffic,
+    time: Duration,
+) -> Result<Measured, CompareError> {
     let info = clusters.three_nodes(system)?;
     let (topic, scale) = (clusters.topic(PARTITIONS, &[]), clusters.scale());
     let client = ClusterClient::new(&info.bootstrap)?;
     client.ensure_topic(&topic, DEADLINE)?;
-    let run = end_to_end::measure(&info, &topic, traffic, [scale.warm_up(), scale.measured])?;
+    let run = end_to_end::measure(&info, &topic, traffic, [scale.warm_up(), time])?;
     client.delete_topic(&topic.name)?;
+    Ok(run)
+}
+
+fn cpu_s_per_gb(run: &Measured) -> f64 {
+    run.broker_cpu.as_secs_f64() / ((run.written_bytes + run.read_bytes) / 1e9)
+}
+
+fn measure(clusters: &mut Clusters, system: System, traffic: Traffic) -> Result<Figures, CompareError> {
+    if system == System::Kafka {
+        clusters.warm_kafka_for_consumers(|clusters, time| {
+            Ok(cpu_s_per_gb(&run(clusters, system, FULL, time)?))
+        })?;
+    }
+    let run = run(clusters, system, traffic, clusters.scale().measured)?;
     let ms = |quantile| run.latency_us.value_at_quantile(quantile) as f64 / 1000.0;
     let cpu_s = run.broker_cpu.as_secs_f64();
     Ok(Figures::default()
         .with(MB_PER_S, run.read_bytes / 1e6 / run.seconds)
         .with(WRITTEN_MB_PER_S, run.written_bytes / 1e6 / run.seconds)
-        .with(CPU_PER_GB, cpu_s / ((run.written_bytes + run.read_bytes) / 1e9))
+        .with(CPU_PER_GB, cpu_s_per_gb(&run))
         .with(CORES, cpu_s / run.seconds)
         .with(P50_MS, ms(0.5))
         .with(P99_MS, ms(0.99))
