@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
-use crate::commands::{ClusterCommand, Request, acls};
+use crate::commands::{ClusterCommand, Request, Tool, acls};
 use crate::config::{
     ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
 };
@@ -354,6 +354,7 @@ pub fn parse_with_environment(
         Some(Sub::Doctor { run, json }) => {
             Command::Doctor { config: Box::new(run.gather(environment).resolve()?), json }
         }
+
         Some(Sub::Workload { arguments }) => Command::Workload(arguments),
         Some(Sub::Completions { shell }) => Command::Completions(shell),
         Some(Sub::Man { directory }) => Command::Manual(directory),
@@ -374,6 +375,15 @@ pub fn parse_with_environment(
         Some(Sub::Check(args)) => Command::Check(Box::new(args.gather(environment).resolve()?)),
         None => Command::Run(Box::new(cli.run.gather(environment).resolve()?)),
     })
+}
+
+/// Reads a command line that names a [`Tool`]. [`parse`] reads all others. Mirrors are unfinished, so
+/// neither the help nor the completions name them.
+#[doc(hidden)]
+#[must_use]
+pub fn parse_tool(args: impl IntoIterator<Item = OsString>) -> Option<Result<Tool, clap::Error>> {
+    let args = Vec::from_iter(args);
+    Tool::has_subcommand(args.get(1)?.to_str()?).then(|| Tool::try_parse_from(args))
 }
 
 /// The script that completes commands in a shell, also for `helix`, the short name that packages install.

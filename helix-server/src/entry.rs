@@ -70,7 +70,7 @@ pub enum EntryTag {
     /// Removes the state of expired producer ids.
     ProducerExpiry = 5,
     /// A command of group 0 above feature level 1. The first release skips metadata commands that it can't
-    /// read, but refuses a log with an unknown tag.
+    /// read, but refuses a log with an unknown tag. In a partition: the note or the seal of a mirror.
     LaterMetadata = 6,
     /// The leader allows the replicas to compact the records below an offset.
     Compactable = 7,
@@ -128,6 +128,12 @@ impl Command {
     pub fn without_offsets(tag: EntryTag, next_offset: Offset, payload: Payload) -> Self {
         debug_assert!(tag.is_command(), "{tag:?} entries are created only by the Raft core");
         Self { tag, base_offset: next_offset, offset_count: 0, max_timestamp_ms: NO_TIMESTAMP, payload }
+    }
+
+    /// A command that moves the log start to `offset`.
+    pub(crate) fn log_start(offset: i64, next_offset: Offset) -> Self {
+        let payload = Payload::from_chunks(vec![Bytes::copy_from_slice(&offset.to_be_bytes())]);
+        Self::without_offsets(EntryTag::LogStart, next_offset, payload)
     }
 
     /// Sets the time of the append, which retention uses if no record has a timestamp.

@@ -26,6 +26,7 @@ pub mod log_limit;
 mod long_work;
 #[cfg(test)]
 mod manual;
+mod mirror;
 mod monitor;
 pub mod net;
 pub mod node;
@@ -47,6 +48,8 @@ pub mod wire;
 pub use console::{prepare_search, search_record};
 #[doc(hidden)]
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};
+#[doc(hidden)]
+pub use mirror::fuzzed::copy_fetched;
 #[doc(hidden)]
 pub use pattern::match_pattern;
 #[doc(hidden)]

@@ -24,6 +24,9 @@ mod program_pages;
 
 fn main() -> ExitCode {
     allocator::avoid_huge_pages();
+    if let Some(tool) = cli::parse_tool(std::env::args_os()) {
+        return finish(tool.unwrap_or_else(|usage| usage.exit()).run().map(|()| true));
+    }
     match cli::parse_with_environment(std::env::vars_os(), std::env::args_os()) {
         Ok(Command::Run(config)) => run(*config),
         Ok(Command::Check(config)) => match node::check_files(&Env::real(), &config)

@@ -12,6 +12,7 @@ use syn::{Attribute, ItemMod, ItemUse, UseTree, Visibility};
 const LAYERS: &[&[&str]] = &[
     &["main", "cli"],
     &["commands"],
+    &["mirror"],
     &["client"],
     &["node"],
     &["console"],

@@ -62,6 +62,8 @@ fn members(image: &ClusterImage, request: &AddPartitionsToTxnRequest) -> Option<
 fn member(image: &ClusterImage, topic: &str, partition: i32) -> Result<Member, ResponseError> {
     match image.topic_named(topic) {
         Some(topic) if is_internal(topic) => Err(ResponseError::TopicAuthorizationFailed),
+        // Even an empty transaction writes a marker. Clients retry on this code.
+        Some(topic) if topic.is_mirror() => Err(ResponseError::UnknownTopicOrPartition),
         found => {
             found.and_then(|topic| Member::of(topic, partition)).ok_or(ResponseError::UnknownTopicOrPartition)
         }

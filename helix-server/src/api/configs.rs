@@ -7,10 +7,11 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
+use super::context::Context;
 use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
 use super::submit_valid::submit_valid;
-use super::{group_configs, logger_configs, names};
+use super::{group_configs, logger_configs, mirrors, names};
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::config::kind::{ConfigKind, list};
@@ -21,6 +22,7 @@ use crate::controller::commands::{
 };
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::own_configs;
+use crate::ops::mirror_fields::{Tags, tag_value};
 
 /// Kafka's resource types.
 pub(super) const TOPIC: i8 = 2;
@@ -127,16 +129,20 @@ pub(super) trait AlteredResource {
     fn key(&self) -> (i8, &str);
     /// The requested changes.
     fn requested(&self) -> Result<Vec<RequestedChange>, ApiError>;
+
+    /// A copier names the id of its mirror in these.
+    fn tags(&self) -> &Tags;
 }
 
 /// Checks all changes of a request, and applies them unless `validate_only` is set. With `replace`,
 /// configurations that the request does not name return to their defaults.
 pub(super) async fn change<R: AlteredResource>(
-    broker: &Broker,
+    context: &Context,
     resources: &[R],
     replace: bool,
     validate_only: bool,
 ) -> Vec<Result<(), ApiError>> {
+    let broker = context.broker();
     let mut named = occurrences(resources.iter().map(R::key)).into_iter();
     let mut outcomes = Vec::with_capacity(resources.len());
     // Topics are changed concurrently. A change of brokers is checked against the one before it, which has to
@@ -153,7 +159,7 @@ pub(super) async fn change<R: AlteredResource>(
             changes.push(if occurrence.is_duplicated() {
                 Err(repetition())
             } else {
-                check(broker, resource, replace)
+                check(context, resource, replace)
             });
             // Checking does not wait for anything, but a request may hold very many changes.
             tokio::task::consume_budget().await;
@@ -180,11 +186,11 @@ fn change_log_levels(
 }
 
 fn check(
-    broker: &Broker,
+    context: &Context,
     resource: &impl AlteredResource,
     replace: bool,
 ) -> Result<MetadataCommand, ApiError> {
-    let (kind, name) = resource.key();
+    let (broker, (kind, name)) = (context.broker(), resource.key());
     let (image, requested) = (broker.image(), resource.requested()?);
     check_shape(&requested)?;
     if kind == GROUP {
@@ -192,7 +198,34 @@ fn check(
             .map(MetadataCommand::AlterGroupConfigs);
     }
     let subject = subject(broker, &image, kind, name)?;
+    if let Subject::Topic(topic) = &subject {
+        check_mirror(context, topic, resource.tags(), &requested, replace)?;
+    }
     resolve(broker, &image, &subject, &requested, replace).map(MetadataCommand::AlterConfigs)
+}
+
+/// No change makes a mirror, and only a copier promotes one: a tool that tidies up configurations must not.
+fn check_mirror(
+    context: &Context,
+    topic: &TopicImage,
+    tags: &Tags,
+    requested: &[RequestedChange],
+    replace: bool,
+) -> Result<(), ApiError> {
+    let by_copier = mirrors::by_copier(context, tags)?;
+    if by_copier && !(topic.is_mirror() && tag_value(tags) == Some(topic.topic_id)) {
+        return Err(mirrors::no_mirror());
+    }
+    if replace && topic.is_mirror() {
+        return Err(invalid_request("AlterConfigs would promote this mirror: use IncrementalAlterConfigs"));
+    }
+    let is_allowed = |one: &&RequestedChange| match one.operation {
+        Operation::Delete => by_copier || !topic.is_mirror(),
+        _ => by_copier && one.name != topic::MIRROR,
+    };
+    let refused =
+        requested.iter().find(|one| topic::OF_MIRRORS.contains(&one.name.as_str()) && !is_allowed(one));
+    refused.map_or(Ok(()), |one| Err(mirrors::reserved(&one.name)))
 }
 
 /// Refuses a new value that is too long.

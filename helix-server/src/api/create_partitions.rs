@@ -11,6 +11,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use super::context::Context;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
+use super::mirrors::{self, ByCopier};
 use super::mutation_quota::{MutationQuota, limit_new_partitions};
 use super::submit_valid::submit_valid;
 use crate::broker::controller::SubmitError;
@@ -30,13 +31,14 @@ pub(super) async fn handle(
     let broker = context.broker();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let image = broker.image();
+    let by_copier = mirrors::by_copier(context, &request.unknown_tagged_fields);
     let named = occurrences(request.topics.iter().map(|topic| &topic.name));
     // A topic that the request names more than once gets one error.
     let requested =
         request.topics.iter().zip(named).filter(|(_, occurrence)| *occurrence != Occurrence::Repeated);
     let (topics, mut resolved): (Vec<_>, Vec<_>) = requested
         .map(|(topic, occurrence)| match occurrence {
-            Occurrence::Unique => (topic, resolve(&image, topic)),
+            Occurrence::Unique => (topic, resolve(&image, topic, by_copier.clone())),
             _ => (topic, Err(duplicate_topic())),
         })
         .unzip();
@@ -77,7 +79,11 @@ fn validate(image: &ClusterImage, changes: Vec<NewPartitions>) -> Vec<Result<Com
     changes.into_iter().map(outcome).collect()
 }
 
-fn resolve(image: &ClusterImage, topic: &CreatePartitionsTopic) -> Result<NewPartitions, ApiError> {
+fn resolve(
+    image: &ClusterImage,
+    topic: &CreatePartitionsTopic,
+    by_copier: ByCopier,
+) -> Result<NewPartitions, ApiError> {
     let found = image.topic_named(&topic.name).ok_or_else(|| {
         ApiError::new(ResponseError::UnknownTopicOrPartition, "this server does not host this topic")
     })?;
@@ -86,6 +92,7 @@ fn resolve(image: &ClusterImage, topic: &CreatePartitionsTopic) -> Result<NewPar
             "an internal topic cannot grow: its number of partitions decides which partition holds which key";
         return Err(ApiError::new(ResponseError::InvalidTopicException, message));
     }
+    mirrors::check_change(found, by_copier?)?;
     let assignments = topic
         .assignments
         .as_ref()

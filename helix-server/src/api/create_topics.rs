@@ -14,6 +14,7 @@ use super::configs::check_length;
 use super::context::Context;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
 use super::errors::ApiError;
+use super::mirrors::{self, ByCopier};
 use super::mutation_quota::{MutationQuota, limit_new_partitions};
 use super::names;
 use super::response_budget::{ResponseBudget, part_bytes};
@@ -23,7 +24,7 @@ use crate::broker::controller::SubmitError;
 use crate::config::{describe, topic};
 use crate::controller::commands::{CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
+use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
 
 /// First version whose response contains the new topic's configuration (KIP-525).
@@ -35,6 +36,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let services = Arc::clone(&context.services);
     let broker = &*services.broker;
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let by_copier = mirrors::by_copier(context, &request.unknown_tagged_fields);
     let named = occurrences(request.topics.iter().map(|topic| &topic.name));
     // A topic that the request names more than once gets one error.
     let requested =
@@ -42,7 +44,9 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let (mut topics, mut resolved, mut names) = (Vec::new(), Vec::new(), HashSet::new());
     for (topic, occurrence) in requested {
         resolved.push(match occurrence {
-            Occurrence::Unique => resolve(broker, &topic, &mut names),
+            Occurrence::Unique => {
+                check_mirror(&topic, by_copier.clone()).and_then(|()| resolve(broker, &topic, &mut names))
+            }
             _ => Err(duplicate_topic()),
         });
         topics.push(topic);
@@ -70,6 +74,12 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
         tokio::task::consume_budget().await;
     }
     CreateTopicsResponse::default().with_topics(results).with_throttle_time_ms(quota.wait_ms())
+}
+
+fn check_mirror(topic: &CreatableTopic, by_copier: ByCopier) -> Result<(), ApiError> {
+    let may_be_mirror = by_copier? && topic.name.as_str() != GROUPS_TOPIC;
+    let of_mirrors = topic.configs.iter().find(|config| topic::OF_MIRRORS.contains(&config.name.as_str()));
+    of_mirrors.filter(|_| !may_be_mirror).map_or(Ok(()), |config| Err(mirrors::reserved(&config.name)))
 }
 
 fn partitions(topic: &NewTopic) -> usize {

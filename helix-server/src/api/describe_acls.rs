@@ -9,6 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::acl_codec::AclFilter;
 use super::context::Context;
 use super::errors::{self, ApiError};
+use crate::config::authorizer::AuthorizerMode;
+use crate::ops::mirror_fields::{is_tagged, tagged};
 use crate::security::acl::Acl;
 
 pub(super) async fn handle(context: &mut Context, request: DescribeAclsRequest) -> DescribeAclsResponse {
@@ -34,7 +36,15 @@ pub(super) async fn handle(context: &mut Context, request: DescribeAclsRequest) 
             .with_pattern_type(pattern.code())
             .with_acls(acls)
     });
-    DescribeAclsResponse::default().with_resources(resources.collect())
+    let mut response = DescribeAclsResponse::default().with_resources(resources.collect());
+    if is_tagged(&request.unknown_tagged_fields) {
+        let config = context.broker().config();
+
+        response.unknown_tagged_fields = tagged(
+            &(config.authorizer_mode == AuthorizerMode::Enforce && !config.allow_everyone_if_no_acl_found),
+        );
+    }
+    response
 }
 
 fn description(acl: &Acl) -> AclDescription {

@@ -534,7 +534,7 @@ mod tests {
         let planned = [PlannedPartition { requested, group: Some(view.group), view: Ok(Arc::clone(&view)) }];
         let commit = |offset| {
             let payload = Payload::from_chunks(vec![Bytes::from_static(&[0; 10])]);
-            view.commit(TailEntry { base_offset: offset, next_offset: offset + 1, payload });
+            view.commit(TailEntry { base_offset: offset, next_offset: offset + 1, payload }, 1);
         };
         let baseline = Baseline::of(&planned, false);
         commit(0);

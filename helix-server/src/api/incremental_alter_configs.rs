@@ -8,13 +8,13 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 use super::configs::{self, AlteredResource, Operation, RequestedChange, invalid_request};
 use super::context::Context;
 use super::errors::ApiError;
+use crate::ops::mirror_fields::Tags;
 
 pub(super) async fn handle(
     context: &mut Context,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let broker = context.broker();
-    let outcomes = configs::change(broker, &request.resources, false, request.validate_only).await;
+    let outcomes = configs::change(context, &request.resources, false, request.validate_only).await;
     let response = |(resource, outcome): (AlterConfigsResource, Result<(), ApiError>)| {
         let response = AlterConfigsResourceResponse::default()
             .with_resource_type(resource.resource_type)
@@ -31,6 +31,10 @@ pub(super) async fn handle(
 impl AlteredResource for AlterConfigsResource {
     fn key(&self) -> (i8, &str) {
         (self.resource_type, &self.resource_name)
+    }
+
+    fn tags(&self) -> &Tags {
+        &self.unknown_tagged_fields
     }
 
     fn requested(&self) -> Result<Vec<RequestedChange>, ApiError> {

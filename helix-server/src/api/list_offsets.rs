@@ -16,8 +16,10 @@ use tracing::warn;
 
 use super::context::Context;
 use super::duplicates::{Occurrence, first_occurrences, occurrences};
+use super::mirrors;
 use crate::broker::fetch::FetchError;
 use crate::broker::{Broker, lookup};
+use crate::ops::mirror_fields::{is_tagged, tagged};
 use crate::partition::batch::TimestampedOffset;
 use crate::partition::view::PartitionView;
 
@@ -68,6 +70,10 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
                 Occurrence::First => partitions.push(failed(requested, ResponseError::InvalidRequest)),
                 Occurrence::Repeated => {}
             }
+        }
+        for partition in partitions.iter_mut().filter(|_| is_tagged(&request.unknown_tagged_fields)) {
+            let report = mirrors::report(broker, &topic.name, partition.partition_index);
+            partition.unknown_tagged_fields = report.as_ref().map(tagged).unwrap_or_default();
         }
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }

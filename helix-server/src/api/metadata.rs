@@ -19,9 +19,11 @@ use super::mutation_quota::MAX_NEW_PARTITIONS;
 use super::{names, operations, partition_state};
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
+use crate::config::topic::MIRROR;
 use crate::controller::commands::{BrokerRegistration, CommandError, CommandOutcome};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
+use crate::ops::mirror_fields::{is_tagged, tagged};
 
 /// First version with topic ids in the request (KIP-516).
 const BY_ID_FROM: i16 = 12;
@@ -81,10 +83,26 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     } else {
         out
     };
+    let names_mirrors = is_tagged(&request.unknown_tagged_fields) && broker.has_mirrors();
+    let out = if names_mirrors {
+        name_mirrors(&image, &mut topics);
+        out.with_unknown_tagged_fields(tagged(&()))
+    } else {
+        out
+    };
     out.with_brokers(brokers)
         .with_cluster_id(Some(StrBytes::from_string(broker.cluster_id().to_string())))
         .with_controller_id(BrokerId(broker.controller_node().0))
         .with_topics(topics)
+}
+
+/// Tells a copier the source of each mirror.
+fn name_mirrors(image: &ClusterImage, topics: &mut [MetadataResponseTopic]) {
+    for topic in topics {
+        if let Some(source) = image.topic(topic.topic_id).and_then(|found| found.configs.get(MIRROR)) {
+            topic.unknown_tagged_fields = tagged(source);
+        }
+    }
 }
 
 /// The response to a request with topic ids in a version without them: every topic gets the error.

@@ -13,12 +13,13 @@ use kafka_protocol::messages::offset_commit_response::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::context::Context;
-use super::errors;
+use super::{errors, mirrors};
 use crate::controller::image::TopicImage;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{CommitOffsets, NewOffset, OffsetKey};
 use crate::coordinator::{CoordinatorError, GroupCoordinators};
+use crate::ops::mirror_fields::{OffsetCopy, is_tagged, tag_value};
 
 /// Last version in which clients set the retention of offsets.
 const RETENTION_UNTIL: i16 = 4;
@@ -53,8 +54,14 @@ pub(super) async fn handle(context: &mut Context, request: OffsetCommitRequest) 
         offsets: offsets.into_values().collect(),
         transaction: None,
     };
-    let codes =
-        if call.offsets.is_empty() { Ok(BTreeMap::new()) } else { commit(groups, call, version).await };
+    let has_copies = call.offsets.iter().any(|new| new.copy.is_some());
+    let codes = if call.offsets.is_empty() {
+        Ok(BTreeMap::new())
+    } else if has_copies && mirrors::may_copy(&context.services.broker, &context.session).is_err() {
+        Err(ResponseError::ClusterAuthorizationFailed)
+    } else {
+        commit(groups, call, version).await
+    };
     let topics = request.topics.iter().map(|topic| {
         let found = image.topic_named(&topic.name).map(|topic| (topic, Arc::from(topic.name.as_str())));
         let partitions = topic.partitions.iter().map(|partition| {
@@ -101,8 +108,13 @@ fn key(topic: &Arc<str>, partition: i32) -> OffsetKey {
     OffsetKey { topic: Arc::clone(topic), partition }
 }
 
-/// The Raft group of a partition, if the partition exists.
+/// The Raft group of a partition, if the partition exists. For a copy, it must be in the expected mirror.
 fn group_of(topic: &TopicImage, partition: &OffsetCommitRequestPartition) -> Option<GroupId> {
+    let tags = &partition.unknown_tagged_fields;
+    let is_expected = |copy: OffsetCopy| topic.is_mirror() && copy.topic_id == topic.topic_id;
+    if is_tagged(tags) && !tag_value(tags).is_some_and(is_expected) {
+        return None;
+    }
     let number = usize::try_from(partition.partition_index).ok()?;
     Some(topic.partitions.get(number)?.group)
 }
@@ -119,5 +131,6 @@ fn new_offset(
         leader_epoch: if version >= LEADER_EPOCH_FROM { partition.committed_leader_epoch } else { -1 },
         metadata: partition.committed_metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
         incarnation: Some(incarnation),
+        copy: tag_value(&partition.unknown_tagged_fields),
     }
 }

@@ -20,6 +20,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{FetchOffsets, FetchedOffset, FetchedOffsets};
+use crate::ops::mirror_fields::{is_tagged, tagged};
 use crate::ops::transaction_report::HOLDER_TAG;
 
 /// First version with several groups in a request (KIP-709).
@@ -56,6 +57,7 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
             lists_pending,
         );
     }
+    let names_copies = is_tagged(&request.unknown_tagged_fields);
     let mut answered = Vec::with_capacity(request.groups.len());
     let mut requested = request.groups.into_iter().peekable();
     loop {
@@ -73,7 +75,9 @@ pub(super) async fn handle(context: &mut Context, request: OffsetFetchRequest) -
         for (group, found) in found {
             let out = OffsetFetchResponseGroup::default().with_group_id(group);
             answered.push(match charged(response_budget, found).await {
-                Ok(found) => out.with_topics(found.into_iter().map(of_group).collect()),
+                Ok(found) => {
+                    out.with_topics(found.into_iter().map(|topic| of_group(topic, names_copies)).collect())
+                }
                 Err(error) => out.with_error_code(error.code()),
             });
         }
@@ -209,9 +213,11 @@ fn partition((index, committed): Fetched, version: i16, names_holder: bool) -> O
     if version >= 5 { out.with_committed_leader_epoch(committed.leader_epoch) } else { out }
 }
 
-fn of_group((topic, offsets): (Arc<str>, Vec<Fetched>)) -> OffsetFetchResponseTopics {
+fn of_group((topic, offsets): (Arc<str>, Vec<Fetched>), names_copies: bool) -> OffsetFetchResponseTopics {
     let partitions = offsets.into_iter().map(|(index, committed)| {
+        let copy = committed.committed().filter(|it| names_copies && it.is_copy());
         let out = OffsetFetchResponsePartitions::default()
+            .with_unknown_tagged_fields(copy.map(|it| tagged(&it.committed_ms)).unwrap_or_default())
             .with_partition_index(index)
             .with_error_code(error_code(&committed));
         match committed {

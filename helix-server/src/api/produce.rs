@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use helix_raft::GroupId;
+use helix_raft::{GroupId, planted};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -25,12 +25,14 @@ use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
+use super::{mirrors, produce_copy};
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::coordinator::transactions::state::Member;
+use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
 };
@@ -47,6 +49,10 @@ const MAX_RECORD_ERRORS: usize = 10_000;
 const PARTITION_SHARE: usize = 4;
 /// First version whose clients know TRANSACTION_ABORTABLE (KIP-890).
 const ABORTABLE_FROM: i16 = 11;
+
+/// The refusal of a mirror, which producers retry until it is promoted. Programs match all variants of
+/// [`AppendError`], so this is a value that nothing else has.
+const READ_ONLY: AppendError = AppendError::NotEnoughReplicas { in_sync: 0, required: 0 };
 
 /// The response without its results, which are filled in as they arrive.
 struct Shape {
@@ -81,6 +87,13 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
         }
         let (outline_bytes, mut backlog) = (outline_bytes(&decoded)?, request.backlog);
         grow(&mut backlog, outline_bytes);
+        if is_tagged(&decoded.unknown_tagged_fields) {
+            let copied = produce_copy::start(&services.broker, &request.session, decoded, request.permits);
+            return Ok(Box::pin(async move {
+                let _backlog = backlog;
+                reply.whole(&copied.await.with_throttle_time_ms(throttled_ms))
+            }));
+        }
         let admission = Admission::new(request.permits, request.hold_until);
         let answer = append(services, request.session, decoded, version, admission, backlog).await;
         let outcome: PendingOutcome = Box::pin(async move {
@@ -322,6 +335,10 @@ async fn check_one(
         _ => AppendError::NotLeader,
     })?;
     let records = data.records.as_ref().ok_or(AppendError::Batch(BatchError::Empty))?;
+    if topic.is_mirror() && !planted("mirror-takes-writes") {
+        note_refusal(&view, SentBatch::in_bytes(records));
+        return Err(READ_ONLY);
+    }
     let config = view.config();
     let rules = ProduceRules {
         max_batch_bytes: config.max_message_bytes,
@@ -477,7 +494,11 @@ fn partition_response(
                 out.record_errors = record_errors(&error);
             }
             let is_abortable = version >= ABORTABLE_FROM && error == TransactionRefusal::NotJoined.into();
-            let error = ApiError::from(&error);
+            let error = if error == READ_ONLY {
+                mirrors::read_only(ResponseError::NotEnoughReplicas)
+            } else {
+                ApiError::from(&error)
+            };
             out.error_code =
                 if is_abortable { ResponseError::TransactionAbortable.code() } else { error.code };
             if version >= 8 {

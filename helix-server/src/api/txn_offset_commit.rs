@@ -81,6 +81,7 @@ fn new_offsets(image: &ClusterImage, request: &TxnOffsetCommitRequest) -> Vec<Ne
                 leader_epoch: partition.committed_leader_epoch,
                 metadata: partition.committed_metadata.as_ref().map(ToString::to_string).unwrap_or_default(),
                 incarnation: Some(image.group),
+                copy: None,
             };
             offsets.insert(new.key.clone(), new);
         }

@@ -24,6 +24,11 @@ impl Broker {
         self.image().levels().helix() >= Level::CONSUMER_PROTOCOL
     }
 
+    /// Whether the level in force has mirrors.
+    pub(crate) fn has_mirrors(&self) -> bool {
+        self.image().levels().helix() >= Level::MIRRORS
+    }
+
     /// Raises feature levels, or only checks whether that is possible.
     ///
     /// # Errors

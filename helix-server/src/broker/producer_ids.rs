@@ -1,14 +1,17 @@
 //! Allocates producer ids from blocks that the metadata group hands out, so that no two producers of the
 //! cluster share one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::broker::controller::Controller;
 use crate::controller::commands::{CommandOutcome, MetadataCommand};
+use crate::controller::image::ClusterImage;
 use crate::env::Env;
 
 /// The number of ids per block, which takes one command of the metadata group.
@@ -33,9 +36,13 @@ struct Wanted {
 
 impl ProducerIds {
     /// Starts the task that owns this node's block. It ends when all handles are dropped.
-    pub(crate) fn start(env: &Env, controller: Controller) -> (Self, JoinHandle<()>) {
+    pub(crate) fn start(
+        env: &Env,
+        controller: Controller,
+        image: &Arc<ArcSwap<ClusterImage>>,
+    ) -> (Self, JoinHandle<()>) {
         let (requests, queue) = mpsc::channel(MAX_WAITING);
-        (Self { requests }, env.spawn(hand_out(queue, controller)))
+        (Self { requests }, env.spawn(hand_out(queue, controller, Arc::clone(image))))
     }
 
     /// Allocates an id; `None` if no block is available at the moment.
@@ -55,9 +62,14 @@ impl ProducerIds {
     }
 }
 
-async fn hand_out(mut queue: mpsc::Receiver<Wanted>, controller: Controller) {
+async fn hand_out(
+    mut queue: mpsc::Receiver<Wanted>,
+    controller: Controller,
+    image: Arc<ArcSwap<ClusterImage>>,
+) {
     let mut block = 0..0i64;
     while let Some(Wanted { answer, may_wait }) = queue.recv().await {
+        block.start = block.start.max(image.load().first_producer_id());
         if block.is_empty() && may_wait {
             match controller.submit(MetadataCommand::AllocateProducerIds { count: BLOCK }, TIMEOUT).await {
                 Ok(CommandOutcome::ProducerIds { first, count }) => block = first..first + i64::from(count),

@@ -232,7 +232,7 @@ impl Cluster {
     }
 
     /// Remembers the address of a node until the next metadata.
-    pub(super) fn add_node(&mut self, node: i32, address: HostPort) {
+    pub(crate) fn add_node(&mut self, node: i32, address: HostPort) {
         self.nodes.insert(node, address);
     }
 

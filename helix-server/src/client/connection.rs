@@ -26,13 +26,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The memory of a decoded response besides its own bytes: enough for a million partitions.
 const MAX_DECODED_BYTES: usize = 512 << 20;
+/// Memory is reserved for this much of a response before it arrives.
+const TRUSTED_BYTES: usize = 8 << 20;
+/// Enough for the length and the header of a request.
+const HEADER_BYTES: usize = 32;
 const CLIENT_ID: &str = "helix-cli";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// A connection to a broker.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     address: String,
     stream: Box<dyn Stream>,
     /// The versions and features of the broker.
@@ -44,7 +48,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects, agrees on versions, and logs in.
-    pub(super) async fn open(address: &HostPort, settings: &Settings) -> Result<Self, ClientError> {
+    pub(crate) async fn open(address: &HostPort, settings: &Settings) -> Result<Self, ClientError> {
         let connecting = async {
             let mut connection = Self {
                 address: address.to_string(),
@@ -100,7 +104,7 @@ impl Connection {
     }
 
     /// Sends a request in the highest version that the broker knows, and waits for the response.
-    pub(super) async fn call<R: Guarded>(
+    pub(crate) async fn call<R: Guarded>(
         &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
@@ -189,7 +193,7 @@ fn encode<R: Guarded>(version: i16, request: &R, correlation_id: i32) -> Result<
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_static_str(CLIENT_ID)));
-    let mut frame = BytesMut::new();
+    let mut frame = BytesMut::with_capacity(HEADER_BYTES + request.compute_size(version).unwrap_or(0));
     frame.put_u32(0);
     encode_request_header_into_buffer(&mut frame, &header).map_err(|error| error.to_string())?;
     request.encode(&mut frame, version).map_err(|error| error.to_string())?;
@@ -208,7 +212,7 @@ fn max_response_bytes(key: i16) -> usize {
     }
 }
 
-/// Reads a response with its header. Memory grows with the bytes that arrive, not with the length in front.
+/// Reads a response with its header. Beyond [`TRUSTED_BYTES`], memory grows with the bytes that arrive.
 async fn read(stream: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> io::Result<Bytes> {
     let mut prefix = [0; 4];
     stream.read_exact(&mut prefix).await?;
@@ -221,7 +225,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> io::Re
         };
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
-    let mut response = Vec::new();
+    let mut response = Vec::with_capacity(length.min(TRUSTED_BYTES) + 1);
     stream.take(length as u64).read_to_end(&mut response).await?;
     if response.len() < length {
         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -169,10 +169,15 @@ pub(super) fn fetch_request<'a>(
 }
 
 /// The whole batches of a response.
-pub(super) fn batches_of(data: PartitionData) -> Result<Vec<FetchedBatch>, BatchError> {
+pub(crate) fn batches_of(data: PartitionData) -> Result<Vec<FetchedBatch>, BatchError> {
+    each_batch(data).collect()
+}
+
+/// The same one by one.
+pub(crate) fn each_batch(data: PartitionData) -> impl Iterator<Item = Result<FetchedBatch, BatchError>> {
     let aborted = data.aborted_transactions.iter().flatten();
     let aborted = aborted.map(|aborted| (aborted.first_offset, aborted.producer_id.0)).collect();
-    committed_batches(data.records.unwrap_or_default(), aborted).collect()
+    committed_batches(data.records.unwrap_or_default(), aborted)
 }
 
 fn out_of_range(what: &str, offset: i64) -> ClientError {

@@ -118,7 +118,11 @@ fn take(response: &ListOffsetsResponse, found: &mut Offsets) -> Result<(), Clien
     outcome
 }
 
-fn request(partitions: &[TopicPartition], time_ms: i64, isolation: Isolation) -> ListOffsetsRequest {
+pub(crate) fn request(
+    partitions: &[TopicPartition],
+    time_ms: i64,
+    isolation: Isolation,
+) -> ListOffsetsRequest {
     let mut by_topic: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (topic, index) in partitions {
         let wanted = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(time_ms);

@@ -14,26 +14,26 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The attempts of one request.
-pub(super) struct Retry {
+pub(crate) struct Retry {
     until: Instant,
     pause: Duration,
 }
 
 impl Retry {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { until: Instant::now() + PATIENCE, pause: FIRST_PAUSE }
     }
 
-    pub(super) fn brief() -> Self {
+    pub(crate) fn brief() -> Self {
         Self { until: Instant::now() + BRIEF_PATIENCE, pause: FIRST_PAUSE }
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         Instant::now() + self.pause > self.until
     }
 
     /// Waits before the next attempt, or returns the error of the last one.
-    pub(super) async fn after(&mut self, error: ClientError, is_retriable: bool) -> Result<(), ClientError> {
+    pub(crate) async fn after(&mut self, error: ClientError, is_retriable: bool) -> Result<(), ClientError> {
         if !is_retriable || self.is_over() {
             return Err(error);
         }
@@ -41,7 +41,7 @@ impl Retry {
         Ok(())
     }
 
-    pub(super) async fn pause(&mut self) {
+    pub(crate) async fn pause(&mut self) {
         sleep(self.pause).await;
         self.pause = (2 * self.pause).min(LONGEST_PAUSE);
     }

@@ -15,11 +15,20 @@ const BOOTSTRAP_VARIABLE: &str = "HELIX_BOOTSTRAP";
 const CONFIG_VARIABLE: &str = "HELIX_COMMAND_CONFIG";
 const REGISTRY_LOGIN_VARIABLE: &str = "HELIX_SCHEMA_REGISTRY_USER_INFO";
 
+const SOURCE_PASSWORD_VARIABLE: &str = "HELIX_SOURCE_PASSWORD";
+const SOURCE_TOKEN_VARIABLE: &str = "HELIX_SOURCE_TOKEN";
 const HEADING: &str = "Cluster and output";
 
 /// The variables of commands for clusters. They mean nothing to a server.
-pub(crate) const VARIABLES: [&str; 5] =
-    [BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PASSWORD_VARIABLE, TOKEN_VARIABLE, REGISTRY_LOGIN_VARIABLE];
+pub(crate) const VARIABLES: [&str; 7] = [
+    BOOTSTRAP_VARIABLE,
+    CONFIG_VARIABLE,
+    PASSWORD_VARIABLE,
+    TOKEN_VARIABLE,
+    REGISTRY_LOGIN_VARIABLE,
+    SOURCE_PASSWORD_VARIABLE,
+    SOURCE_TOKEN_VARIABLE,
+];
 
 /// The registry at this address, with the login from the environment.
 pub(super) fn registry(url: &RegistryUrl) -> Registry {
@@ -45,14 +54,25 @@ pub struct ConnectionArgs {
 impl ConnectionArgs {
     /// Connects to the cluster. Flags override the environment.
     pub(super) async fn connect(&self) -> Result<Cluster, ClientError> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+        Cluster::connect(self.settings()?).await
+    }
+
+    pub(super) fn settings(&self) -> Result<Settings, ClientError> {
         let bootstrap = match &self.bootstrap[..] {
             [] => variable(BOOTSTRAP_VARIABLE).into_iter().collect(),
             given => given.to_vec(),
         };
         let file = self.command_config.clone().or_else(|| variable(CONFIG_VARIABLE).map(PathBuf::from));
         let secrets = Secrets { password: variable(PASSWORD_VARIABLE), token: variable(TOKEN_VARIABLE) };
-        let settings = Settings::read(&bootstrap, file.as_deref(), secrets)?;
-        Cluster::connect(settings).await
+        Settings::read(&bootstrap, file.as_deref(), secrets)
     }
+}
+
+/// Those of the source of a mirror. It never gets the secrets of the destination.
+pub(super) fn source_secrets() -> Secrets {
+    Secrets { password: variable(SOURCE_PASSWORD_VARIABLE), token: variable(SOURCE_TOKEN_VARIABLE) }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }

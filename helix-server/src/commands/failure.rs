@@ -1,5 +1,6 @@
 //! Why a command failed.
 
+use std::fmt::Display;
 use std::io;
 
 use thiserror::Error;
@@ -20,6 +21,12 @@ pub enum Failure {
     Other(String),
 }
 
+impl From<String> for Failure {
+    fn from(message: String) -> Self {
+        Self::Other(message)
+    }
+}
+
 impl Failure {
     /// A failure with this message.
     pub(super) fn new(message: impl Into<String>) -> Self {
@@ -27,8 +34,8 @@ impl Failure {
     }
 
     /// Fails if there are errors, with what they mean for the command and all of them.
-    pub(super) fn because(meaning: &str, errors: &[ClientError]) -> Result<(), Self> {
-        let lines: String = errors.iter().map(|error| format!("\n  {error}")).collect();
+    pub(super) fn because(meaning: &str, errors: impl IntoIterator<Item: Display>) -> Result<(), Self> {
+        let lines: String = errors.into_iter().map(|error| format!("\n  {error}")).collect();
         if lines.is_empty() { Ok(()) } else { Err(Self::Other(format!("{meaning}:{lines}"))) }
     }
 

@@ -15,6 +15,7 @@ pub mod failure;
 #[doc(hidden)]
 pub mod fuzzed;
 mod groups;
+mod mirror;
 mod moving;
 mod node;
 mod output;
@@ -77,17 +78,39 @@ impl Request {
     /// # Errors
     /// If the cluster can't be reached, or refuses.
     pub fn run(&self) -> Result<(), Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| Failure::new(format!("can't start: {error}")))?;
-        runtime.block_on(async {
+        block_on(async {
             match self {
                 Self::Command(command) => command.run().await,
                 Self::Acls(connection, action) => action.run(connection).await,
             }
         })
     }
+}
+
+/// A further command. Programs match all variants of [`ClusterCommand`], so that gets no new ones.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq, clap::Parser)]
+#[non_exhaustive]
+pub enum Tool {
+    /// Copy topics from Kafka or another Helix with the same offsets, and make them writable
+    Mirror(mirror::MirrorArgs),
+}
+
+impl Tool {
+    /// Runs the command, and writes its result to standard output.
+    ///
+    /// # Errors
+    /// If a cluster can't be reached, or refuses.
+    pub fn run(&self) -> Result<(), Failure> {
+        match self {
+            Self::Mirror(args) => block_on(args.run()),
+        }
+    }
+}
+
+fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::new(format!("can't start: {error}")))?.block_on(command)
 }
 
 impl ClusterCommand {

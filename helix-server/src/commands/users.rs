@@ -170,7 +170,7 @@ fn list(users: &[(String, ScramHash, i32)], output: &mut Output) -> Result<(), F
 }
 
 /// All users with their mechanisms and numbers of iterations.
-async fn users(cluster: &mut Cluster) -> Result<Vec<(String, ScramHash, i32)>, ClientError> {
+pub(super) async fn users(cluster: &mut Cluster) -> Result<Vec<(String, ScramHash, i32)>, ClientError> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
     let response = cluster.any(&request, 0..=0).await?;
     check("the users", response.error_code, response.error_message.as_ref())?;

@@ -14,6 +14,13 @@ use super::{BrokerConfig, WriteDurability, suggest};
 use crate::config::value::{StoredCompression, TimestampRule};
 use crate::log_limit::LogOnce;
 
+/// Makes a topic a mirror, and names its source as `CLUSTER_ID/TOPIC_ID`.
+pub(crate) const MIRROR: &str = "helix.mirror";
+/// The configurations of a mirror that don't follow its source.
+pub(crate) const MIRROR_OWN_CONFIGS: &str = "helix.mirror.own.configs";
+/// Only the commands for mirrors change these.
+pub(crate) const OF_MIRRORS: [&str; 2] = [MIRROR, MIRROR_OWN_CONFIGS];
+
 /// The default of `segment.bytes`.
 const DEFAULT_SEGMENT_BYTES: usize = 1 << 30;
 
@@ -98,8 +105,8 @@ pub enum DefaultValue {
         /// The name of that default on brokers.
         brokers: OnBrokers,
     },
-    /// No default: only releases of Kafka before 4.0 had this configuration. It is shown only if a topic has
-    /// it.
+    /// No default: only mirrors have this configuration, or only releases of Kafka before 4.0 had it. It is
+    /// shown only if a topic has it.
     Retired,
 }
 
@@ -126,6 +133,8 @@ pub struct Draft {
     pub(super) config: TopicConfig,
     /// `cleanup.policy` contains `delete`.
     pub(super) deletes: bool,
+    /// A mirror deletes only what its source has deleted.
+    pub(super) is_mirror: bool,
     pub(super) timestamp_type: TimestampType,
     pub(super) before_max_ms: Option<i64>,
     pub(super) after_max_ms: Option<i64>,
@@ -230,6 +239,7 @@ impl Draft {
             after_max_ms: None,
             difference_max_ms: None,
             synced_each: false,
+            is_mirror: false,
         }
     }
 
@@ -251,13 +261,14 @@ impl Draft {
             CompressionType::Lz4 => StoredCompression::Lz4,
             CompressionType::Zstd => StoredCompression::Zstd(self.zstd_level),
         };
-        let (retention_ms, retention_bytes) = match self.deletes {
+        let deletes = self.deletes && !self.is_mirror;
+        let (retention_ms, retention_bytes) = match deletes {
             true => (self.config.retention_ms, self.config.retention_bytes),
             false => (-1, -1),
         };
         let write_durability =
             self.config.write_durability.or(self.synced_each.then_some(WriteDurability::Fsync));
-        let deletes = self.deletes;
+
         TopicConfig {
             timestamps,
             compression,

@@ -5,7 +5,7 @@ use super::kind::ConfigKind;
 use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::topic::DefaultValue::{Broker, Literal, Retired};
 use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
-use super::topic::TopicProperty;
+use super::topic::{MIRROR, MIRROR_OWN_CONFIGS, TopicProperty};
 use super::topic_defaults::OnBrokers::{NotSet, Nothing, Same};
 use super::value::{CompressionType, GzipLevel, TimestampType};
 use crate::config::value::WriteDurability;
@@ -313,6 +313,22 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         default: Literal { value: "false", brokers: Same("unclean.leader.election.enable") },
         doc: "Whether a replica that lacks committed records may become leader.",
         effect: NoEffect("only an operator can allow that, with `helix-server recover --force`"),
+    },
+    TopicProperty {
+        name: MIRROR,
+        kind: ConfigKind::String,
+        valid: Any,
+        default: Retired,
+        doc: "The cluster id and topic id of a mirror's source. `mirror run` sets it, and `mirror promote` removes it.",
+        effect: Text(|draft, _| draft.is_mirror = true),
+    },
+    TopicProperty {
+        name: MIRROR_OWN_CONFIGS,
+        kind: ConfigKind::List,
+        valid: Any,
+        default: Retired,
+        doc: "The configurations that `mirror run --config` has set. They don't follow the source.",
+        effect: List(|_, _| ()),
     },
     TopicProperty {
         name: "helix.write.durability",

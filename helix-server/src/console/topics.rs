@@ -26,6 +26,7 @@ use crate::security::acl::Operation;
 pub(super) struct TopicRow {
     name: String,
     is_internal: bool,
+    is_mirror: bool,
     partitions: usize,
     replicas: usize,
     records: i64,
@@ -71,6 +72,7 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
     let mut row = TopicRow {
         name: topic.name.clone(),
         is_internal: internal_topics::is_internal(topic),
+        is_mirror: topic.is_mirror(),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |first| first.replicas.len()),
         ..TopicRow::default()

@@ -25,6 +25,7 @@ use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::config::agreement::NodeSettings;
+use crate::config::topic::MIRROR;
 use crate::ids::NodeId;
 use crate::levels::Levels;
 use crate::partition::epochs::EpochNumbering;
@@ -74,6 +75,16 @@ pub struct TopicImage {
     /// Configuration overrides.
     pub configs: BTreeMap<String, String>,
 }
+
+impl TopicImage {
+    /// Only creation makes a mirror. So a topic that is writable in any image stays so.
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.configs.contains_key(MIRROR)
+    }
+}
+
+/// No cluster gets here by handing out producer ids.
+const DISTANT_PRODUCER_IDS: i64 = 1 << 40;
 
 /// All metadata of the cluster as of one index of group 0.
 ///
@@ -392,6 +403,11 @@ impl ClusterImage {
         }
     }
 
+    /// No lower id may be handed out. Producers may bring such ids from the source of a mirror.
+    pub(crate) const fn first_producer_id(&self) -> i64 {
+        if self.next_producer_id < DISTANT_PRODUCER_IDS { 0 } else { DISTANT_PRODUCER_IDS }
+    }
+
     fn create_topic(&mut self, topic: NewTopic) -> CommandResult {
         let same_id = self.topics.get(topic.topic_id);
         if let Some(existing) = self.topic_named(&topic.name).or(same_id) {
@@ -413,6 +429,10 @@ impl ClusterImage {
         let partitions = self.new_partitions(&assignments);
         let image =
             TopicImage { name: topic.name, topic_id: topic.topic_id, partitions, configs: topic.configs };
+        if image.is_mirror() && self.first_producer_id() == 0 {
+            // A random place, below the 2^53 that JavaScript can count to.
+            self.next_producer_id = DISTANT_PRODUCER_IDS + (image.topic_id.as_u128() % (1 << 52)) as i64;
+        }
         let outcome = created(&image);
         self.topics.insert(Arc::new(image));
         Ok(outcome)

@@ -14,6 +14,7 @@ pub(crate) mod internal_topics;
 pub(crate) mod later_commands;
 pub(crate) mod levels;
 pub mod machine;
+
 pub mod moves;
 mod node_settings;
 pub mod node_states;

@@ -92,7 +92,9 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
         is_current: view.leadership().serving || view.is_following(),
         oldest: view.log_start(),
         newest: view.high_watermark(),
-        has_gaps: view.head().exists() || !view.transactions().producers().is_empty(),
+        has_gaps: view.head().exists()
+            || view.mirrored().is_some()
+            || !view.transactions().producers().is_empty(),
         bytes: stored_bytes(broker.wal(), &view).unwrap_or(0),
     };
     let image = broker.image();

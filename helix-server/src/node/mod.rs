@@ -334,7 +334,7 @@ async fn serve(
         cluster: Arc::clone(&founded),
     };
     let engine = engine::start(parts, disk, peers, mailboxes)?;
-    let (producer_ids, producer_id_owner) = ProducerIds::start(&parts.env, engine.controller.clone());
+    let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
     let broker = Arc::new(Broker {
         parts: broker_parts::gather(parts, &engine, producer_ids, &wal, Arc::clone(&founded)),
     });
@@ -394,7 +394,7 @@ async fn serve(
         engine.keep_sole_replicas(parts).await;
     }
     drop(services);
-    producer_id_owner.abort();
+    id_owner.abort();
     let outcome = outcome.and(shut_down(parts, engine, &wal, &votes).await);
     drop(directory);
     outcome

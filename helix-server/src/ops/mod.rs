@@ -11,6 +11,7 @@ pub mod https;
 pub(crate) mod journal;
 pub mod logging;
 pub mod metrics;
+pub(crate) mod mirror_fields;
 pub mod missing_acls;
 pub mod move_report;
 pub(crate) mod origin_check;

@@ -4,11 +4,13 @@ use helix_raft::{Index, Term, planted};
 use tracing::error;
 
 use super::compactable::Compactable;
+use super::mirrored::MirrorEntry;
 use super::producers::ProducerBatch;
 use super::view::TailEntry;
 use super::{Partition, retention, slices};
 use crate::entry::{Command, EntryTag};
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader, Marker};
+use crate::versioned;
 
 /// What the shard must do after an entry has been applied.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -35,7 +37,13 @@ impl Partition {
                 let compactable = Compactable::decode(&command.payload.to_bytes());
                 self.view.set_compactable(compactable.map(|it| it.up_to(self.view.high_watermark())));
             }
-            EntryTag::NoOp | EntryTag::Metadata | EntryTag::LaterMetadata | EntryTag::Membership => {
+            EntryTag::LaterMetadata => match versioned::decode::<MirrorEntry>(&command.payload.to_bytes()) {
+                Ok(entry) => entry.apply(&mut self.view.mirrored(), index, self.view.high_watermark()),
+                Err(error) => {
+                    error!(group = %self.view.group, %index, %error, "skipping an entry of a mirror");
+                }
+            },
+            EntryTag::NoOp | EntryTag::Metadata | EntryTag::Membership => {
                 error!(group = %self.view.group, %index, tag = ?command.tag, "skipping an entry of a type that partitions do not have");
             }
         }
@@ -63,11 +71,15 @@ impl Partition {
             }
         }
         self.respond_log_starts(index, term);
+        self.copying.respond(&self.view, (index, term));
     }
 
     fn apply_data(&mut self, index: Index, term: Term, command: &Command, now_ms: i64) -> usize {
-        let mut has_transactions = false;
+        let (mut has_transactions, mut records, is_copy) = (false, 0, self.view.takes_copies());
         let batches: Vec<ProducerBatch> = headers(command)
+            .inspect(|header| records += u64::try_from(header.record_count).unwrap_or(0))
+            // The producer ids of another cluster mean nothing here.
+            .filter(|_| !is_copy)
             .inspect(|header| has_transactions |= header.is_transactional())
             .filter_map(|header| ProducerBatch::from_header(&header, header.base_offset))
             .collect();
@@ -84,7 +96,7 @@ impl Partition {
             payload: command.payload.clone(),
         };
         let bytes = tail.memory_bytes();
-        self.view.commit(tail);
+        self.view.commit(tail, records);
         if has_transactions && is_late {
             self.apply_transactions(index, command, now_ms);
         }

@@ -7,6 +7,7 @@ use thiserror::Error;
 use super::Partition;
 use super::compactable::Compactable;
 use super::epochs::{EpochCache, EpochCodecError};
+use super::mirrored::{self, Mirrored};
 use super::producers::{ProducerCodecError, ProducerTable};
 use super::transactions::{TransactionTable, Transactions};
 use crate::versioned::{self, VersionedError};
@@ -114,6 +115,15 @@ impl PartitionCheckpoint {
     /// # Errors
     /// If [`Self::encode`] cannot have written these bytes.
     pub fn decode(bytes: &[u8], now_ms: i64) -> Result<Self, CheckpointError> {
+        Ok(Self::decode_state(bytes, now_ms)?.0)
+    }
+
+    /// Decodes the whole stored state of a partition.
+    pub(crate) fn decode_state(
+        state: &[u8],
+        now_ms: i64,
+    ) -> Result<(Self, Option<Mirrored>), CheckpointError> {
+        let (mirrored, bytes) = mirrored::split(state)?;
         let (stored, compactable, transactions): (Stored, _, TransactionTable) =
             match versioned::split(bytes)? {
                 (WITH_TRANSACTIONS, rest) => versioned::decode_rest(rest)?,
@@ -126,7 +136,7 @@ impl PartitionCheckpoint {
                 _ => versioned::decode_extended(bytes, COMPACTED)
                     .map(|(it, more)| (it, more, Default::default()))?,
             };
-        Ok(Self {
+        let checkpoint = Self {
             transactions: transactions.restored(now_ms),
             compactable,
             applied: stored.applied,
@@ -134,7 +144,8 @@ impl PartitionCheckpoint {
             log_start: stored.log_start,
             producers: ProducerTable::decode(&stored.producers, now_ms)?,
             epochs: EpochCache::decode(&stored.epochs)?,
-        })
+        };
+        Ok((checkpoint, mirrored))
     }
 }
 

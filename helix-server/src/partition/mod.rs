@@ -12,11 +12,13 @@ pub mod checkpoint;
 pub mod compactable;
 pub(crate) mod compaction_status;
 pub(crate) mod consumers;
+pub(crate) mod copy;
 pub mod epochs;
 pub(crate) mod head;
 pub(crate) mod last_record;
 pub mod log_start_request;
 mod marker_windows;
+pub(crate) mod mirrored;
 pub(crate) mod partitioner;
 pub(crate) mod positions;
 pub mod producers;
@@ -34,13 +36,17 @@ use helix_raft::{GroupId, Index, Term, planted};
 use tokio::time::Instant;
 
 use self::append::PendingReply;
+use self::append_request::AppendReply;
 use self::checkpoint::PartitionCheckpoint;
+use self::copy::{CheckedCopy, Copying};
 use self::epochs::{EpochCache, EpochNumbering};
 use self::producers::{ProducerBatch, Producers};
 use self::retention::PendingLogStart;
 use self::transactions::Transactions;
 use self::view::{Leadership, PartitionView};
 use crate::config::topic::TopicConfig;
+use crate::entry::Command;
+use crate::ids::Offset;
 use crate::partition::append_request::{AppendError, AppendRequest};
 use crate::partition::batcher::{Batcher, BatcherLimits, Gather};
 
@@ -56,6 +62,8 @@ pub struct Partition {
     pending: VecDeque<PendingEntry>,
     /// Log start changes that clients wait for, by index.
     pending_log_starts: VecDeque<PendingLogStart>,
+    /// What this replica has proposed as the leader of a mirror.
+    copying: Copying,
     /// The term in which this replica leads and may answer clients.
     serving: Option<Term>,
     applied: Index,
@@ -96,6 +104,7 @@ impl Partition {
             batcher: Batcher::new(limits),
             pending: VecDeque::new(),
             pending_log_starts: VecDeque::new(),
+            copying: Copying::default(),
             serving: None,
             applied: checkpoint.applied,
         }
@@ -155,6 +164,7 @@ impl Partition {
         // Dropping a reply without a result tells the client that another replica leads.
         self.pending.clear();
         self.pending_log_starts.clear();
+        self.copying = Copying::default();
         drop(self.batcher.drain());
     }
 
@@ -184,6 +194,27 @@ impl Partition {
         for entry in self.pending.iter_mut().take_while(stored) {
             entry.respond_acks_one();
         }
+    }
+
+    /// The entries of a copy, if it continues the log, which ends at `next_offset`. The caller must propose them,
+    /// and call [`Self::copy_proposed`].
+    pub(crate) fn admit_copy(
+        &self,
+        copy: CheckedCopy,
+        next_offset: Offset,
+    ) -> Result<Vec<Command>, AppendError> {
+        self.copying.admit(&self.view, copy, next_offset)
+    }
+
+    /// The reply waits for the entry at this position.
+    pub(crate) fn copy_proposed(&mut self, position: (Index, Term), reply: AppendReply) {
+        self.copying.pending = Some((position, reply));
+    }
+
+    /// The seal that must precede the first local record of a promoted mirror. The caller must propose it.
+    pub(crate) fn take_seal(&mut self, next_offset: Offset) -> Option<Command> {
+        self.serving?;
+        self.copying.take_seal(&self.view, next_offset)
     }
 
     /// The number of batches gathered but not appended.

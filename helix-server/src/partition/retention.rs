@@ -59,8 +59,7 @@ impl Partition {
 
     /// An entry that moves the log start to `offset`.
     pub fn log_start_command(offset: i64, next_offset: Offset) -> Command {
-        let payload = Payload::from_chunks(vec![Bytes::copy_from_slice(&offset.to_be_bytes())]);
-        Command::without_offsets(EntryTag::LogStart, next_offset, payload)
+        Command::log_start(offset, next_offset)
     }
 
     /// An entry that removes producers that have been idle for too long, if there are any.

@@ -18,6 +18,7 @@ use super::consumers::Consumers;
 use super::epochs::EpochCache;
 use super::head::Head;
 use super::marker_windows::MarkerWindows;
+use super::mirrored::Mirrored;
 use super::positions::Positions;
 use super::producers::Refusals;
 use super::slices::{self, Slice};
@@ -78,6 +79,7 @@ pub struct PartitionView {
     head: ArcSwap<Head>,
     compactable: Mutex<Option<Compactable>>,
     compaction_status: Mutex<CompactionStatus>,
+    mirrored: Mutex<Option<Mirrored>>,
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
@@ -137,6 +139,7 @@ impl PartitionView {
             head: ArcSwap::default(),
             compactable: Mutex::default(),
             compaction_status: Mutex::default(),
+            mirrored: Mutex::default(),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
             positions: Mutex::default(),
@@ -270,6 +273,16 @@ impl PartitionView {
         *self.compactable.lock()
     }
 
+    /// The state of a mirror, promoted or not. Only the shard changes it.
+    pub(crate) fn mirrored(&self) -> MutexGuard<'_, Option<Mirrored>> {
+        self.mirrored.lock()
+    }
+
+    /// Whether the committed log has a note, and no seal.
+    pub(crate) fn takes_copies(&self) -> bool {
+        self.mirrored().as_ref().is_some_and(|it| it.seal.is_none())
+    }
+
     /// What passes and fills note for operators.
     pub(crate) fn compaction_status(&self) -> MutexGuard<'_, CompactionStatus> {
         self.compaction_status.lock()
@@ -375,12 +388,11 @@ impl PartitionView {
     }
 
     /// Publishes a committed entry and moves the high watermark past it.
-    pub(crate) fn commit(&self, entry: TailEntry) {
+    pub(crate) fn commit(&self, entry: TailEntry, records: u64) {
         let next_offset = entry.next_offset;
         self.committed_bytes.fetch_add(entry.payload.len() as u64, Ordering::AcqRel);
         // Only the leader counts: followers commit the same entries.
         if self.leadership().serving {
-            let records = u64::try_from(next_offset - entry.base_offset).unwrap_or(0);
             self.traffic.records_in.fetch_add(records, Ordering::Relaxed);
             self.traffic.bytes_in.fetch_add(entry.payload.len() as u64, Ordering::Relaxed);
         }

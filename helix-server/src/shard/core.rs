@@ -234,6 +234,7 @@ impl Shard {
         match message {
             ShardMessage::Peer(messages) => self.on_peer_messages(messages),
             ShardMessage::Append(request) => self.on_append(request),
+            ShardMessage::Copy(group, copy, reply) => self.guarded(group, |it| it.copy(group, *copy, reply)),
             ShardMessage::ProposeMetadata { command, reply } => self.on_propose_metadata(command, reply),
             ShardMessage::CreatePartition(wanted) => {
                 let group = wanted.group;
@@ -431,7 +432,7 @@ impl Shard {
     /// Makes one entry of a partition's gathered batches and proposes it.
     fn flush(&mut self, group: GroupId, now: Instant) {
         let Some(replica) = self.replicas.get_mut(group) else { return };
-        let (index, next_offset) = (replica.track.last_index().next(), replica.track.next_offset());
+
         let Some(partition) = replica.partition() else { return };
         // An entry holds at most a full batch and one more request. Checking for that much space costs
         // nothing.
@@ -455,6 +456,11 @@ impl Shard {
             partition.refuse_gathered(&AppendError::NotLeader, now);
             return;
         }
+        // Only a node that knows of the promotion lets a batch get here.
+        self.seal(group);
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let (index, next_offset) = (replica.track.last_index().next(), replica.track.next_offset());
+        let Some(partition) = replica.partition() else { return };
         let Some(prepared) = partition.prepare(index, term, next_offset, now) else { return };
         let batches = prepared.batches;
         let (command, waiting) = prepared.into_parts();

@@ -26,7 +26,8 @@ use crate::controller::proposed::Proposed;
 use crate::controller::takeover_rules::Standing;
 use crate::entry::Command;
 use crate::ops::force_election::{Forced, ReplicaState};
-use crate::partition::append_request::AppendRequest;
+use crate::partition::append_request::{AppendReply, AppendRequest};
+use crate::partition::copy::CheckedCopy;
 use crate::partition::epochs::EpochNumbering;
 use crate::partition::head::{Head, HeadChange, PieceId};
 use crate::partition::log_start_request::LogStartRequest;
@@ -54,6 +55,8 @@ pub(crate) enum ShardMessage {
     Peer(Vec<Inbound>),
     /// A batch to append.
     Append(AppendRequest),
+    /// A copy for a mirror.
+    Copy(GroupId, Box<CheckedCopy>, AppendReply),
     /// A metadata command to propose.
     ProposeMetadata { command: Bytes, reply: oneshot::Sender<Proposed> },
     /// Create a partition's replica on this node.
@@ -307,6 +310,11 @@ impl Shards {
         if self.mailboxes[shard].send(message).is_err() {
             tracing::debug!(shard, "dropping a message to a stopped shard");
         }
+    }
+
+    /// Hands a copy to the shard of its mirror.
+    pub(crate) fn copy(&self, group: GroupId, copy: CheckedCopy, reply: AppendReply) {
+        self.send(group, ShardMessage::Copy(group, Box::new(copy), reply));
     }
 
     /// Hands a batch to the shard of its partition.

@@ -46,6 +46,7 @@ impl Shard {
         }
         let allow_every = self.context.config.get().cleaner_backoff().as_millis() / TICK.as_millis();
         if self.ticks.is_multiple_of((allow_every as u64).max(1)) {
+            self.seal_promoted();
             self.allow_compaction();
         }
         if self.ticks.is_multiple_of(ANNOUNCE_TICKS) {

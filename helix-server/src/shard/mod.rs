@@ -7,6 +7,7 @@ mod admission;
 mod checkpoint;
 pub(crate) mod compaction;
 mod configure;
+mod copy;
 mod core;
 mod early;
 pub(crate) mod entries;

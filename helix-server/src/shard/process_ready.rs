@@ -457,12 +457,15 @@ impl Shard {
             Err(damage) => return self.fail_group(group, &damage.to_string()),
         };
         let restored = match &mut replica.machine {
-            Machine::Partition(partition) => PartitionCheckpoint::decode(&bytes, self.context.env.unix_ms())
-                .map(|checkpoint| {
-                    partition.install(checkpoint, snapshot.term);
-                    partition.view().set_head(head);
-                })
-                .map_err(|error| error.to_string()),
+            Machine::Partition(partition) => {
+                PartitionCheckpoint::decode_state(&bytes, self.context.env.unix_ms())
+                    .map(|(checkpoint, mirrored)| {
+                        partition.install(checkpoint, snapshot.term);
+                        *partition.view().mirrored() = mirrored;
+                        partition.view().set_head(head);
+                    })
+                    .map_err(|error| error.to_string())
+            }
             Machine::Metadata(metadata) => {
                 metadata.applied = snapshot.index;
                 metadata.machine.restore(snapshot.index, &bytes).map_err(|error| error.to_string())

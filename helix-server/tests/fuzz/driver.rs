@@ -28,6 +28,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::schemas::TARGET,
         targets::command_input::TARGET,
         targets::searches::TARGET,
+        targets::copies::TARGET,
     ])
 });
 

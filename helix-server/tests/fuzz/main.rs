@@ -77,3 +77,8 @@ fn command_input() {
 fn searches() {
     replay(&targets::searches::TARGET);
 }
+
+#[test]
+fn copies() {
+    replay(&targets::copies::TARGET);
+}

@@ -14,6 +14,7 @@ mod command_line;
 mod console;
 mod log_api;
 mod metrics;
+mod mirrors;
 mod operations;
 mod process;
 mod quotas;

@@ -13,7 +13,7 @@ use crate::clients::offsets::Offsets;
 use crate::clients::outputs::{Outputs, TOPICS};
 use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
-use crate::clients::{access, admin, mover, newcomers, transactor};
+use crate::clients::{access, admin, mirror, mover, newcomers, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 
 /// The first lane number of topics that are created and deleted meanwhile.
@@ -126,6 +126,9 @@ impl Clients {
         }
         if plan.extras.acls {
             tasks.spawn(access::trespass(nodes(), ledger(), stop()));
+        }
+        if plan.extras.mirror {
+            tasks.spawn(mirror::run(nodes(), ledger(), stop()));
         }
         let first_lane = NEW_LANES + partitions.len() as u32;
         tasks.spawn(newcomers::run(nodes(), ledger(), partitions, first_lane, stop()));

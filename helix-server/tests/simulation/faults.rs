@@ -193,7 +193,7 @@ impl Faults {
             }
             if machine.is_old_release() {
                 machine.kill_process();
-                machine.install(Level::NEWEST);
+                machine.install(Level::MIRRORS);
             }
             machine.power_up();
             machine.start();
@@ -213,7 +213,7 @@ impl Faults {
                 && world.machines[place].started_old_release
                 && is_upgrade_needed(&error.to_string())
             {
-                world.machines[place].install(Level::NEWEST);
+                world.machines[place].install(Level::MIRRORS);
             } else if let Ended::Failed(error) = &ended
                 && !world.machines[place].has_bad_disk()
             {
@@ -344,7 +344,7 @@ impl Faults {
     /// Upgrades a node, or takes it back to the earlier release as long as the level has not been raised.
     fn change_release(&mut self, world: &mut World, place: Place) {
         let newest = match world.machines[place].is_old_release() {
-            true => Level::NEWEST,
+            true => Level::MIRRORS,
             false if world.level() == Level::FIRST => Level::FIRST,
             false => return,
         };

@@ -139,6 +139,7 @@ pub(crate) struct Extras {
     pub(crate) deletes_records: bool,
     pub(crate) quotas: bool,
     pub(crate) acls: bool,
+    pub(crate) mirror: bool,
 }
 
 impl Plan {
@@ -184,6 +185,7 @@ impl Plan {
                 lagging_reader: random.random_bool(0.4),
                 deletes_records: random.random_bool(0.3),
                 quotas: random.random_bool(0.25),
+                mirror: seed % 11 < 4,
                 acls,
             },
             releases,
@@ -216,7 +218,7 @@ fn transactors(seed: u64) -> Vec<bool> {
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let raise_after_ms = random.random_range(0..10_000);
     let earlier = if raise_after_ms % 3 == 0 { Level::MOVES } else { Level::FIRST };
-    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::NEWEST });
+    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::MIRRORS });
     (raise_after_ms, newest.collect())
 }
 

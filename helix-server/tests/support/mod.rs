@@ -5,6 +5,7 @@
 #[path = "../../../helix-wal/tests/fuzz/allocations.rs"]
 pub(crate) mod allocations;
 pub(crate) mod authority;
+pub(crate) mod copies;
 pub(crate) mod http;
 pub(crate) mod logins;
 pub(crate) mod node;

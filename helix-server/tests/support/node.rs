@@ -73,8 +73,14 @@ impl Node {
 
     /// Starts a single node with these settings and its own data directory.
     pub(crate) fn alone(settings: &[&str]) -> Self {
+        Self::alone_of(Level::NEWEST, &free_address(), settings)
+    }
+
+    /// The same with a release and an address.
+    pub(crate) fn alone_of(newest: Level, kafka: &str, settings: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let node = Self::single(directory.path(), &assignments(settings));
+        let node =
+            Self::of_release(newest, directory.path(), [kafka, &free_address()], &assignments(settings));
         Self { directory: Some(directory), ..node }
     }
 

@@ -9,19 +9,21 @@ use kafka_protocol::messages::{
 use super::list::{kind_word, permission_word};
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
-use crate::commands::failure::Failure;
-use crate::commands::output::{Change, Output};
+use crate::commands::output::Change;
 use crate::security::acl::Acl;
 
+/// What has changed, and why the rest has not.
+pub(in crate::commands) type Outcome = (Vec<Change>, Vec<ClientError>);
+
 /// Names an ACL in messages.
-pub(super) fn shown(acl: &Acl) -> String {
+pub(in crate::commands) fn shown(acl: &Acl) -> String {
     let Acl { principal, operation, name, permission, .. } = acl;
     let (kind, permission) = (kind_word(acl.kind.code()), permission_word(*permission));
     let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
     format!("{permission} {principal} {} {kind} {name}{from}", operation.word())
 }
 
-pub(super) async fn add(rules: &[Acl], cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+pub(in crate::commands) async fn add(rules: &[Acl], cluster: &mut Cluster) -> Result<Outcome, ClientError> {
     let creation = |acl: &Acl| {
         AclCreation::default()
             .with_resource_type(acl.kind.code())
@@ -42,11 +44,13 @@ pub(super) async fn add(rules: &[Acl], cluster: &mut Cluster, output: &mut Outpu
             Err(error) => errors.push(error),
         }
     }
-    output.changes(&changes)?;
-    Failure::of_all(&errors)
+    Ok((changes, errors))
 }
 
-pub(super) async fn remove(rules: &[Acl], cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+pub(in crate::commands) async fn remove(
+    rules: &[Acl],
+    cluster: &mut Cluster,
+) -> Result<Outcome, ClientError> {
     let filter = |acl: &Acl| {
         DeleteAclsFilter::default()
             .with_resource_type_filter(acl.kind.code())
@@ -72,6 +76,5 @@ pub(super) async fn remove(rules: &[Acl], cluster: &mut Cluster, output: &mut Ou
             Err(error) => errors.push(error),
         }
     }
-    output.changes(&changes)?;
-    Failure::of_all(&errors)
+    Ok((changes, errors))
 }

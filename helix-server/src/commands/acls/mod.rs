@@ -1,6 +1,6 @@
 //! `helix-server acls`: list, add and remove.
 
-mod change;
+pub(super) mod change;
 mod list;
 mod rules;
 
@@ -40,14 +40,19 @@ impl AclsAction {
                 args.check_host()?;
                 args.check_principals()?;
                 let rules = args.rules()?;
-                change::add(&rules, &mut connection.connect().await?, &mut output).await
+                show(&change::add(&rules, &mut connection.connect().await?).await?, &mut output)
             }
             Self::Remove(args) => {
                 let rules = args.rules.rules()?;
                 let lines: String = rules.iter().map(|acl| format!("\n  {}", change::shown(acl))).collect();
                 args.confirmation.ask(&format!("This removes these ACLs:{lines}"))?;
-                change::remove(&rules, &mut connection.connect().await?, &mut output).await
+                show(&change::remove(&rules, &mut connection.connect().await?).await?, &mut output)
             }
         }
     }
+}
+
+fn show((changes, errors): &change::Outcome, output: &mut Output) -> Result<(), Failure> {
+    output.changes(changes)?;
+    Failure::of_all(errors)
 }

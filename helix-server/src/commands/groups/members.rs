@@ -28,12 +28,12 @@ pub(super) struct Member {
 
 /// A group and its members.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct GroupState {
+pub(in crate::commands) struct GroupState {
     /// Kafka's name of the state.
     pub(super) state: String,
     pub(super) members: Vec<Member>,
     /// The member that reads each partition, as its place in `members`.
-    pub(super) readers: BTreeMap<TopicPartition, usize>,
+    pub(in crate::commands) readers: BTreeMap<TopicPartition, usize>,
     /// The same for the member that is to read it, if the broker assigns the partitions.
     pub(super) targets: Option<BTreeMap<TopicPartition, usize>>,
 }
@@ -67,7 +67,10 @@ impl GroupState {
 }
 
 /// Asks for a group of either protocol.
-pub(super) async fn describe(cluster: &mut Cluster, group: &str) -> Result<GroupState, ClientError> {
+pub(in crate::commands) async fn describe(
+    cluster: &mut Cluster,
+    group: &str,
+) -> Result<GroupState, ClientError> {
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
     let code =
         |response: &DescribeGroupsResponse| response.groups.first().map_or(0, |first| first.error_code);

@@ -5,7 +5,7 @@ mod delete_offsets;
 mod describe;
 mod lag;
 mod list;
-mod members;
+pub(super) mod members;
 mod reset_offsets;
 
 use clap::{Args, Subcommand};

@@ -97,6 +97,7 @@ export interface TopicRow {
   partitions: number;
   replicas: number;
   records: number;
+  is_mirror: boolean;
   has_gaps: boolean;
   bytes: number | null;
   disk_bytes: number | null;

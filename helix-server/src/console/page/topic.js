@@ -146,11 +146,12 @@ export function topic(main, page, name) {
         tools,
         h("a", { class: "button", href: messagesLink(name) }, "Messages"),
         mayChange && [
-          button("Add partitions", () => addPartitions(page, now, refresh)),
+          !now.is_mirror && button("Add partitions", () => addPartitions(page, now, refresh)),
           button("Change a setting", () => changeSetting(page, now, null, refresh)),
           button("Delete topic", () => deleteTopic(page, now, readers), "danger"),
         ],
         page.mayChange && now.is_internal && marked("soft", "The console doesn't change internal topics."),
+        now.is_mirror && marked("soft", "A read-only mirror. Its records and settings follow its source."),
       );
       show(
         partitions,

@@ -48,6 +48,7 @@ const COLUMNS = [
     cell: (row) => [
       h("a", { href: topicLink(row.name) }, row.name),
       row.is_internal && marked("soft", " internal"),
+      row.is_mirror && marked("soft", " mirror"),
       h("div", { class: "on-phones" }, state(row)),
     ],
   },

@@ -9,6 +9,7 @@ use helix_raft::GroupId;
 
 use super::call::{GroupError, OffsetResults, Reply};
 use crate::coordinator::connections::Sender;
+use crate::ops::mirror_fields::OffsetCopy;
 use crate::partition::transactions::Permission;
 
 /// The partition that an offset belongs to.
@@ -35,8 +36,17 @@ pub(crate) struct CommittedOffset {
     /// coordinator was running when the topic was deleted. In Kafka's record it is a tagged field, which
     /// other readers skip.
     pub(crate) incarnation: Option<GroupId>,
-    /// Tagged fields that this release does not know, by tag. They are kept for the release that does.
+    /// Other tagged fields, by tag. Unknown ones are kept for the release that knows them.
     pub(crate) other_fields: BTreeMap<u32, Bytes>,
+}
+
+/// Among the other fields of an offset that a copier has written.
+pub(super) const COPY_TAG: u32 = 10_001;
+
+impl CommittedOffset {
+    pub(crate) fn is_copy(&self) -> bool {
+        self.other_fields.contains_key(&COPY_TAG)
+    }
 }
 
 /// What an offset takes besides its texts.
@@ -87,6 +97,8 @@ pub(crate) struct NewOffset {
     pub(crate) metadata: String,
     /// As in [`CommittedOffset`].
     pub(crate) incarnation: Option<GroupId>,
+    /// Set if it comes from the source of a mirror.
+    pub(crate) copy: Option<OffsetCopy>,
 }
 
 /// OffsetCommit.

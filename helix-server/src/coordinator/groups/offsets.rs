@@ -9,8 +9,8 @@ use super::Groups;
 use super::call::{GroupError, OffsetResults, Reply};
 use super::classic::membership::State;
 use super::committed::{
-    CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets, FetchedOffset,
-    FetchedOffsets, InTransaction, NewOffset, OffsetKey,
+    COPY_TAG, CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets,
+    FetchedOffset, FetchedOffsets, InTransaction, NewOffset, OffsetKey,
 };
 use super::continuation::{Action, Effects};
 use super::group::Group;
@@ -43,6 +43,10 @@ impl Groups {
         let id = request.group.clone();
         self.with_new(&id, now, |groups, group| {
             let checked = match &group.consumers.members {
+                // The members may have moved here for other topics.
+                _ if !request.offsets.is_empty() && request.offsets.iter().all(|new| new.copy.is_some()) => {
+                    Ok(())
+                }
                 Some(members) => members.check_commit(&request, &(groups.cluster)(&id).image),
                 None => group.classic.check_commit(&request, now),
             };
@@ -87,8 +91,8 @@ impl Groups {
             let growth = growth(group, &new, request.transaction);
             let total = if growth == 0 { 0 } else { change.reserved_bytes + growth };
             let may_retry = is_member || group.undecided.has_offset(&new.key);
-            let refused =
-                self.check_offset(&group.id, &new).and_then(|()| space.admit(total, may_retry)).err();
+            let checked = self.check_offset(&group.id, &new).and_then(|()| check_copy(group, &new));
+            let refused = checked.and_then(|()| space.admit(total, may_retry)).err();
             if refused.is_none() {
                 change.reserved_bytes += growth;
                 let committed = CommittedOffset {
@@ -98,7 +102,7 @@ impl Groups {
                     committed_ms: now.unix_ms,
                     expires_ms,
                     incarnation: new.incarnation,
-                    other_fields: BTreeMap::new(),
+                    other_fields: BTreeMap::from_iter(new.copy.map(|_| (COPY_TAG, Default::default()))),
                 };
                 change.set_offset(&group.id, new.key.clone(), &committed);
             }
@@ -244,6 +248,15 @@ impl Groups {
             }
         }
     }
+}
+
+/// A copy replaces only the copy that its copier has seen, and never the commit of a client.
+fn check_copy(group: &Group, new: &NewOffset) -> Result<(), GroupError> {
+    let Some(copy) = new.copy else { return Ok(()) };
+    let stored = group.offsets.get(&new.key);
+    let is_expected = stored.map(|it| it.offset) == copy.expected && !group.is_changing(&new.key);
+    let is_copy = stored.is_none_or(CommittedOffset::is_copy) || planted("copy-replaces-commit");
+    if is_expected && is_copy { Ok(()) } else { Err(GroupError::RebalanceInProgress) }
 }
 
 /// What an offset adds. One write or transaction at a time may replace a committed offset, even without room

@@ -18,6 +18,7 @@ mod marker;
 mod recompress;
 mod records;
 mod rules;
+pub(crate) mod settle;
 pub(crate) mod stored;
 mod stream;
 #[cfg(test)]

@@ -21,7 +21,9 @@ impl Shard {
 
     fn allow_compaction_of(&mut self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
-        let (config, end) = (view.config(), view.stable_end());
+        // The source of a mirror may have ended compaction since.
+        let mark = view.mirrored().as_ref().filter(|it| it.seal.is_none()).map(|it| it.note.compactable_end);
+        let (config, end) = (view.config(), view.stable_end().min(mark.unwrap_or(i64::MAX)));
         let min_lag_ms = config.compaction.min_lag_ms;
         let is_all_allowed = view.compactable().is_some_and(|it| it.end >= end)
             && view.compaction_status().checked_lag_ms == min_lag_ms;

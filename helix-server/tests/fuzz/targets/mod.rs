@@ -4,6 +4,7 @@ pub(crate) mod batches;
 pub(crate) mod client_frames;
 pub(crate) mod command_input;
 pub(crate) mod coordinator_records;
+pub(crate) mod copies;
 pub(crate) mod cost;
 pub(crate) mod credentials;
 pub(crate) mod logins;

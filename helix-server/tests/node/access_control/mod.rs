@@ -7,6 +7,6 @@ mod logins;
 mod patterns;
 mod properties;
 mod rights;
-mod server;
+pub(crate) mod server;
 mod spellings;
 mod tokens;

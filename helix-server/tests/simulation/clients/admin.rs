@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 use rand::Rng;
 
 use super::call::{Nodes, topic_name};
+use super::copies;
 use super::ledger::{Ledger, Partition, TEMPORARY};
 use super::producer::{Habits, Lane};
 use crate::witness::Path;
@@ -49,7 +50,10 @@ pub(crate) async fn create_with(
         .with_name(topic_name(topic))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);
-    let request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(5000);
+    let mut request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(5000);
+    if configs.contains(&copies::PIN) {
+        request.unknown_tagged_fields = copies::tagged(&());
+    }
     loop {
         if let Some(connection) = nodes.connect_to_any() {
             let response: Option<CreateTopicsResponse> =

@@ -7,11 +7,15 @@
 pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod call;
+#[path = "../../support/copies.rs"]
+mod copies;
 mod fetch_session;
 pub(crate) mod keyed;
 pub(crate) mod ledger;
 pub(crate) mod member;
 pub(crate) mod message;
+pub(crate) mod mirror;
+mod mirror_offsets;
 pub(crate) mod mover;
 pub(crate) mod newcomers;
 pub(crate) mod offsets;

@@ -58,6 +58,10 @@ MetadataInstalled,
     TransactionAborted,
     ProducerFenced,
     AbortedRead,
+    Copied,
+    CopyOvertaken,
+    WrittenAfterPromotion,
+    OffsetCopied,
 }
 
 /// How often each path was reached.

@@ -372,5 +372,12 @@ fn key(topic: &str) -> OffsetKey {
 }
 
 fn offset(topic: &str, offset: i64) -> NewOffset {
-    NewOffset { key: key(topic), offset, leader_epoch: 1, metadata: "note".to_owned(), incarnation: None }
+    NewOffset {
+        key: key(topic),
+        offset,
+        leader_epoch: 1,
+        metadata: "note".to_owned(),
+        incarnation: None,
+        copy: None,
+    }
 }

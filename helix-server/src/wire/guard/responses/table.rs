@@ -438,6 +438,15 @@ responses! {
             int16("error_code"),
         ]).since(8),
     ];
+    OffsetForLeaderEpochRequest, offset_for_leader_epoch_response: [
+        int32("throttle_time_ms"),
+        many!("topics", OffsetForLeaderTopicResult, [
+            topic("topic"),
+            many!("partitions", EpochEndOffset, [
+                int16("error_code"), int32("partition"), int32("leader_epoch"), int64("end_offset"),
+            ]),
+        ]),
+    ];
     ProduceRequest, produce_response: [
         many!("responses", TopicProduceResponse, [
             topic("name").until(12), uuid("topic_id").since(13),

@@ -1,0 +1,82 @@
+//! Shared by the APIs that treat mirrors differently: who may change them, and what copiers are told.
+
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use super::context::{Context, Session};
+use super::errors::ApiError;
+use super::rights::Rights;
+use crate::broker::Broker;
+use crate::controller::image::TopicImage;
+use crate::ops::mirror_fields::{MirrorReport, Tags, is_tagged};
+use crate::security::acl::Operation;
+
+/// Whether a request comes from a copier. An error if it says so, but may not.
+pub(super) type ByCopier = Result<bool, ApiError>;
+
+pub(super) fn by_copier(context: &Context, tags: &Tags) -> ByCopier {
+    if is_tagged(tags) {
+        may_copy(&context.services.broker, &context.session).map(|()| true)
+    } else {
+        Ok(false)
+    }
+}
+
+pub(super) fn may_copy(broker: &Arc<Broker>, session: &Arc<Session>) -> Result<(), ApiError> {
+    if Rights::of(broker, session).is_some_and(|rights| !rights.cluster(Operation::Alter)) {
+        return Err(ApiError::new(
+            ResponseError::ClusterAuthorizationFailed,
+            "mirrors need the right Alter on the cluster",
+        ));
+    }
+    if !broker.has_mirrors() {
+        return Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "the feature level in force has no mirrors",
+        ));
+    }
+    Ok(())
+}
+
+/// Only a copier changes a mirror, and it changes nothing else: the topic may have been promoted meanwhile.
+pub(super) fn check_change(topic: &TopicImage, by_copier: bool) -> Result<(), ApiError> {
+    match (topic.is_mirror(), by_copier) {
+        (true, false) => Err(read_only(ResponseError::PolicyViolation)),
+        (false, true) => Err(no_mirror()),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn read_only(error: ResponseError) -> ApiError {
+    ApiError::new(
+        error,
+        "the topic is a read-only mirror: use its source, or run `helix-server mirror promote`",
+    )
+}
+
+pub(super) fn no_mirror() -> ApiError {
+    ApiError::new(ResponseError::PolicyViolation, "the topic is no mirror any more")
+}
+
+pub(super) fn reserved(name: &str) -> ApiError {
+    ApiError::new(
+        ResponseError::InvalidConfig,
+        format!("only `helix-server mirror` changes {name}: leave it out"),
+    )
+}
+
+/// `None` unless this node leads the partition.
+pub(super) fn report(broker: &Broker, topic: &str, partition: i32) -> Option<MirrorReport> {
+    let image = broker.image();
+    let topic = image.topic_named(topic)?;
+    let view = broker.leading_view_of(topic, partition, -1).ok()?;
+    // No note or seal is applied while this is locked.
+    let state = view.mirrored();
+    Some(MirrorReport {
+        log_start: view.log_start(),
+        end: state.as_ref().map_or(0, |it| it.seal.map_or(view.high_watermark(), |(_, end)| end)),
+        note: state.as_ref().map(|it| it.note.clone()),
+        is_writable: !topic.is_mirror(),
+    })
+}

@@ -1,0 +1,164 @@
+//! `mirror run --dry-run`: what a move would copy, and what will not work.
+
+use std::collections::BTreeSet;
+
+use crate::client::configs::Resource;
+use crate::commands::failure::Failure;
+use crate::commands::output::{Output, counted};
+use crate::commands::table::Table;
+use crate::config::topic;
+use crate::mirror::listing::Listing;
+use crate::mirror::offsets;
+use crate::mirror::settings::COPIED;
+use crate::mirror::site::{Listings, Sites};
+use crate::mirror::survey::{State, Survey, survey};
+use crate::mirror::topics::{self, Choices, TOPICS_PER_REQUEST, Wanted};
+use crate::security::acl::Operation;
+
+pub(super) const TAKEN: &str =
+    "the destination has another topic of this name: delete that, or add --exclude-topics";
+
+/// The topics of the source whose names are in use.
+pub(super) fn taken<'a>(
+    source: &'a Listing,
+    helix: &Listing,
+    survey: &Survey,
+) -> impl Iterator<Item = &'a String> {
+    source
+        .user_topics()
+        .map(|(name, _)| name)
+        .filter(|name| helix.topics.contains_key(*name) && !survey.contains_key(&((*name).clone(), 0)))
+}
+
+struct Findings {
+    table: Table,
+    errors: usize,
+}
+
+impl Findings {
+    fn add(&mut self, level: &str, kind: &str, name: &str, text: &str) {
+        self.errors += usize::from(level == "error");
+        self.table.row([level, kind, name, text].map(Into::into));
+    }
+}
+
+pub(super) async fn run(
+    sites: &mut Sites,
+    listings: &Listings,
+    choices: &Choices,
+    selects_group: &dyn Fn(&str) -> bool,
+    guarded: Result<(), String>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let mut findings = Findings { table: Table::new(&["level", "kind", "name", "finding"]), errors: 0 };
+    let (source, survey) = (listings.source()?, survey(sites, listings).await);
+    for (name, outcome) in topics::create(sites, [source, &listings.helix], choices, true).await? {
+        match outcome {
+            Ok(()) => findings.add(
+                "ok",
+                "topic",
+                &name,
+                &format!("{} would be mirrored", counted(source.topics[&name].leaders.len(), "partition")),
+            ),
+            Err(error) => findings.add("error", "topic", &name, &error),
+        }
+    }
+    for ((name, index), line) in &survey {
+        match (line.state, &line.reason) {
+            (State::Stopped, Some(reason)) => {
+                findings.add("error", "partition", &format!("{name}-{index}"), reason);
+            }
+            (state, _) if *index == 0 => {
+                findings.add("ok", "topic", name, &format!("its mirror is {}", state.word()));
+            }
+            _ => {}
+        }
+    }
+    taken(source, &listings.helix, &survey).for_each(|name| findings.add("error", "topic", name, TAKEN));
+    check_settings(sites, source, choices, &mut findings).await?;
+    check_groups(sites, source, selects_group, &mut findings).await?;
+    guarded.unwrap_or_else(|error| findings.add("error", "cluster", "ACLs", &error));
+    output.table(&findings.table)?;
+    if findings.errors == 0 {
+        Ok(())
+    } else {
+        Err(format!("found {}; nothing was changed", counted(findings.errors, "error")).into())
+    }
+}
+
+async fn check_settings(
+    sites: &mut Sites,
+    source: &Listing,
+    choices: &Choices,
+    findings: &mut Findings,
+) -> Result<(), String> {
+    for names in Vec::from_iter(source.user_topics().map(|(name, _)| name)).chunks(TOPICS_PER_REQUEST) {
+        let cluster = sites.source.cluster().await?;
+        for name in cluster.denied(names.iter().map(|it| it.as_str()).collect(), Operation::Read).await {
+            findings.add("error", "topic", &name, "this login lacks the right Read in the source");
+        }
+        for (name, own) in names.iter().zip(topics::configs(&mut sites.source, names, Wanted::Own).await?) {
+            for (key, value) in own.unwrap_or_default() {
+                let why = match topic::find(&key).map(|property| property.ignored_because(&value)) {
+                    _ if COPIED.contains(&key.as_str())
+                        || choices.configs.contains_key(&key)
+                        || topic::OF_MIRRORS.contains(&key.as_str()) =>
+                    {
+                        continue;
+                    }
+                    None => "Helix lacks this setting".to_owned(),
+                    Some(Some(why)) => format!("it has no effect in Helix: {why}"),
+                    Some(None) => "set it with --config if you need it".to_owned(),
+                };
+                findings.add("warning", "topic", name, &format!("{key}={value} is not copied; {why}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_groups(
+    sites: &mut Sites,
+    source: &Listing,
+    selects: &dyn Fn(&str) -> bool,
+    findings: &mut Findings,
+) -> Result<(), String> {
+    let mut errors = BTreeSet::new();
+    for (_, group) in offsets::list(&mut sites.source, source, &mut errors)
+        .await
+        .iter()
+        .filter(|(_, it)| selects(&it.group_id))
+    {
+        let (id, kind) = (group.group_id.as_str(), group.group_type.to_lowercase());
+        match kind.as_str() {
+            "" | "classic" | "consumer" => {
+                findings.add("ok", "group", id, "its offsets for these topics would be copied");
+            }
+            "streams" => findings.add(
+                "warning",
+                "group",
+                id,
+                "Helix serves no streams groups: set group.protocol=classic; the offsets are copied",
+            ),
+            _ => findings.add(
+                "warning",
+                "group",
+                id,
+                &format!("Helix serves no {kind} groups, so it can't move"),
+            ),
+        }
+        if kind == "consumer" {
+            let configs = sites.source.cluster().await?.configs(&Resource::Group(id.to_owned())).await;
+            for config in configs.iter().flatten().filter(|config| config.is_own) {
+                findings.add(
+                    "warning",
+                    "group",
+                    id,
+                    &format!("{} is not copied; set it with `helix-server configs`", config.name),
+                );
+            }
+        }
+    }
+    errors.iter().for_each(|error| findings.add("error", "cluster", "groups", error));
+    Ok(())
+}

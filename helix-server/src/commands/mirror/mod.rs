@@ -1,0 +1,58 @@
+//! `helix-server mirror`.
+
+mod access;
+mod acls;
+mod dry_run;
+mod metrics;
+mod once;
+mod promote;
+mod quotas;
+mod readiness;
+mod run;
+mod selection;
+mod source;
+mod status;
+mod summary;
+mod verify;
+
+use clap::{Args, Subcommand};
+
+use self::source::Clusters;
+use super::failure::Failure;
+use super::output::Output;
+
+/// The arguments of `mirror`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct MirrorArgs {
+    #[command(flatten)]
+    clusters: Clusters,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq, Subcommand)]
+enum Action {
+    /// Copy topics, their settings and the offsets of groups, until it is stopped
+    Run(run::RunArgs),
+    /// Show how far each mirror is, and why it waits
+    Status(status::StatusArgs),
+    /// Compare the records of mirrors with those of the source
+    Verify(verify::VerifyArgs),
+    /// Copy ACLs and quotas, and list the users that are missing
+    Access(access::AccessArgs),
+    /// Make mirrors writable, for good
+    Promote(promote::PromoteArgs),
+}
+
+impl MirrorArgs {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let (clusters, output) = (&self.clusters, &mut Output::new(self.clusters.helix.json));
+        match &self.action {
+            Action::Run(args) => args.run(clusters, output).await,
+            Action::Status(args) => args.run(clusters, output).await,
+            Action::Verify(args) => args.run(clusters, output).await,
+            Action::Access(args) => args.run(clusters, output).await,
+            Action::Promote(args) => args.run(clusters, output).await,
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! A partition in its lane: what follows from each success and failure.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::facts::{Stored, Trouble};
+use super::link::Side;
+use super::marks::Marks;
+use super::position::{Position, Step};
+use super::settings::Rules;
+use super::shared::Shared;
+use crate::client::topics::TopicPartition;
+
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// A stopped partition is tried again after this time.
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// How long a copier leaves a partition to another one.
+const YIELD_FOR: Duration = Duration::from_secs(1);
+/// Bad responses in a row that stop a partition.
+const MAX_TRIES: u32 = 3;
+/// Fewer failures in a row are what an election causes.
+const REPORTED_FAILURES: u32 = 6;
+
+/// Both ends of a partition. After any change, the histories are compared again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) partition: TopicPartition,
+    pub(super) source_id: Uuid,
+    pub(super) source_epoch: i32,
+    pub(super) mirror_id: Uuid,
+    pub(super) mirror_epoch: i32,
+}
+
+pub(super) struct Cursor {
+    pub(super) route: Route,
+    pub(super) rules: Rules,
+    /// `None` until both clusters have been asked, which is not before `due`.
+    pub(super) position: Option<Position>,
+    pub(super) due: Instant,
+    marks: Marks,
+    tries: u32,
+    failures: u32,
+    failed_at: Instant,
+}
+
+impl Cursor {
+    pub(super) fn new(route: Route, rules: Rules) -> Self {
+        let now = Instant::now();
+        Self {
+            route,
+            rules,
+            position: None,
+            due: now,
+            marks: Marks::default(),
+            tries: 0,
+            failures: 0,
+            failed_at: now,
+        }
+    }
+
+    fn pause(&mut self, time: Duration) {
+        (self.position, self.due) = (None, Instant::now() + time);
+    }
+
+    pub(super) fn fail(&mut self, error: &str, shared: &Shared) {
+        let is_in_a_row = self.failed_at.elapsed() < 30 * LONGEST_PAUSE;
+        (self.failures, self.failed_at) = (if is_in_a_row { self.failures + 1 } else { 1 }, Instant::now());
+        self.pause(LONGEST_PAUSE.min(FIRST_PAUSE * (1 << self.failures.min(10))));
+        shared.outdated.notify_one();
+        if self.failures >= REPORTED_FAILURES {
+            shared.report(format!("topic {}: {error}", self.route.partition.0));
+        }
+    }
+
+    pub(super) fn fetched(&mut self, data: PartitionData, is_first: bool, shared: &Shared) {
+        use ResponseError::{CorruptMessage, KafkaStorageError};
+        let Some(position) = &mut self.position else { return };
+        let error = ResponseError::try_from_code(data.error_code);
+        let Err(reason) =
+            Side::Source.check(data.error_code, None).and_then(|()| position.take(data, is_first))
+        else {
+            self.tries = 0;
+            return;
+        };
+        let is_lasting =
+            error.is_none_or(|it| !it.is_retriable() || matches!(it, CorruptMessage | KafkaStorageError));
+        self.tries += u32::from(is_lasting);
+        if is_lasting && self.tries >= MAX_TRIES {
+            position.trouble = Some(Trouble::new(&reason));
+        } else if error.is_some() {
+            self.fail(&reason, shared);
+        }
+    }
+
+    /// `asked_ms` is the time of the last fetch, if its response has named every change.
+    pub(super) fn step(&mut self, asked_ms: Option<i64>, now_ms: i64) -> Option<Step> {
+        let position = self.position.as_mut()?;
+        if let Some(((stable_end, _), asked_ms)) =
+            position.source_ends.zip(asked_ms).filter(|_| self.tries == 0)
+        {
+            self.marks.note_source(stable_end, asked_ms, position.end());
+        }
+        if self.rules.compacts {
+            self.marks.note_settings(self.rules.read_ms, now_ms, position.end());
+        }
+        let step = position.step(&self.rules, &self.marks, now_ms);
+        if step.is_none() && position.trouble.is_some() {
+            self.pause(LONGEST_PAUSE);
+        }
+        step
+    }
+
+    pub(super) fn copied(&mut self, after: Stored) {
+        self.failures = 0;
+        if let Some(position) = &mut self.position {
+            position.stored = after;
+        }
+    }
+
+    pub(super) fn overtaken(&mut self) {
+        self.pause(YIELD_FOR);
+    }
+}

@@ -1,0 +1,28 @@
+//! The copier: a client of a source cluster and of Helix, without files of its own.
+//!
+//! `routes` gives each pair of leaders a `lane`, which copies what the `position` of each partition allows.
+//! `topics` and `offsets` follow the rest. `survey` and `verify` compare the clusters. Errors are sentences for
+//! the operator, because the copier treats them all alike: it asks both clusters again.
+
+mod compare;
+mod cursor;
+mod facts;
+pub(crate) mod fuzzed;
+mod lane;
+mod link;
+pub(crate) mod listing;
+pub(crate) mod lookups;
+mod marks;
+pub(crate) mod offsets;
+mod position;
+pub(crate) mod routes;
+pub(crate) mod settings;
+pub(crate) mod shared;
+pub(crate) mod site;
+pub(crate) mod survey;
+#[cfg(test)]
+mod tests;
+pub(crate) mod topics;
+pub(crate) mod verify;
+
+pub(crate) use link::Side;

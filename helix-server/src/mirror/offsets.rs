@@ -1,0 +1,247 @@
+//! Copies the offsets that groups have committed for mirrored topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
+
+use super::link::Side;
+use super::listing::Listing;
+use super::shared::now_ms;
+use super::site::{Site, Sites};
+use super::survey::{State, Survey};
+use crate::client::cluster::topic_name;
+use crate::client::topics::TopicPartition;
+use crate::controller::internal_topics::GROUPS_TOPIC;
+use crate::ops::mirror_fields::{OffsetCopy, tag_value, tagged};
+
+const GROUPS_PER_REQUEST: usize = 20;
+/// A copy is written again after this time, so that it doesn't expire.
+const REWRITE_AFTER_MS: i64 = 3_600_000;
+
+type Committed = BTreeMap<TopicPartition, OffsetFetchResponsePartitions>;
+
+/// How the offsets of a group compare, in numbers of partitions.
+#[derive(Debug, Default)]
+pub(crate) struct GroupLine {
+    pub(crate) listed: ListedGroup,
+    pub(crate) equal: usize,
+    pub(crate) behind: usize,
+    /// A client has committed in Helix, so no copy is taken.
+    pub(crate) moved: usize,
+    /// It changes with the offsets in the source.
+    pub(crate) digest: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Groups {
+    pub(crate) lines: Vec<GroupLine>,
+    pub(crate) errors: BTreeSet<String>,
+}
+
+/// One comparison of all groups.
+pub(crate) struct Round<'a> {
+    pub(crate) source: &'a Listing,
+    pub(crate) helix: &'a Listing,
+    pub(crate) survey: &'a Survey,
+    pub(crate) selects: &'a dyn Fn(&str) -> bool,
+    /// Otherwise it only compares.
+    pub(crate) copies: bool,
+}
+
+/// The groups of the source with their coordinators. `errors` gets the reasons why some may be missing.
+pub(crate) async fn list(
+    site: &mut Site,
+    source: &Listing,
+    errors: &mut BTreeSet<String>,
+) -> Vec<(i32, ListedGroup)> {
+    if source.topics.get(GROUPS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {
+        errors.insert(Side::Source.says("some groups have no coordinator"));
+    }
+    let mut groups = Vec::new();
+    for (node, response) in site
+        .each(source.nodes.keys().map(|node| (*node, ListGroupsRequest::default())).collect(), 4..=5)
+        .await
+    {
+        match response.and_then(|it| Side::Source.check(it.error_code, None).map(|()| it.groups)) {
+            Ok(listed) => groups.extend(listed.into_iter().map(|group| (node, group))),
+            Err(error) => drop(errors.insert(format!("can't list the groups of {error}"))),
+        }
+    }
+    groups.sort_by(|(_, one), (_, other)| one.group_id.cmp(&other.group_id));
+    groups
+}
+
+impl Round<'_> {
+    pub(crate) async fn run(&self, sites: &mut Sites) -> Groups {
+        let mut groups = Groups::default();
+        if self.survey.values().all(|line| line.state == State::Promoted) {
+            return groups;
+        }
+        let mut listed = list(&mut sites.source, self.source, &mut groups.errors).await;
+        // Share groups have no offsets.
+        listed.retain(|(_, group)| {
+            (self.selects)(&group.group_id) && !group.group_type.eq_ignore_ascii_case("share")
+        });
+        for some in listed.chunks(GROUPS_PER_REQUEST) {
+            if let Err(error) = self.follow(sites, some, &mut groups).await {
+                groups.errors.insert(error);
+                break;
+            }
+        }
+        groups
+    }
+
+    async fn follow(
+        &self,
+        sites: &mut Sites,
+        listed: &[(i32, ListedGroup)],
+        groups: &mut Groups,
+    ) -> Result<(), String> {
+        let keys = listed.iter().map(|(_, group)| group.group_id.0.clone()).collect();
+        let found =
+            sites.helix.any(&FindCoordinatorRequest::default().with_coordinator_keys(keys), 4..=4).await?;
+        let found = found.coordinators.into_iter().filter(|it| it.error_code == 0);
+        let coordinators = BTreeMap::from_iter(found.map(|it| (GroupId(it.key), it.node_id.0)));
+        // In this order, a slow copier expects an offset that a faster one has replaced.
+        let mut here = fetch(&mut sites.helix, coordinators.clone()).await;
+        let mut there =
+            fetch(&mut sites.source, listed.iter().map(|(node, it)| (it.group_id.clone(), *node)).collect())
+                .await;
+        for (_, group) in listed {
+            let id = &group.group_id;
+            let followed = async {
+                let missing = |side: Side| side.says("the group has no coordinator at the moment");
+                let (there, here) = (
+                    there.remove(id).ok_or(missing(Side::Source))??,
+                    here.remove(id).ok_or(missing(Side::Helix))??,
+                );
+                let (line, topics) = self.compare(group, &there, &here)?;
+                groups.lines.push(line);
+                let request = OffsetCommitRequest::default().with_group_id(id.clone()).with_topics(topics);
+                commit(&mut sites.helix, coordinators[id], request).await
+            };
+            let error = followed.await.err();
+            groups.errors.extend(error.map(|error| format!("group {}: {error}", id.as_str())));
+        }
+        Ok(())
+    }
+
+    /// How the offsets compare now, and the copies that are due.
+    fn compare(
+        &self,
+        group: &ListedGroup,
+        there: &Committed,
+        here: &Committed,
+    ) -> Result<(GroupLine, Vec<OffsetCommitRequestTopic>), String> {
+        let (mut line, mut copies) =
+            (GroupLine { listed: group.clone(), ..GroupLine::default() }, Vec::new());
+        let (mut digest, now_ms) = (DefaultHasher::new(), now_ms());
+        for (key, original) in there {
+            let Some(mirror) = self.survey.get(key).filter(|it| it.state != State::Promoted) else {
+                continue;
+            };
+            (key, original.committed_offset).hash(&mut digest);
+            let stored = here.get(key);
+            let copied_ms = stored.and_then(|it| tag_value::<i64>(&it.unknown_tagged_fields));
+            if stored.is_some() && copied_ms.is_none() {
+                line.moved += 1;
+                continue;
+            }
+            let is_stable = original.error_code != ResponseError::UnstableOffsetCommit.code();
+            let Some(end) = mirror.end.filter(|_| is_stable && mirror.has_begun && mirror.has_same_history)
+            else {
+                line.behind += 1;
+                continue;
+            };
+            Side::Source.check(original.error_code, None)?;
+            let (offset, metadata) =
+                (original.committed_offset.min(end), original.metadata.clone().unwrap_or_default());
+            let is_stored = stored
+                .is_some_and(|it| it.committed_offset == offset && it.metadata.as_ref() == Some(&metadata));
+            // A group may have committed an offset beyond the end of the source.
+            let is_whole =
+                offset == original.committed_offset || mirror.source.is_some_and(|it| it.end == end);
+            *(if is_stored && is_whole { &mut line.equal } else { &mut line.behind }) += 1;
+            // Another copier may have seen a later end.
+            let is_ahead =
+                stored.is_some_and(|it| (end + 1..=original.committed_offset).contains(&it.committed_offset));
+            if self.copies
+                && !is_ahead
+                && (!is_stored || copied_ms.is_some_and(|it| now_ms - it > REWRITE_AFTER_MS))
+            {
+                let copy = OffsetCopy {
+                    topic_id: self.helix.topics[&key.0].id,
+                    expected: stored.map(|it| it.committed_offset),
+                };
+                let partition = OffsetCommitRequestPartition::default()
+                    .with_partition_index(key.1)
+                    .with_committed_offset(offset)
+                    .with_committed_metadata(Some(metadata))
+                    .with_unknown_tagged_fields(tagged(&copy));
+                copies.push(
+                    OffsetCommitRequestTopic::default()
+                        .with_name(topic_name(&key.0))
+                        .with_partitions(vec![partition]),
+                );
+            }
+        }
+        Ok((GroupLine { digest: digest.finish(), ..line }, copies))
+    }
+}
+
+async fn fetch(
+    site: &mut Site,
+    coordinators: BTreeMap<GroupId, i32>,
+) -> BTreeMap<GroupId, Result<Committed, String>> {
+    let (side, mut requests, mut found) = (site.side, BTreeMap::new(), BTreeMap::new());
+    let empty = match side {
+        Side::Source => OffsetFetchRequest::default().with_require_stable(true),
+        Side::Helix => OffsetFetchRequest::default().with_unknown_tagged_fields(tagged(&())),
+    };
+    for (group, node) in &coordinators {
+        let group = OffsetFetchRequestGroup::default().with_group_id(group.clone()).with_topics(None);
+        requests.entry(*node).or_insert_with(|| empty.clone()).groups.push(group);
+    }
+    for (node, response) in site.each(requests, 8..=8).await {
+        let response = response.map_err(|error| {
+            found.extend(
+                coordinators
+                    .iter()
+                    .filter(|(_, at)| **at == node)
+                    .map(|(group, _)| (group.clone(), Err(error.clone()))),
+            );
+        });
+        for group in
+            response.into_iter().flat_map(|it| it.groups).filter(|it| coordinators.contains_key(&it.group_id))
+        {
+            let all = group.topics.into_iter().flat_map(|topic| {
+                topic.partitions.into_iter().map(move |it| ((topic.name.to_string(), it.partition_index), it))
+            });
+            let committed = all.filter(|(_, it)| it.committed_offset >= 0 || it.error_code != 0).collect();
+            found.insert(group.group_id, side.check(group.error_code, None).map(|()| committed));
+        }
+    }
+    found
+}
+
+async fn commit(helix: &mut Site, coordinator: i32, request: OffsetCommitRequest) -> Result<(), String> {
+    // Another copier, a client or a promotion was faster.
+    let overtaken =
+        [ResponseError::RebalanceInProgress, ResponseError::UnknownTopicOrPartition].map(|it| it.code());
+    let requests = BTreeMap::from_iter((!request.topics.is_empty()).then_some((coordinator, request)));
+    for (_, response) in helix.each(requests, 8..=8).await {
+        let codes = response?.topics.into_iter().flat_map(|topic| topic.partitions).map(|it| it.error_code);
+        codes.filter(|code| !overtaken.contains(code)).try_for_each(|code| Side::Helix.check(code, None))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! One of the two clusters. A node that fails affects only what was asked of it.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, join_all};
+use kafka_protocol::messages::MetadataRequest;
+use tokio::time::timeout;
+
+use super::link::{Link, Side};
+use super::listing::Listing;
+use crate::client::cluster::Cluster;
+use crate::client::settings::Settings;
+use crate::config::HostPort;
+use crate::ops::mirror_fields::tagged;
+use crate::wire::guard::responses::Guarded;
+
+/// How long a node may be silent.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+pub(crate) struct Site {
+    pub(crate) side: Side,
+    settings: Rc<Settings>,
+    cluster: Option<Cluster>,
+    /// To the nodes of the last listing.
+    links: BTreeMap<i32, Link>,
+}
+
+/// Both clusters, and the topics that matter.
+pub(crate) struct Sites {
+    pub(crate) source: Site,
+    pub(crate) helix: Site,
+    pub(crate) selects: Rc<dyn Fn(&str) -> bool>,
+}
+
+/// Mirrors can be shown without their source.
+pub(crate) struct Listings {
+    pub(crate) source: Result<Listing, String>,
+    pub(crate) helix: Listing,
+}
+
+impl Site {
+    pub(crate) fn new(side: Side, settings: Settings) -> Self {
+        Self { side, settings: Rc::new(settings), cluster: None, links: BTreeMap::new() }
+    }
+
+    pub(super) fn link(&self, address: &HostPort) -> Link {
+        Link::new(self.side, address.clone(), Rc::clone(&self.settings))
+    }
+
+    pub(crate) async fn cluster(&mut self) -> Result<&mut Cluster, String> {
+        let cluster = match self.cluster.take() {
+            Some(cluster) => cluster,
+            None => {
+                Cluster::connect((*self.settings).clone()).await.map_err(|error| self.side.says(error))?
+            }
+        };
+        Ok(self.cluster.insert(cluster))
+    }
+
+    /// Sends a request that every node can answer, and that may be sent twice.
+    pub(crate) async fn any<R: Guarded>(
+        &mut self,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<R::Response, String> {
+        let side = self.side;
+        self.cluster().await?.any(request, versions).await.map_err(|error| side.says(error))
+    }
+
+    pub(crate) async fn listing(&mut self) -> Result<Listing, String> {
+        let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
+        let request =
+            if self.side == Side::Helix { request.with_unknown_tagged_fields(tagged(&())) } else { request };
+        // The first attempt gives up a silent connection. The second has the time to try every node.
+        let response = match timeout(PATIENCE, self.any(&request, 12..=12)).await {
+            Ok(response) => response,
+            Err(_) => self.any(&request, 12..=12).await,
+        };
+        let listing = Listing::of(&response?);
+        if self.side == Side::Helix && !listing.has_mirrors {
+            return Err("the cluster of --bootstrap has no mirrors: it must be Helix, with feature level 12 or higher".to_owned());
+        }
+        let mut old = std::mem::take(&mut self.links);
+        for (node, address) in &listing.nodes {
+            let link = old
+                .remove(node)
+                .filter(|link| link.address == *address)
+                .unwrap_or_else(|| self.link(address));
+            self.links.insert(*node, link);
+            self.cluster().await?.add_node(*node, address.clone());
+        }
+        Ok(listing)
+    }
+
+    /// Sends these nodes a request each, all at once.
+    pub(super) async fn each<R: Guarded>(
+        &mut self,
+        requests: BTreeMap<i32, R>,
+        versions: RangeInclusive<i16>,
+    ) -> Vec<(i32, Result<R::Response, String>)> {
+        let (side, mut links) = (self.side, BTreeMap::from_iter(&mut self.links));
+        let calls = requests.iter().map(|(node, request)| {
+            let (link, versions) = (links.remove(node), versions.clone());
+            let call = async move {
+                link.ok_or_else(|| side.says(format!("node {node} is down")))?.call(request, versions).await
+            };
+            patiently(side, call.boxed_local()).map(|response| (*node, response))
+        });
+        join_all(calls).await
+    }
+}
+
+async fn patiently<T>(side: Side, call: LocalBoxFuture<'_, Result<T, String>>) -> Result<T, String> {
+    let silent = |_| Err(side.says(format!("a node has not responded in {} seconds", PATIENCE.as_secs())));
+    timeout(PATIENCE, call).await.unwrap_or_else(silent)
+}
+
+impl Sites {
+    /// The same with connections of its own.
+    pub(crate) fn again(&self) -> Self {
+        let [source, helix] =
+            [&self.source, &self.helix].map(|site| Site::new(site.side, (*site.settings).clone()));
+        Self { source, helix, selects: Rc::clone(&self.selects) }
+    }
+
+    pub(crate) async fn listings(&mut self) -> Result<Listings, String> {
+        // In this order, a new mirror finds its source.
+        let helix = self.helix.listing().await?.only(&*self.selects);
+        let source = self.source.listing().await.map(|listing| listing.only(&*self.selects));
+        if source.as_ref().is_ok_and(|source| source.cluster_id == helix.cluster_id) {
+            return Err("--source and --bootstrap name the same cluster".to_owned());
+        }
+        Ok(Listings { source, helix })
+    }
+}
+
+impl Listings {
+    pub(crate) fn source(&self) -> Result<&Listing, String> {
+        self.source.as_ref().map_err(Clone::clone)
+    }
+}

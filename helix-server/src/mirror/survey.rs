@@ -1,0 +1,195 @@
+//! Compares the ends of mirrors with those of their sources. It needs no running copier.
+
+use std::collections::BTreeMap;
+
+use super::facts::Stored;
+use super::listing::{Listed, Listing};
+use super::lookups::{Bound, EpochEnds, Found, Lookup, Reports};
+use super::settings::is_purged;
+use super::site::{Listings, Site, Sites};
+use crate::client::topics::TopicPartition;
+
+const DOUBT: &str = "the copier was behind for longer than delete.retention.ms, so deleted keys may remain: run `mirror verify`";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum State {
+    #[default]
+    Copying,
+    /// By an open transaction.
+    Blocked,
+    Doubtful,
+    Stopped,
+    Promoted,
+}
+
+impl State {
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Copying, Self::Blocked, Self::Doubtful, Self::Stopped, Self::Promoted];
+
+    pub(crate) const fn word(self) -> &'static str {
+        ["copying", "blocked", "doubtful", "stopped", "promoted"][self as usize]
+    }
+}
+
+/// A partition. What is unknown is `None`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Line {
+    pub(crate) state: State,
+    pub(crate) reason: Option<String>,
+    pub(crate) start: Option<i64>,
+    /// The offset after the last copied record.
+    pub(crate) end: Option<i64>,
+    pub(crate) source: Option<SourceBounds>,
+    /// A copier has written to it.
+    pub(crate) has_begun: bool,
+    /// Its offsets are known to mean the same records in both clusters.
+    pub(super) has_same_history: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SourceBounds {
+    pub(crate) start: i64,
+    pub(crate) stable_end: i64,
+    pub(crate) end: i64,
+}
+
+pub(crate) type Survey = BTreeMap<TopicPartition, Line>;
+
+impl Line {
+    /// The offsets that only the source has.
+    pub(crate) fn lag(&self) -> Option<i64> {
+        self.source.zip(self.end).map(|(source, end)| source.end.saturating_sub(end.max(source.start)).max(0))
+    }
+
+    fn with(self, state: State, reason: impl Into<String>) -> Self {
+        Self { state, reason: Some(reason.into()), ..self }
+    }
+}
+
+/// What the source says.
+struct Answers<'a> {
+    listing: &'a Listing,
+    starts: Found<i64>,
+    ends: Found<i64>,
+    stable_ends: Found<i64>,
+    epoch_ends: Found<(i32, i64)>,
+}
+
+type Mirrors = BTreeMap<TopicPartition, Result<Stored, String>>;
+
+/// The mirrors of the source, promoted or not. If it can't be reached, all mirrors.
+pub(crate) async fn survey(sites: &mut Sites, listings: &Listings) -> Survey {
+    let mirrors = mirrors(&mut sites.helix, listings).await;
+    let answers = match listings.source() {
+        Ok(source) => Ok(Answers::ask(&mut sites.source, source, &mirrors).await),
+        Err(error) => Err(error),
+    };
+    let lines = mirrors.into_iter().map(|(partition, stored)| {
+        let stored =
+            stored.map(|stored| line(&partition, &listings.helix.topics[&partition.0], &stored, &answers));
+        (partition, stored.unwrap_or_else(|error| Line::default().with(State::Stopped, error)))
+    });
+    lines.collect()
+}
+
+async fn mirrors(helix: &mut Site, Listings { source, helix: listing }: &Listings) -> Mirrors {
+    let source = source.as_ref().ok();
+    let topics = listing.user_topics().filter(|(name, topic)| {
+        source.is_none_or(|it| it.feeds(topic) || (topic.source.is_none() && it.topics.contains_key(*name)))
+    });
+    let partitions = Vec::from_iter(topics.flat_map(|(name, topic)| topic.partitions(name)));
+    let reports = Reports.at(helix, listing, &partitions).await;
+    let mut mirrors = Mirrors::new();
+    for partition in partitions {
+        let stored = reports.of(&partition).and_then(Stored::read);
+        let was_mirror = |it: &Stored| {
+            it.report.note.is_some()
+                && source.is_none_or(|source| source.topics[&partition.0].id == it.facts.source_id)
+        };
+        if listing.topics[&partition.0].source.is_some() || stored.as_ref().map_or(true, was_mirror) {
+            mirrors.insert(partition, stored);
+        }
+    }
+    // Partitions that the mirror lacks so far.
+    for (name, original, mirror) in source.into_iter().flat_map(|it| it.pairs(listing)) {
+        mirrors.extend(
+            original.partitions(name).skip(mirror.leaders.len()).map(|it| (it, Ok(Stored::default()))),
+        );
+    }
+    mirrors
+}
+
+impl<'a> Answers<'a> {
+    async fn ask(site: &mut Site, listing: &'a Listing, mirrors: &Mirrors) -> Self {
+        let all = Vec::from_iter(mirrors.keys().cloned());
+        let starts = Bound::LogStart.at(site, listing, &all).await;
+        // A silent node is asked only once.
+        let mut all = Vec::from_iter(all.into_iter().filter(|it| starts.of(it).is_ok()));
+        let epoch = |it: &TopicPartition| {
+            Some((it.clone(), (listing.leader(it)?.epoch, mirrors[it].as_ref().ok()?.epoch()?)))
+        };
+        let epochs = EpochEnds(all.iter().filter_map(epoch).collect());
+        let epoch_ends = epochs.at(site, listing, &epochs.partitions()).await;
+        let ends = Bound::HighWatermark.at(site, listing, &all).await;
+        all.retain(|it| {
+            mirrors[it].as_ref().is_ok_and(|stored| ends.of(it).is_ok_and(|end| *end > stored.report.end))
+        });
+        Self {
+            listing,
+            starts,
+            ends,
+            epoch_ends,
+            stable_ends: Bound::LastStable.at(site, listing, &all).await,
+        }
+    }
+
+    fn bounds(&self, partition: &TopicPartition, mirror_end: i64) -> Result<SourceBounds, String> {
+        let (start, end) = (*self.starts.of(partition)?, *self.ends.of(partition)?);
+        let stable_end = if end > mirror_end { end.min(*self.stable_ends.of(partition)?) } else { end };
+        Ok(SourceBounds { start, stable_end, end })
+    }
+}
+
+fn line(
+    partition: &TopicPartition,
+    topic: &Listed,
+    stored: &Stored,
+    answers: &Result<Answers<'_>, String>,
+) -> Line {
+    let (end, answers) = (stored.report.end, answers.as_ref().map_err(Clone::clone));
+    let mut line = Line {
+        start: Some(stored.report.log_start),
+        end: Some(end),
+        has_begun: stored.report.note.is_some(),
+        ..Line::default()
+    };
+    if topic.source.is_none() {
+        line.source = answers.and_then(|it| it.bounds(partition, end)).ok();
+        let stranded =
+            "the source has records that the mirror lacks: move their producer, and copy them by hand";
+        let reason = line.source.filter(|it| it.end > end).map(|_| stranded.to_owned());
+        return Line { state: State::Promoted, reason, ..line };
+    }
+    let compared = answers.and_then(|answers| {
+        answers.listing.original(&partition.0, topic)?;
+        let source = *line.source.insert(answers.bounds(partition, end)?);
+        let epoch_end = stored.epoch().map(|_| answers.epoch_ends.of(partition).copied()).transpose()?;
+        stored.divergence(epoch_end).map_or(Ok(()), |trouble| Err(trouble.reason))?;
+        if source.end < end {
+            return Err("the source ends before the mirror: wait for its replicas, or promote with --force"
+                .to_owned());
+        }
+        line.has_same_history = true;
+        let gap = stored.gap(source.start).filter(|_| !is_purged(&partition.0));
+        gap.or(stored.facts.trouble.clone()).map_or(Ok(source), |trouble| Err(trouble.reason))
+    });
+    match compared {
+        Err(reason) => line.with(State::Stopped, reason),
+        Ok(_) if stored.is_doubtful() => line.with(State::Doubtful, DOUBT),
+        Ok(source) if (source.stable_end..source.end).contains(&end.max(source.start)) => line.with(
+            State::Blocked,
+            format!("a transaction is open in the source from offset {}", source.stable_end),
+        ),
+        Ok(_) => line,
+    }
+}

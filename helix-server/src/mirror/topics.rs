@@ -1,0 +1,250 @@
+//! Creates mirrors, and gives them the partitions and settings of their sources.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+};
+use uuid::Uuid;
+
+use super::link::Side;
+use super::listing::{Listed, Listing};
+use super::settings::{self, COPIED, Rules, Values};
+use super::shared::{Shared, now_ms};
+use super::site::{Site, Sites};
+use crate::client::cluster::{text, topic_name};
+use crate::config::describe::ConfigSource;
+use crate::config::topic::{MIRROR, MIRROR_OWN_CONFIGS};
+use crate::ops::mirror_fields::tagged;
+
+/// Kafka's type of the resource.
+const TOPIC: i8 = 2;
+pub(crate) const TOPICS_PER_REQUEST: usize = 200;
+const PARTITIONS_PER_REQUEST: usize = 2000;
+const TIMEOUT_MS: i32 = 30_000;
+const SETTINGS_INTERVAL_MS: i64 = 30_000;
+
+/// What the operator has chosen.
+#[derive(Default)]
+pub(crate) struct Choices {
+    pub(crate) configs: Values,
+    pub(crate) replication_factor: Option<i16>,
+    pub(crate) accepts_gaps: bool,
+}
+
+/// Which settings of a topic are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// Those that mirrors copy, wherever they are set.
+    Copied,
+    /// Those that are set for the topic itself.
+    Own,
+}
+
+/// The settings of each topic, in the same order.
+pub(crate) async fn configs(
+    site: &mut Site,
+    names: &[&String],
+    wanted: Wanted,
+) -> Result<Vec<Result<Values, String>>, String> {
+    let keys = (wanted == Wanted::Copied).then(|| Vec::from_iter(COPIED.iter().map(|key| text(key))));
+    let resources = names.iter().map(|name| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(text(name))
+            .with_configuration_keys(keys.clone())
+    });
+    let response =
+        site.any(&DescribeConfigsRequest::default().with_resources(resources.collect()), 1..=4).await?;
+    let results =
+        BTreeMap::from_iter(response.results.iter().map(|result| (result.resource_name.as_str(), result)));
+    let read = |name: &&String| {
+        let result = results.get(name.as_str()).ok_or_else(|| site.side.says("its settings are missing"))?;
+        site.side
+            .check(result.error_code, result.error_message.as_ref())
+            .map_err(|error| format!("can't read its settings in {error}"))?;
+        let configs = result
+            .configs
+            .iter()
+            .filter(|it| wanted == Wanted::Copied || it.config_source == ConfigSource::DynamicTopic as i8);
+        Ok(configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect())
+    };
+    Ok(names.iter().map(read).collect())
+}
+
+/// Creates the missing mirrors, or only checks whether that would work. Returns the outcome for each.
+pub(crate) async fn create(
+    sites: &mut Sites,
+    [source, helix]: [&Listing; 2],
+    choices: &Choices,
+    is_dry_run: bool,
+) -> Result<BTreeMap<String, Result<(), String>>, String> {
+    let missing = source.user_topics().filter(|(name, _)| !helix.topics.contains_key(*name));
+    let (mut missing, mut outcomes) = (missing.peekable(), BTreeMap::new());
+    while let Some((first, topic)) = missing.next() {
+        let mut partitions = topic.leaders.len();
+        let fitting = std::iter::from_fn(|| {
+            missing.next_if(|(_, topic)| {
+                partitions += topic.leaders.len();
+                partitions <= PARTITIONS_PER_REQUEST
+            })
+        });
+        let names =
+            Vec::from_iter([first].into_iter().chain(fitting.map(|(name, _)| name)).take(TOPICS_PER_REQUEST));
+        let mut request = CreateTopicsRequest::default()
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_validate_only(is_dry_run)
+            .with_unknown_tagged_fields(tagged(&()));
+        for (name, values) in names.iter().zip(configs(&mut sites.source, &names, Wanted::Copied).await?) {
+            match values.and_then(|values| new_mirror(source, name, &values, choices)) {
+                Ok(topic) => request.topics.push(topic),
+                Err(error) => drop(outcomes.insert((*name).clone(), Err(error))),
+            }
+        }
+        // Another copier may have been faster.
+        let results = sites.helix.any(&request, 5..=7).await?.topics.into_iter().map(|it| {
+            let code =
+                if it.error_code == ResponseError::TopicAlreadyExists.code() { 0 } else { it.error_code };
+            (it.name.to_string(), Side::Helix.check(code, it.error_message.as_ref()))
+        });
+        outcomes.extend(results);
+    }
+    Ok(outcomes)
+}
+
+fn new_mirror(
+    source: &Listing,
+    name: &str,
+    values: &Values,
+    choices: &Choices,
+) -> Result<CreatableTopic, String> {
+    let original = &source.topics[name];
+    if original.id.is_nil() {
+        return Err(
+            "it has no topic id: set inter.broker.protocol.version of the source to 3.1 or later".to_owned()
+        );
+    }
+    let mut wanted = settings::wanted(values, &Values::new(), &choices.configs)?;
+    wanted.insert(MIRROR.to_owned(), source.pin(original));
+    let configs = wanted.iter().map(|(name, value)| {
+        CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+    });
+    Ok(CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(original.leaders.len() as i32)
+        .with_replication_factor(choices.replication_factor.unwrap_or(-1))
+        .with_configs(configs.collect()))
+}
+
+/// Adds partitions, and copies the settings that are due. Reports the errors of single topics to `shared`.
+pub(crate) async fn follow(
+    sites: &mut Sites,
+    [source, helix]: [&Listing; 2],
+    choices: &Choices,
+    shared: &Shared,
+) -> Result<(), String> {
+    let (ids, read_ms) = (BTreeSet::from_iter(helix.topics.values().map(|topic| topic.id)), now_ms());
+    shared.rules.borrow_mut().retain(|id, _| ids.contains(id));
+    let is_recent = |id| {
+        shared
+            .rules
+            .borrow()
+            .get(id)
+            .is_some_and(|it| (0..SETTINGS_INTERVAL_MS).contains(&(read_ms - it.read_ms)))
+    };
+    let due = source.pairs(helix).filter(|(_, original, mirror)| {
+        !is_recent(&mirror.id) || original.leaders.len() > mirror.leaders.len()
+    });
+    for pairs in Vec::from_iter(due).chunks(TOPICS_PER_REQUEST) {
+        let names = Vec::from_iter(pairs.iter().map(|(name, ..)| *name));
+        // In this order, a slow copier rarely undoes the work of a fast one. The next round corrects it.
+        let here = configs(&mut sites.helix, &names, Wanted::Own).await?;
+        let there = configs(&mut sites.source, &names, Wanted::Copied).await?;
+        for ((name, original, mirror), (there, here)) in pairs.iter().zip(there.into_iter().zip(here)) {
+            let followed = async {
+                let (there, mut here) = (there?, here?);
+                let accepts_gaps = choices.accepts_gaps || settings::is_purged(name);
+                // Records don't wait for a setting that fails, but compaction does.
+                shared.rules.borrow_mut().entry(mirror.id).or_insert(Rules::new(
+                    &there,
+                    &here,
+                    accepts_gaps,
+                    0,
+                ));
+                grow(&mut sites.helix, name, mirror, original.leaders.len()).await?;
+                let mut changes = settings::wanted(&there, &here, &choices.configs)?;
+                changes
+                    .retain(|name, value| here.insert(name.clone(), value.clone()).as_ref() != Some(value));
+                alter(
+                    &mut sites.helix,
+                    name,
+                    mirror.id,
+                    changes.iter().map(|(name, value)| (&**name, Some(&**value))).collect(),
+                )
+                .await?;
+                let rules = Rules::new(&there, &here, accepts_gaps, read_ms);
+                shared.rules.borrow_mut().insert(mirror.id, rules);
+                Ok::<_, String>(())
+            };
+            followed.await.unwrap_or_else(|error| shared.report(format!("topic {name}: {error}")));
+        }
+        shared.outdated.notify_one();
+    }
+    Ok(())
+}
+
+async fn grow(helix: &mut Site, name: &str, mirror: &Listed, count: usize) -> Result<(), String> {
+    if count <= mirror.leaders.len() {
+        return Ok(());
+    }
+    let topic = CreatePartitionsTopic::default()
+        .with_name(topic_name(name))
+        .with_count(count as i32)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_unknown_tagged_fields(tagged(&()));
+    helix
+        .any(&request, 2..=3)
+        .await?
+        .results
+        .iter()
+        .try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
+}
+
+/// Makes a mirror writable, for good.
+pub(crate) async fn promote(helix: &mut Site, name: &str, mirror_id: Uuid) -> Result<(), String> {
+    alter(helix, name, mirror_id, vec![(MIRROR, None), (MIRROR_OWN_CONFIGS, None)]).await
+}
+
+/// Sets configurations, and deletes those without a value.
+async fn alter(
+    helix: &mut Site,
+    name: &str,
+    mirror_id: Uuid,
+    changes: Vec<(&str, Option<&str>)>,
+) -> Result<(), String> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let configs = changes.into_iter().map(|(name, value)| {
+        AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(value.is_none().into())
+            .with_value(value.map(text))
+    });
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(name))
+        .with_configs(configs.collect())
+        .with_unknown_tagged_fields(tagged(&mirror_id));
+    let response =
+        helix.any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1..=1).await?;
+    response.responses.iter().try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
+}

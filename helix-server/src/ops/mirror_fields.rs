@@ -1,0 +1,70 @@
+//! What a copier and a node tell each other, in a tagged field of Kafka's requests and responses.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::versioned;
+
+/// A response has this field only if the request had it. `docs/internals/mirrors.md` lists its values.
+pub(crate) const MIRROR_TAG: i32 = 0x485B;
+/// No offset of a mirror is above this.
+pub(crate) const MAX_OFFSET: i64 = 1 << 48;
+pub(crate) const MAX_FACTS_BYTES: usize = 1024;
+
+/// The tagged fields of a structure.
+pub(crate) type Tags = BTreeMap<i32, Bytes>;
+
+/// The copier's state for a partition. The mirror stores it, so the copier needs no files.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Note {
+    /// The mirror compacts only below this offset, at which it has once ended.
+    pub(crate) compactable_end: i64,
+    /// Nodes don't read these.
+    pub(crate) facts: Vec<u8>,
+}
+
+/// Makes a copy of a partition's records in Produce.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CopyHeader {
+    pub(crate) expected_end: i64,
+    pub(crate) expected_note: Option<Note>,
+    pub(crate) note: Note,
+    pub(crate) log_start: i64,
+}
+
+/// The committed state of a partition, in the response to ListOffsets.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MirrorReport {
+    pub(crate) log_start: i64,
+    /// The offset after the last copied record.
+    pub(crate) end: i64,
+    pub(crate) note: Option<Note>,
+    /// Its leader takes the records of producers.
+    pub(crate) is_writable: bool,
+}
+
+/// Makes a copy of an offset in OffsetCommit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OffsetCopy {
+    /// The mirror's own id.
+    pub(crate) topic_id: Uuid,
+    /// The earlier copy that it replaces.
+    pub(crate) expected: Option<i64>,
+}
+
+pub(crate) fn tagged(value: &impl Serialize) -> Tags {
+    Tags::from([(MIRROR_TAG, versioned::encode(value).into())])
+}
+
+pub(crate) fn is_tagged(tags: &Tags) -> bool {
+    tags.contains_key(&MIRROR_TAG)
+}
+
+/// `None` if the field is missing or malformed.
+pub(crate) fn tag_value<T: DeserializeOwned>(tags: &Tags) -> Option<T> {
+    versioned::decode(tags.get(&MIRROR_TAG)?).ok()
+}

@@ -1,0 +1,70 @@
+//! The state of a partition that is, or was, a mirror. Pure.
+//!
+//! Its log begins with a note. All records up to the seal are copies, and those after it are local.
+
+use helix_wal::Payload;
+use serde::{Deserialize, Serialize};
+
+use crate::entry::{Command, EntryTag};
+use crate::ids::{Index, Offset};
+use crate::ops::mirror_fields::Note;
+use crate::versioned::{self, VersionedError};
+
+/// The version of a partition's stored state that begins with a [`Mirrored`]. Any other version follows it.
+const MIRRORED: u8 = 5;
+
+/// An entry of a mirror. New variants are appended.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum MirrorEntry {
+    Note(Note),
+    Seal,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Mirrored {
+    pub(crate) note: Note,
+    /// The index of the seal, and the offset after the last copy.
+    pub(crate) seal: Option<(Index, i64)>,
+}
+
+impl MirrorEntry {
+    pub(super) fn command(&self, next_offset: Offset) -> Command {
+        let payload = Payload::from_chunks(vec![versioned::encode(self).into()]);
+        Command::without_offsets(EntryTag::LaterMetadata, next_offset, payload)
+    }
+
+    pub(super) fn apply(self, state: &mut Option<Mirrored>, index: Index, next_offset: i64) {
+        match (self, state) {
+            (Self::Note(note), state) => *state = Some(Mirrored { note, seal: None }),
+            (Self::Seal, Some(state)) => state.seal = state.seal.or(Some((index, next_offset))),
+            (Self::Seal, None) => {}
+        }
+    }
+}
+
+impl Mirrored {
+    /// The state as of an earlier entry. The note stays, because each of its facts names an offset.
+    pub(crate) fn up_to(mut self, index: Index, next_offset: i64) -> Self {
+        self.note.compactable_end = self.note.compactable_end.min(next_offset);
+        self.seal = self.seal.filter(|(sealed_at, _)| *sealed_at <= index);
+        self
+    }
+}
+
+/// The whole stored state of a partition.
+pub(crate) fn join(mirrored: Option<Mirrored>, checkpoint: Vec<u8>) -> Vec<u8> {
+    match mirrored {
+        Some(mirrored) => [versioned::encode_as(MIRRORED, &mirrored), checkpoint].concat(),
+        None => checkpoint,
+    }
+}
+
+/// Undoes [`join`].
+pub(super) fn split(state: &[u8]) -> Result<(Option<Mirrored>, &[u8]), VersionedError> {
+    match versioned::split(state)? {
+        (MIRRORED, rest) => {
+            Ok(postcard::take_from_bytes(rest).map(|(mirrored, rest)| (Some(mirrored), rest))?)
+        }
+        _ => Ok((None, state)),
+    }
+}

@@ -1,0 +1,90 @@
+//! Moves and failovers that succeed.
+
+use serde_json::json;
+
+use super::*;
+use crate::support::node::metric_of;
+use crate::support::writer::Writer;
+
+#[tokio::test]
+async fn a_topic_moves_with_its_committed_records_its_settings_and_its_groups() {
+    let pair = Pair::start().await;
+    let mut writer = Writer::new(&pair.source.node, "orders", "shop", 600_000).await;
+    for (value, is_commit) in [("a", true), ("aborted", false)] {
+        writer.write(value, 2).await.unwrap();
+        writer.end(is_commit).await.unwrap();
+    }
+    writer.write("b", 1).await.unwrap();
+    pair.source.run("groups reset-offsets readers --topic orders --to 7 --execute").ok();
+    assert_has(pair.mirror("run --dry-run").ok(), "1 partition would be mirrored");
+    assert_eq!(pair.mirror("status --json").json(), json!([]));
+
+    pair.mirror("run --once --config max.message.bytes=5000").ok();
+    assert_eq!(records(&pair.helix, "orders"), "0:a 1:a");
+    assert_eq!(pair.status("orders")["state"], "blocked");
+    assert_eq!(pair.mirror("status --groups --json").json()[0]["offsets"], "behind");
+    assert_has(
+        pair.mirror("promote orders --timeout 0s").error(),
+        "a transaction is open in the source from offset 6",
+    );
+
+    writer.end(true).await.unwrap();
+    pair.write("orders", "c");
+    let (mut copier, _) = pair.copier();
+    assert_eq!(pair.mirror("promote orders --json").json()[0]["end"], 9);
+    pair.helix.run_with("produce orders", "local").ok();
+    // The first records are years old, and the default of the destination is a week.
+    assert_has(records(&pair.helix, "orders"), "0:a 1:a 6:b");
+    assert_eq!(pair.helix.run("consume orders --group readers").ok(), "c\nlocal\n");
+    assert_has(pair.helix.run("configs describe --topic orders").ok(), "5000");
+    assert_eq!(pair.mirror("verify --json").json()[0]["records"], 4);
+    assert_eq!(pair.mirror("promote --all --json").json()[0]["end"], 9);
+
+    pair.write("orders", "forgotten");
+    copier.line(&["orders-0", "the source has records that the mirror lacks"]).await;
+}
+
+#[tokio::test]
+async fn two_copiers_follow_a_source_and_the_standby_takes_over() {
+    let pair = Pair::start().await;
+    pair.write("first", "a b c");
+    let ((mut killed, _), (_copier, http)) = (pair.copier(), pair.copier());
+    pair.until_copied("first", "0:a 1:b 2:c").await;
+    pair.write("second", "x");
+    pair.write("first", "d");
+    killed.kill();
+    pair.source.run("topics delete-records first --before 2").ok();
+    pair.source.run("topics alter first --add-partitions 1").ok();
+    pair.until_copied("first", "2:c 3:d").await;
+    pair.until_copied("second", "0:x").await;
+    let count =
+        async |state| metric_of(&http, &format!("helix_mirror_partitions{{state=\"{state}\"}}")).await;
+    until("three partitions", async || count("copying").await.filter(|count| *count == 3.0)).await;
+    assert_eq!(metric_of(&http, "helix_mirror_stranded_offsets").await, Some(0.0));
+
+    let Pair { source, helix } = pair;
+    source.node.end().await;
+    until("the alarm", async || count("stopped").await.filter(|count| *count == 3.0)).await;
+    assert_eq!(metric_of(&http, "helix_mirror_lag_offsets").await, None);
+    helix.run("mirror promote --all --force").ok();
+    helix.run_with("produce first --partition 0", "e").ok();
+    assert_eq!(records(&helix, "first"), "2:c 3:d 4:e");
+}
+
+#[tokio::test]
+async fn a_group_that_has_moved_keeps_its_own_offset() {
+    let pair = Pair::start().await;
+    pair.write("orders", "a b c");
+    let commit = |offset| {
+        pair.source.run(&format!("groups reset-offsets readers --topic orders --to {offset} --execute")).ok()
+    };
+    for (offset, read) in [(1, "b\nc\n"), (2, "")] {
+        commit(offset);
+        pair.mirror("run --once").ok();
+        assert_eq!(pair.helix.run("consume orders --group readers").ok(), read);
+    }
+    assert_eq!(pair.mirror("status --groups --json").json()[0]["offsets"], "moved");
+    pair.helix.run("groups delete-offsets readers --topic orders").ok();
+    pair.mirror("run --once").ok();
+    assert_eq!(pair.helix.run("consume orders --group readers").ok(), "c\n");
+}
