@@ -112,6 +112,8 @@ impl Fault {
 /// The faults of a schedule in which `focus` is the most frequent one.
 pub(crate) fn weights(focus: Fault, few_replicas: bool) -> Vec<(Fault, u32)> {
     let weight = |&(fault, usual): &(Fault, u32)| match fault {
+        // Healing begins only if few other nodes are down.
+        Fault::Death if fault == focus => (fault, 400),
         _ if fault == focus => (fault, 40),
         // Nothing can repair a single replica.
         Fault::Damage if few_replicas => (fault, 0),

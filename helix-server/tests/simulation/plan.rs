@@ -190,8 +190,8 @@ impl Plan {
             },
             releases,
             compaction: Compaction::new(random),
-            // More partitions use up more steps.
-            steps: if has_few { 2 * steps } else { steps },
+            // More partitions use up more steps, and healing takes seconds.
+            steps: steps * if focus == Fault::Death { 4 } else { 1 + u64::from(has_few) },
             random: random.clone(),
         }
     }
