@@ -26,7 +26,7 @@ calc() { awk "BEGIN { printf \"%.2f\", ($1) }"; }
 
 # The CPU seconds of the processes in these directories.
 cpu_s() {
-    find "$@" -maxdepth 2 -name pid -exec cat {} + | xargs -I PID cat /proc/PID/stat |
+    find "$@" -maxdepth 2 -name pid -exec sed 's|.*|/proc/&/stat|' {} + | while read -r file; do cat "$file"; done |
         awk -v hz="$(getconf CLK_TCK)" '{ ticks += $14 + $15 } END { print ticks / hz }'
 }
 
