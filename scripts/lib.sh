@@ -50,6 +50,13 @@ need_packages() {
         fail "$advice"
 }
 
+# prebuilt TOOL VERSION
+# Installs $cache/TOOL-VERSION/bin/TOOL from conda-forge, if this machine has micromamba. Compiling it takes minutes.
+prebuilt() {
+    command -v micromamba >/dev/null &&
+        micromamba create --yes --quiet --prefix "$cache/$1-$2" --override-channels --channel conda-forge "$1=$2"
+}
+
 need_cargo() {
     command -v cargo >/dev/null || fail "cargo is missing; install Rust from https://rustup.rs"
 }
