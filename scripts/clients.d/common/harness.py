@@ -723,9 +723,6 @@ def run(name, version, make_client):
         checks.check(command, checks.static_migration)
     if command == "compact":
         checks.check("compact", lambda: write_compacted(client, run_name))
-    if command == "take":
-        count = int(os.environ["HELIX_CLIENTS_COUNT"])
-        checks.check(command, lambda: print("took", *numbers(client.take(run_name, checks.prefix, count)), flush=True))
     if command == "login":
         checks.check(f"login-{os.environ['HELIX_CLIENTS_MECHANISM']}", checks.login)
     for writer, codecs in (argument.split("=") for argument in sys.argv[4:]):
