@@ -1,4 +1,4 @@
-//! One of the two clusters. A node that fails affects only what was asked of it.
+//! One of the two clusters. If a node fails, requests to the other nodes still succeed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -196,8 +196,8 @@ impl Partition {
         }
     }
 
-    /// The entries of a copy, if it continues the log, which ends at `next_offset`. The caller must propose them,
-    /// and call [`Self::copy_proposed`].
+    /// The entries of a copy, if it continues the log, which ends at `next_offset`. The caller must propose
+    /// them, and call [`Self::copy_proposed`].
     pub(crate) fn admit_copy(
         &self,
         copy: CheckedCopy,

@@ -70,7 +70,7 @@ pub(super) async fn check_guarded(sites: &mut Sites) -> Result<(), String> {
     ))
 }
 
-/// ACLs to add (`true`) or to remove. After any part of it, nobody has a right that both clusters deny.
+/// ACLs to add (`true`) or to remove. In this order, an interruption widens no right.
 pub(super) fn steps(source: &BTreeSet<Acl>, helix: &BTreeSet<Acl>, prunes: bool) -> Vec<(bool, Vec<Acl>)> {
     let order = [
         (true, Permission::Deny),

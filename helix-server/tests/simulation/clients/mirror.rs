@@ -1,5 +1,5 @@
-//! Clients of a mirror: two copiers that never learn of its promotion, a producer that doesn't wait for it, and a
-//! reader. The log must have a prefix of the source at the source's offsets, and then only local records.
+//! Clients of a mirror: two copiers that never learn of its promotion, a producer that doesn't wait for it,
+//! and a reader. The log must have a prefix of the source at the same offsets, and then only local records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -79,6 +79,7 @@ pub(crate) async fn run(nodes: Nodes, ledger: Arc<Ledger>, stop: watch::Receiver
 }
 
 impl Mirror {
+    /// In simulated time, as real clients wait between requests.
     async fn pause(&self, longest_ms: u64) {
         tokio::time::sleep(Duration::from_millis(self.nodes.random(|it| it.random_range(0..=longest_ms))))
             .await;
