@@ -105,6 +105,28 @@ groups:
           summary: A partition has needed compaction for more than an hour, and grows meanwhile
           description: Find it by `helix_compaction_state`, and read the node's log. If passes are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
 
+      - alert: HelixMirrorStopped
+        expr: max by (job, instance) ( helix_mirror_partitions{state="stopped"} or max_over_time(helix_mirror_errors[2m]) ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A copier can't keep all its mirrors up to date
+          description: Run `helix-server mirror status`, and read the copier's log.
+
+      - alert: HelixMirrorCopierDown
+        expr: time() - last_over_time(helix_mirror_checked_timestamp_seconds[7d]) > 300 and on (job, instance) up
+        labels: {severity: warning}
+        annotations:
+          summary: A copier has not checked its mirrors for five minutes
+          description: Read its log, and start it again. After a move, remove it from the targets of Prometheus.
+
+      - alert: HelixMirrorStranded
+        expr: helix_mirror_stranded_offsets > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The source of a promoted topic has records that Helix lacks
+          description: Find the topic with `helix-server mirror status`. Move its producer, and copy those records by hand.
+
       - alert: HelixTooManyOpenFiles
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) helix_build_info
         for: 5m

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use thiserror::Error;
 
@@ -166,6 +166,8 @@ HELIX_DATA_DIR or HELIX_NUM_PARTITIONS. Flags override the environment, and the 
 enum Sub {
     #[command(flatten)]
     Cluster(ClusterCommand),
+    #[command(flatten)]
+    Tool(Tool),
     /// Check this machine for a server with this configuration, and say what to change
     Doctor {
         #[command(flatten)]
@@ -355,6 +357,10 @@ pub fn parse_with_environment(
             Command::Doctor { config: Box::new(run.gather(environment).resolve()?), json }
         }
 
+        Some(Sub::Tool(_)) => {
+            let text = "this program lacks that command: use helix-server";
+            return Err(CliError::Usage(Cli::command().error(ErrorKind::InvalidSubcommand, text)));
+        }
         Some(Sub::Workload { arguments }) => Command::Workload(arguments),
         Some(Sub::Completions { shell }) => Command::Completions(shell),
         Some(Sub::Man { directory }) => Command::Manual(directory),
@@ -377,13 +383,12 @@ pub fn parse_with_environment(
     })
 }
 
-/// Reads a command line that names a [`Tool`]. [`parse`] reads all others. Mirrors are unfinished, so
-/// neither the help nor the completions name them.
-#[doc(hidden)]
+/// Reads a command line that names a [`Tool`]. [`parse`] reads all others.
 #[must_use]
 pub fn parse_tool(args: impl IntoIterator<Item = OsString>) -> Option<Result<Tool, clap::Error>> {
     let args = Vec::from_iter(args);
-    Tool::has_subcommand(args.get(1)?.to_str()?).then(|| Tool::try_parse_from(args))
+    let is_tool = Tool::has_subcommand(args.get(1)?.to_str()?);
+    is_tool.then(|| Tool::from_arg_matches(&Cli::command().try_get_matches_from(args)?))
 }
 
 /// The script that completes commands in a shell, also for `helix`, the short name that packages install.

@@ -39,10 +39,10 @@ impl Level {
     pub const HEALING: Self = Self(10);
     /// Adds a metadata log that is trimmed, and checkpoints without old aborted transactions.
     pub const HISTORY: Self = Self(11);
-    /// Adds mirrors. They are unfinished, so only tests reach this level.
+    /// Adds mirrors.
     pub const MIRRORS: Self = Self(12);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::HISTORY;
+    pub const NEWEST: Self = Self::MIRRORS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -73,6 +73,34 @@ tests:
         exp_samples: [{labels: '{alertname="HelixRecordsMayBeLost"}', value: 1}]
       - {expr: ALERTS, eval_time: 70m, exp_samples: []}
 
+  - name: a copier with a stopped partition, one with errors, one with stranded records, and a sound one
+    interval: 1m
+    input_series:
+      - {series: 'helix_mirror_partitions{job="mirror", instance="a", state="stopped"}', values: 1x10}
+      - {series: 'helix_mirror_errors{job="mirror", instance="b"}', values: 1x10}
+      - {series: 'helix_mirror_stranded_offsets{job="mirror", instance="c"}', values: 7x10}
+      - {series: 'helix_mirror_partitions{job="mirror", instance="d", state="copying"}', values: 9x10}
+      - {series: 'helix_mirror_errors{job="mirror", instance="d"}', values: 0x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HelixMirrorStopped"}', value: 2}
+          - {labels: '{alertname="HelixMirrorStranded"}', value: 1}
+
+  - name: a copier that has ended, one that runs, and one that is no longer a target
+    interval: 1m
+    input_series:
+      - {series: 'helix_mirror_checked_timestamp_seconds{job="mirror", instance="a"}', values: 0 60 stale}
+      - {series: 'up{job="mirror", instance="a"}', values: 1 1 0x9}
+      - {series: 'helix_mirror_checked_timestamp_seconds{job="mirror", instance="b"}', values: 0+60x10}
+      - {series: 'up{job="mirror", instance="b"}', values: 1x10}
+      - {series: 'helix_mirror_checked_timestamp_seconds{job="mirror", instance="c"}', values: 0 60 stale}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="HelixMirrorCopierDown", instance="a"}', value: 1}]
+
   - name: a sound cluster raises none, nor does another program
     interval: 1m
     input_series:

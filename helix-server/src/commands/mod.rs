@@ -88,8 +88,7 @@ impl Request {
 }
 
 /// A further command. Programs match all variants of [`ClusterCommand`], so that gets no new ones.
-#[doc(hidden)]
-#[derive(Debug, PartialEq, Eq, clap::Parser)]
+#[derive(Debug, PartialEq, Eq, Subcommand)]
 #[non_exhaustive]
 pub enum Tool {
     /// Copy topics from Kafka or another Helix with the same offsets, and make them writable

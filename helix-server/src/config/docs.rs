@@ -2,7 +2,7 @@
 
 use super::inert::INERT;
 use super::shared::{Rule, SHARED};
-use super::topic::{DefaultValue, Effect, OF_MIRRORS, TOPIC_PROPERTIES, TopicProperty};
+use super::topic::{DefaultValue, Effect, TOPIC_PROPERTIES, TopicProperty};
 use super::translate::TRANSLATED;
 use super::{BrokerConfig, PROPERTIES, Property, SETTINGS};
 
@@ -151,8 +151,9 @@ fn page() -> String {
         Effect::NoneNeeded(why) | Effect::NoEffect(why) => Some(why),
         _ => None,
     };
-    let finished = TOPIC_PROPERTIES.iter().filter(|property| !OF_MIRRORS.contains(&property.name));
-    let (without, with): (Vec<_>, Vec<_>) = finished.partition(|property| why(property).is_some());
+
+    let (without, with): (Vec<_>, Vec<_>) =
+        TOPIC_PROPERTIES.iter().partition(|property| why(property).is_some());
     table(&mut out, &["name", "default", "valid values", "meaning"], with.into_iter().map(topic_row));
     let (held, ignored): (Vec<_>, Vec<_>) =
         without.into_iter().partition(|property| matches!(property.effect, Effect::NoneNeeded(_)));

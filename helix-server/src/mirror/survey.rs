@@ -97,26 +97,42 @@ async fn mirrors(helix: &mut Site, Listings { source, helix: listing }: &Listing
     let topics = listing.user_topics().filter(|(name, topic)| {
         source.is_none_or(|it| it.feeds(topic) || (topic.source.is_none() && it.topics.contains_key(*name)))
     });
-    let partitions = Vec::from_iter(topics.flat_map(|(name, topic)| topic.partitions(name)));
+    let topics = Vec::from_iter(topics);
+    let partitions = Vec::from_iter(topics.iter().flat_map(|(name, topic)| topic.partitions(name)));
     let reports = Reports.at(helix, listing, &partitions).await;
     let mut mirrors = Mirrors::new();
-    for partition in partitions {
-        let stored = reports.of(&partition).and_then(Stored::read);
-        let was_mirror = |it: &Stored| {
-            it.report.note.is_some()
-                && source.is_none_or(|source| source.topics[&partition.0].id == it.facts.source_id)
+    for (name, topic) in topics {
+        let read = |it| {
+            let stored = reports.of(&it).and_then(Stored::read);
+            (it, stored)
         };
-        if listing.topics[&partition.0].source.is_some() || stored.as_ref().map_or(true, was_mirror) {
-            mirrors.insert(partition, stored);
+        let mut stored = Vec::from_iter(topic.partitions(name).map(read));
+        let original = source.and_then(|it| match topic.source {
+            Some(_) => it.original(name, topic).ok(),
+            None => it.topics.get(name),
+        });
+        if topic.source.is_none() {
+            if !may_be_promoted(stored.iter().map(|(_, it)| it), original) {
+                continue;
+            }
+            // Further partitions were added only here.
+            stored.truncate(original.map_or(usize::MAX, |it| it.leaders.len()));
         }
-    }
-    // Partitions that the mirror lacks so far.
-    for (name, original, mirror) in source.into_iter().flat_map(|it| it.pairs(listing)) {
-        mirrors.extend(
-            original.partitions(name).skip(mirror.leaders.len()).map(|it| (it, Ok(Stored::default()))),
-        );
+        let lacking = original.into_iter().flat_map(|it| it.partitions(name)).skip(stored.len());
+        mirrors.extend(stored.into_iter().chain(lacking.map(|it| (it, Ok(Stored::default())))));
     }
     mirrors
+}
+
+/// Whether a writable topic was a mirror of `original`, or no partition can tell.
+fn may_be_promoted<'a>(
+    partitions: impl Iterator<Item = &'a Result<Stored, String>>,
+    original: Option<&Listed>,
+) -> bool {
+    let mut known = partitions.flatten().peekable();
+    known.peek().is_none()
+        || known
+            .any(|it| it.report.note.is_some() && original.is_none_or(|topic| topic.id == it.facts.source_id))
 }
 
 impl<'a> Answers<'a> {

@@ -195,7 +195,7 @@ impl Faults {
             }
             if machine.is_old_release() {
                 machine.kill_process();
-                machine.install(Level::MIRRORS);
+                machine.install(Level::NEWEST);
             }
             machine.power_up();
             machine.start();
@@ -215,7 +215,7 @@ impl Faults {
                 && world.machines[place].started_old_release
                 && is_upgrade_needed(&error.to_string())
             {
-                world.machines[place].install(Level::MIRRORS);
+                world.machines[place].install(Level::NEWEST);
             } else if let Ended::Failed(error) = &ended
                 && !world.machines[place].has_bad_disk()
             {
@@ -346,7 +346,7 @@ impl Faults {
     /// Upgrades a node, or takes it back to the earlier release as long as the level has not been raised.
     fn change_release(&mut self, world: &mut World, place: Place) {
         let newest = match world.machines[place].is_old_release() {
-            true => Level::MIRRORS,
+            true => Level::NEWEST,
             false if world.level() == Level::FIRST => Level::FIRST,
             false => return,
         };

@@ -491,7 +491,7 @@ impl Machine {
 
     /// Whether an earlier release is installed.
     pub(crate) fn is_old_release(&self) -> bool {
-        self.config.levels.newest() < Level::MIRRORS
+        self.config.levels.newest() < Level::NEWEST
     }
 
     /// Installs the release with this newest feature level. The next start runs it.

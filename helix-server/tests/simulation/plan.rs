@@ -218,7 +218,7 @@ fn transactors(seed: u64) -> Vec<bool> {
 fn releases(random: &mut SmallRng, nodes: usize) -> (u64, Vec<Level>) {
     let raise_after_ms = random.random_range(0..10_000);
     let earlier = if raise_after_ms % 3 == 0 { Level::MOVES } else { Level::FIRST };
-    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::MIRRORS });
+    let newest = (0..nodes).map(|_| if random.random_bool(0.6) { earlier } else { Level::NEWEST });
     (raise_after_ms, newest.collect())
 }
 

@@ -88,7 +88,7 @@ impl World {
         machine.start();
         let level =
             |machine: &Machine| Some(machine.endpoint().get()?.services.broker.image().levels().helix());
-        while level(&machine) != Some(Level::MIRRORS) {
+        while level(&machine) != Some(Level::NEWEST) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         machine.kill_process();
@@ -137,7 +137,7 @@ impl World {
     /// Whether every node knows that the cluster has been raised to the newest feature level.
     fn is_raised(&self) -> Result<(), String> {
         let nodes = self.nodes.services();
-        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::MIRRORS);
+        let raised = nodes.iter().filter(|node| node.broker.image().levels().helix() >= Level::NEWEST);
         match raised.count() {
             count if count == self.members().count() => Ok(()),
             count => Err(format!("the feature level is raised on {count} nodes")),
@@ -230,7 +230,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     words.extend(own.iter().flat_map(|setting| ["--set", setting]));
     match cli::parse(words.into_iter().map(Into::into)) {
         Ok(Command::Run(mut config)) => {
-            config.levels = SupportedLevels::up_to(newest.get(place).copied().unwrap_or(Level::MIRRORS));
+            config.levels = SupportedLevels::up_to(newest.get(place).copied().unwrap_or(Level::NEWEST));
             config.broker.transaction_state_log_num_partitions = GROUPS_PARTITIONS;
             plan.compaction.configure(&mut config);
             *config

@@ -732,6 +732,10 @@ public final class Harness {
         if (arguments[0].equals("keep-committing")) {
             harness.check(arguments[0], harness::keepCommitting);
         }
+        if (arguments[0].equals("take")) {
+            int count = Integer.parseInt(System.getenv("HELIX_CLIENTS_COUNT"));
+            harness.check("take", () -> System.out.println("took " + numbers(client.take(arguments[2], harness.prefix, count))));
+        }
         if (arguments[0].equals("login")) {
             harness.check("login-" + System.getenv("HELIX_CLIENTS_MECHANISM"), harness::login);
         }

@@ -582,6 +582,12 @@ func Run(name, version string, make func(bootstrap []string) (Client, error)) {
 	if command == "keep-committing" {
 		checks.checkTransactional(command, transactionChecks.keepCommitting)
 	}
+	if command == "take" {
+		checks.check(command, func() {
+			count := get(strconv.Atoi(os.Getenv("HELIX_CLIENTS_COUNT")))
+			fmt.Println("took", numbers(get(checks.client.Take(os.Args[3], checks.prefix, count))))
+		})
+	}
 	if command == "login" {
 		checks.check("login-"+os.Getenv("HELIX_CLIENTS_MECHANISM"), checks.login)
 	}

@@ -618,6 +618,10 @@ async function run(name, version, makeClient) {
   if (command === 'transactions') await checks.transactions()
   if (command === 'consumer-protocol') await checks.consumerProtocol()
   if (command === 'keep-committing') await checks.check(command, () => checks.keepCommitting())
+  if (command === 'take') {
+    const count = Number(process.env.HELIX_CLIENTS_COUNT)
+    await checks.check(command, async () => console.log(`took ${numbers(await client.take(runName, checks.prefix, count))}`))
+  }
   if (command === 'login') await checks.check(`login-${process.env.HELIX_CLIENTS_MECHANISM}`, () => checks.login())
   if (command === 'slowed') await checks.check('slowed-group', () => checks.slowedGroup())
   for (const [writer, codecs] of written.map((argument) => argument.split('='))) {

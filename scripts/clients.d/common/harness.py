@@ -686,6 +686,8 @@ def write_compacted(client, run):
     """For each codec, a topic in which compaction leaves the shared records, with gaps inside and between batches."""
     topics = {codec: f"{run}-compacted-{codec}-shared" for codec in CODECS}
     settings = {"min.cleanable.dirty.ratio": "0", "segment.ms": "100", "delete.retention.ms": "0", "cleanup.policy": "compact"}
+    # Kafka removes tombstones only in a second pass, which needs further records.
+    deletes = "HELIX_CLIENTS_KAFKA" not in os.environ
     for codec, topic in topics.items():
         client.create_topic(topic, SHARED_PARTITIONS)
         wait_until(f"topic {topic}", lambda: client.partition_count(topic) == SHARED_PARTITIONS)
@@ -694,10 +696,11 @@ def write_compacted(client, run):
         shared = [shared_record(codec, number) for number in range(PER_CODEC - SHARED_PARTITIONS)]
         for part in (shared[:100], shared[100:]):
             old = [record._replace(value=b"old") for record in part]
-            deleted = [record._replace(key=b"deleted-" + record.key) for record in part]
+            deleted = [record._replace(key=b"deleted-" + record.key) for record in part if deletes]
             client.produce(topic, old + deleted, codec)
             tombstones = [record._replace(value=None) for record in deleted]
-            client.produce(topic, [record for three in zip(old, part, tombstones) for record in three], codec)
+            rows = zip(old, part, tombstones) if deletes else zip(old, part)
+            client.produce(topic, [record for row in rows for record in row], codec)
     # Kafka compacts a segment only once a later record has begun the next one.
     for codec, topic in topics.items():
         last = [shared_record(codec, number) for number in range(PER_CODEC - SHARED_PARTITIONS, PER_CODEC)]
@@ -723,6 +726,9 @@ def run(name, version, make_client):
         checks.check(command, checks.static_migration)
     if command == "compact":
         checks.check("compact", lambda: write_compacted(client, run_name))
+    if command == "take":
+        count = int(os.environ["HELIX_CLIENTS_COUNT"])
+        checks.check(command, lambda: print("took", *numbers(client.take(run_name, checks.prefix, count)), flush=True))
     if command == "login":
         checks.check(f"login-{os.environ['HELIX_CLIENTS_MECHANISM']}", checks.login)
     for writer, codecs in (argument.split("=") for argument in sys.argv[4:]):

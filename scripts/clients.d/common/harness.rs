@@ -499,6 +499,13 @@ pub fn run<C: Client>(name: &str, version: &str, make: impl FnOnce(Vec<String>) 
     if command == "keep-committing" {
         checks.check(command, transactions::keep_committing);
     }
+    if command == "take" {
+        let count = std::env::var("HELIX_CLIENTS_COUNT")?.parse()?;
+        checks.check(command, |checks| {
+            println!("took {:?}", numbers(&checks.client.take(run, &checks.prefix, count)?)?);
+            Ok(())
+        });
+    }
     if command == "login" {
         let mechanism = std::env::var("HELIX_CLIENTS_MECHANISM")?;
         checks.check(&format!("login-{mechanism}"), |checks| checks.login(&mechanism));

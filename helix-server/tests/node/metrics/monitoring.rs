@@ -132,7 +132,12 @@ async fn a_node_has_every_metric_and_label_of_the_dashboard_and_the_alerts() {
     let mut all = queries(&serde_json::from_str(&file("dashboard.json")).unwrap());
     let rules = file("alerts.yml");
     let rules = rules.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
-    all.extend(rules.map(|text| Query { text: text.to_owned(), legend: String::new() }));
+    // The tests of mirrors check the metrics of a copier.
+    all.extend(
+        rules
+            .filter(|text| !text.contains("helix_mirror_"))
+            .map(|text| Query { text: text.to_owned(), legend: String::new() }),
+    );
     assert!(all.len() > 40, "{} queries", all.len());
     for query in all {
         let unknown = exported.unknown(&query);

@@ -9,7 +9,7 @@ async fn start(server: &Server) -> Cluster {
     let (port, users) = (server.ports[0].to_string(), server.path().join("users"));
     let settings =
         format!("{LOGINS}{RIGHTS}").replace("{0}", &port).replace("=users", &format!("={}", users.display()));
-    ready(Node::alone_of(Level::MIRRORS, &format!("127.0.0.1:{port}"), &Vec::from_iter(settings.lines())))
+    ready(Node::alone_of(Level::NEWEST, &format!("127.0.0.1:{port}"), &Vec::from_iter(settings.lines())))
         .await
 }
 
@@ -47,7 +47,7 @@ async fn rights_move_before_records_and_a_copier_needs_its_own() {
     };
     assert_has(helix.run(&format!("mirror access {}", from(&root))).error(), "HELIX_SOURCE_PASSWORD");
 
-    let open = ready(alone(&SETTINGS)).await;
+    let open = ready(Node::alone(&SETTINGS)).await;
     assert_has(open.run(&format!("mirror run {}", from(&alice))).error(), "--allow-open");
     let before = helix.run("acls list").ok();
     assert_has(
@@ -65,6 +65,8 @@ async fn rights_move_before_records_and_a_copier_needs_its_own() {
 
     helix.run(&format!("mirror run --once {}", from(&alice))).ok();
     assert_eq!(helix.run("consume orders").ok(), "secret\n");
+    source.run("acls add --deny-principal User:alice --operation All --topic __consumer_offsets").ok();
+    assert_has(helix.run(&format!("mirror promote orders {}", from(&alice))).error(), "__consumer_offsets");
     let as_alice = format!("-b 127.0.0.1:{} --command-config {alice}", helix.ports[0]);
     assert_has(
         helix.run(&format!("mirror promote orders --force {as_alice}")).error(),

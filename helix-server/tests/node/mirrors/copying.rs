@@ -42,6 +42,9 @@ async fn a_topic_moves_with_its_committed_records_its_settings_and_its_groups() 
 
     pair.write("orders", "forgotten");
     copier.line(&["orders-0", "the source has records that the mirror lacks"]).await;
+    pair.source.run("topics alter orders --add-partitions 1").ok();
+    pair.source.run_with("produce orders --partition 1", "forgotten").ok();
+    assert_has(pair.mirror("status --json").json()[1].to_string(), "the source has records");
 }
 
 #[tokio::test]
@@ -61,6 +64,11 @@ async fn two_copiers_follow_a_source_and_the_standby_takes_over() {
         async |state| metric_of(&http, &format!("helix_mirror_partitions{{state=\"{state}\"}}")).await;
     until("three partitions", async || count("copying").await.filter(|count| *count == 3.0)).await;
     assert_eq!(metric_of(&http, "helix_mirror_stranded_offsets").await, Some(0.0));
+
+    let alerts = include_str!("../../../../docs/monitoring/alerts.yml").split([' ', '(', '[']);
+    for name in alerts.filter(|word| word.starts_with("helix_mirror_")) {
+        assert!(metric_of(&http, name).await.is_some(), "{name}");
+    }
 
     let Pair { source, helix } = pair;
     source.node.end().await;

@@ -28,10 +28,6 @@ struct Pair {
     helix: Cluster,
 }
 
-fn alone(settings: &[&str]) -> Node {
-    Node::alone_of(Level::MIRRORS, &free_address(), settings)
-}
-
 /// Waits until the node has the level with mirrors.
 async fn ready(node: Node) -> Cluster {
     until("the level", async || node.metric("helix_version_level").await.filter(|level| *level >= 12.0))
@@ -42,7 +38,7 @@ async fn ready(node: Node) -> Cluster {
 
 async fn in_directory(directory: &Path) -> Cluster {
     ready(Node::of_release(
-        Level::MIRRORS,
+        Level::NEWEST,
         directory,
         [&free_address(), &free_address()],
         &assignments(&SETTINGS),
@@ -53,7 +49,8 @@ async fn in_directory(directory: &Path) -> Cluster {
 impl Pair {
     /// Only the source keeps records for ever by default.
     async fn start() -> Self {
-        let nodes = [alone(&[&SETTINGS[..], &["log.retention.ms=-1"]].concat()), alone(&SETTINGS)];
+        let nodes =
+            [Node::alone(&[&SETTINGS[..], &["log.retention.ms=-1"]].concat()), Node::alone(&SETTINGS)];
         let [source, helix] = nodes.map(ready);
         Self { source: source.await, helix: helix.await }
     }

@@ -57,7 +57,7 @@ fn one(value: &'static str) -> Bytes {
 
 #[tokio::test]
 async fn only_a_copier_changes_a_mirror_and_producers_begin_anew() {
-    let helix = ready(alone(&SETTINGS)).await;
+    let helix = ready(Node::alone(&SETTINGS)).await;
     assert!(Writer::new(&helix.node, "plain", "early", 1000).await.sender.producer.id < 1 << 40);
     let (id, note) = (create(&helix, &[("retention.ms", "-1")]).await, (0, Vec::new()));
     assert!(Writer::new(&helix.node, "plain", "late", 1000).await.sender.producer.id >= 1 << 40);
@@ -137,7 +137,8 @@ async fn a_compacted_mirror_with_wide_gaps_and_an_empty_end_restarts_and_is_mirr
         (end, expected) = (end + GAP, Some(note));
     }
     source.node.end().await;
-    let pair = Pair { source: in_directory(directory.path()).await, helix: ready(alone(&SETTINGS)).await };
+    let pair =
+        Pair { source: in_directory(directory.path()).await, helix: ready(Node::alone(&SETTINGS)).await };
     let mark = copies::copy(id, (end, expected.as_ref()), &(end, Vec::new()), 0, Bytes::new());
     assert_eq!(produce(&pair.source, 13, &mark).await, 0);
     until("compaction", async || (records(&pair.source, "t") == "11999999999:new").then_some(())).await;
@@ -150,7 +151,7 @@ async fn a_compacted_mirror_with_wide_gaps_and_an_empty_end_restarts_and_is_mirr
 #[tokio::test]
 async fn a_copier_needs_another_cluster_with_the_feature_level() {
     let node = Node::alone_of(Level::HISTORY, &free_address(), &[]);
-    let pair = Pair { source: ready(alone(&SETTINGS)).await, helix: Cluster { node } };
+    let pair = Pair { source: ready(Node::alone(&SETTINGS)).await, helix: Cluster { node } };
     assert!(create(&pair.helix, &[]).await.is_nil());
     assert_has(pair.mirror("run").error(), "feature level 12");
     assert_has(

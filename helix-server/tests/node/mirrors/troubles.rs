@@ -35,7 +35,7 @@ async fn a_gap_or_a_new_topic_of_the_same_name_stops_only_its_mirror() {
 async fn a_source_that_was_truncated_and_has_grown_again_is_not_spliced() {
     let directory = tempfile::tempdir().unwrap();
     let [data, older] = ["data", "older"].map(|name| directory.path().join(name));
-    let mut pair = Pair { source: in_directory(&data).await, helix: ready(alone(&SETTINGS)).await };
+    let mut pair = Pair { source: in_directory(&data).await, helix: ready(Node::alone(&SETTINGS)).await };
     pair.write("orders", "a");
     pair.source.node.end().await;
     assert!(

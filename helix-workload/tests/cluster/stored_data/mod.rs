@@ -11,6 +11,7 @@
 mod assigned;
 mod contents;
 mod ledger;
+mod mirrored;
 mod moved;
 
 use std::fs;
@@ -40,7 +41,7 @@ fn data_of_every_earlier_version_can_be_opened() {
     let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
     let stored: Vec<String> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(stored.len() >= 22, "only {stored:?} in {:?}", archives());
+    assert!(stored.len() >= 24, "only {stored:?} in {:?}", archives());
     // Most of the time passes in waiting.
     std::thread::scope(|scope| {
         for some in stored.chunks(stored.len().div_ceil(3)) {
@@ -72,6 +73,9 @@ fn open(stored: &str) {
     if version >= ledger::FROM {
         ledger::continue_and_check(&cluster);
     }
+    if version >= mirrored::FROM {
+        mirrored::check(&cluster);
+    }
     if version >= moved::FROM {
         moved::check(&cluster);
     }
@@ -88,6 +92,7 @@ fn data_of_this_version_can_be_opened() {
         contents::found(&cluster);
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
+        mirrored::write(&cluster);
         moved::write(&cluster);
         assigned::write(&cluster);
         ledger::write(&cluster);
@@ -100,6 +105,7 @@ fn data_of_this_version_can_be_opened() {
         ledger::continue_and_check(&cluster);
         assigned::check(&cluster);
         moved::check(&cluster);
+        mirrored::check(&cluster);
         write_and_open_again(&mut cluster);
     }
 }
