@@ -127,6 +127,21 @@ groups:
           summary: The source of a promoted topic has records that Helix lacks
           description: Find the topic with `helix-server mirror status`. Move its producer, and copy those records by hand.
 
+      - alert: HelixBackupOld
+        expr: time() - last_over_time(helix_backup_timestamp_seconds[7d]) > 1200 and on (job, instance) up
+        labels: {severity: critical}
+        annotations:
+          summary: The backup is more than 20 minutes old
+          description: Check that `helix-server backup run` runs, and read its log. `backup list` shows the time of each topic.
+
+      - alert: HelixBackupFailing
+        expr: helix_backup_errors > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Every round of the backup has errors
+          description: Read the log of `helix-server backup run`.
+
       - alert: HelixTooManyOpenFiles
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) helix_build_info
         for: 5m

@@ -5,6 +5,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 pub mod api;
+mod backup;
 pub mod broker;
 pub mod budget;
 pub mod cli;
@@ -39,11 +40,14 @@ pub mod schemas;
 mod secrets;
 pub mod security;
 pub mod shard;
+mod store;
 mod text_file;
 pub mod versioned;
 pub mod watch;
 pub mod wire;
 
+#[doc(hidden)]
+pub use backup::fuzzed::read_backup;
 #[doc(hidden)]
 pub use console::{prepare_search, search_record};
 #[doc(hidden)]

@@ -12,6 +12,7 @@ use syn::{Attribute, ItemMod, ItemUse, UseTree, Visibility};
 const LAYERS: &[&[&str]] = &[
     &["main", "cli"],
     &["commands"],
+    &["backup"],
     &["mirror"],
     &["client"],
     &["node"],
@@ -26,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     &["cluster", "founding"],
     &["peers"],
     &["partition"],
-    &["wire"],
+    &["wire", "store"],
     &["ops", "env", "durable", "schemas"],
     &["config", "security"],
     &[

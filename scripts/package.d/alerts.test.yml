@@ -101,6 +101,21 @@ tests:
         eval_time: 10m
         exp_samples: [{labels: '{alertname="HelixMirrorCopierDown", instance="a"}', value: 1}]
 
+  - name: a backup that has ended, and a recent one with errors
+    interval: 1m
+    input_series:
+      - {series: 'helix_backup_timestamp_seconds{job="backup", instance="a"}', values: 0 60 stale}
+      - {series: 'up{job="backup", instance="a"}', values: 1 1 0x29}
+      - {series: 'helix_backup_timestamp_seconds{job="backup", instance="b"}', values: 0+60x30}
+      - {series: 'helix_backup_errors{job="backup", instance="b"}', values: 1x30}
+      - {series: 'up{job="backup", instance="b"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HelixBackupOld", instance="a"}', value: 1}
+          - {labels: '{alertname="HelixBackupFailing", instance="b"}', value: 1}
+
   - name: a sound cluster raises none, nor does another program
     interval: 1m
     input_series:

@@ -16,6 +16,7 @@ use super::errors::ApiError;
 use super::submit_valid::submit_valid;
 use crate::controller::access::{StoredUsers, UserChange};
 use crate::controller::commands::MetadataCommand;
+use crate::ops::mirror_fields::{is_tagged, tag_value};
 use crate::security::scram::{MAX_ITERATIONS, MIN_ITERATIONS, ScramCredential, ScramHash};
 use crate::security::users::IN_USERS_FILE;
 
@@ -25,7 +26,12 @@ pub(super) async fn handle(
 ) -> AlterUserScramCredentialsResponse {
     let broker = context.broker();
     let mut changes = changes(&request, &broker.image().access().users);
+    let has_keys = request.upsertions.iter().any(|it| is_tagged(&it.unknown_tagged_fields));
     for (name, change) in &mut changes {
+        if has_keys && !context.may_copy_keys() {
+            let text = "only a member of super.users who has logged in restores users";
+            *change = Err(ApiError::new(ResponseError::ClusterAuthorizationFailed, text));
+        }
         if let Some(reason) = in_users_file(context, name) {
             *change = Err(ApiError::new(ResponseError::UnacceptableCredential, reason));
         }
@@ -104,6 +110,13 @@ fn add(
         };
         return if exists { Ok(()) } else { Err(missing()) };
     };
+    let saved = tag_value::<ScramCredential>(&upsertion.unknown_tagged_fields);
+    if let Some(saved) =
+        saved.filter(|it| it.hash == hash && it.is_whole() && it.iterations >= MIN_ITERATIONS)
+    {
+        change.set.push(saved);
+        return Ok(());
+    }
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     let unacceptable = |text: &str| Err(ApiError::new(ResponseError::UnacceptableCredential, text));
     if iterations < MIN_ITERATIONS {

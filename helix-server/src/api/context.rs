@@ -113,6 +113,16 @@ impl Context {
         }
     }
 
+    /// Whatever the authorizer does.
+    pub(super) fn is_super_user(&self) -> bool {
+        self.broker().config().super_users.contains(&self.session.principal)
+    }
+
+    /// Whether the client may save and restore the keys of users.
+    pub(super) fn may_copy_keys(&self) -> bool {
+        self.is_super_user() && self.session.principal != Principal::default()
+    }
+
     pub(super) fn groups(&self) -> &GroupCoordinators {
         &self.services.groups
     }

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (key 50): the users that the cluster stores, without their keys.
+//! DescribeUserScramCredentials (key 50): the users that the cluster stores. Only a backup gets their keys.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,24 @@ use kafka_protocol::protocol::StrBytes;
 use super::alter_user_scram_credentials::{code_of, in_users_file};
 use super::context::Context;
 use crate::controller::access::StoredUsers;
+use crate::ops::mirror_fields::{is_tagged, tagged};
 
 pub(super) async fn handle(
     context: &mut Context,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let mut response = describe(request, &context.broker().image().access().users);
+    let (image, is_backup) = (context.broker().image(), is_tagged(&request.unknown_tagged_fields));
+    let mut response = describe(request, &image.access().users);
+    if is_backup && context.is_super_user() {
+        response.unknown_tagged_fields = tagged(&());
+    }
     for result in &mut response.results {
+        if is_backup
+            && context.may_copy_keys()
+            && let Some(credentials) = image.access().users.get(result.user.as_str())
+        {
+            result.unknown_tagged_fields = tagged(credentials);
+        }
         if let Some(reason) = in_users_file(context, &result.user) {
             result.error_message = Some(StrBytes::from_string(reason));
         }

@@ -20,7 +20,8 @@ const SOURCE_TOKEN_VARIABLE: &str = "HELIX_SOURCE_TOKEN";
 const HEADING: &str = "Cluster and output";
 
 /// The variables of commands for clusters. They mean nothing to a server.
-pub(crate) const VARIABLES: [&str; 7] = [
+pub(crate) const VARIABLES: [&str; 8] = [
+    crate::store::CREDENTIALS_VARIABLE,
     BOOTSTRAP_VARIABLE,
     CONFIG_VARIABLE,
     PASSWORD_VARIABLE,

@@ -3,6 +3,7 @@
 
 pub mod acls;
 pub(crate) mod arguments;
+mod backup;
 mod blocking;
 mod cluster;
 mod config_names;
@@ -15,6 +16,7 @@ pub mod failure;
 #[doc(hidden)]
 pub mod fuzzed;
 mod groups;
+mod metrics;
 mod mirror;
 mod moving;
 mod node;
@@ -26,6 +28,7 @@ mod progress;
 mod quotas;
 mod record_format;
 mod retention;
+mod selection;
 mod table;
 mod time;
 mod topics;
@@ -93,6 +96,8 @@ impl Request {
 pub enum Tool {
     /// Copy topics from Kafka or another Helix with the same offsets, and make them writable
     Mirror(mirror::MirrorArgs),
+    /// Save a running cluster to S3 or a folder, and restore it
+    Backup(backup::BackupArgs),
 }
 
 impl Tool {
@@ -103,6 +108,7 @@ impl Tool {
     pub fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Mirror(args) => block_on(args.run()),
+            Self::Backup(args) => block_on(args.run()),
         }
     }
 }

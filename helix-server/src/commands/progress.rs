@@ -76,6 +76,17 @@ impl StatusLine {
     }
 }
 
+/// Shows a text while long work goes on.
+pub(super) async fn showing<T>(text: impl Fn() -> String, work: impl Future<Output = T>) -> T {
+    let (mut line, mut work) = (StatusLine::new(), Box::pin(work));
+    loop {
+        match tokio::time::timeout(2 * INTERVAL, &mut work).await {
+            Ok(outcome) => return outcome,
+            Err(_) => line.show(&text()),
+        }
+    }
+}
+
 impl Drop for StatusLine {
     fn drop(&mut self) {
         if self.is_terminal && !self.shown.is_empty() {

@@ -12,6 +12,7 @@ use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind
 
 /// Matches every value of a filter.
 const ANY: i8 = 1;
+pub(crate) const PER_REQUEST: usize = 1000;
 
 /// `None` if the cluster has no authorizer.
 async fn describe(site: &mut Site) -> Result<Option<DescribeAclsResponse>, String> {
@@ -34,7 +35,7 @@ async fn describe(site: &mut Site) -> Result<Option<DescribeAclsResponse>, Strin
 }
 
 /// `None` if the cluster has no authorizer. Fails at an unknown kind of ACL, which may be a denial.
-pub(super) async fn list(site: &mut Site) -> Result<Option<BTreeSet<Acl>>, String> {
+pub(crate) async fn list(site: &mut Site) -> Result<Option<BTreeSet<Acl>>, String> {
     let Some(response) = describe(site).await? else { return Ok(None) };
     let all =
         response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |acl| (resource, acl)));
@@ -54,10 +55,14 @@ pub(super) async fn list(site: &mut Site) -> Result<Option<BTreeSet<Acl>>, Strin
         .ok_or_else(|| site.side.says("it has a kind of ACL that Helix doesn't know: use `acls add`"))
 }
 
+/// Whether Helix denies access without an ACL.
+pub(crate) async fn is_closed(helix: &mut Site) -> Result<bool, String> {
+    Ok(describe(helix).await?.is_some_and(|it| tag_value(&it.unknown_tagged_fields) == Some(true)))
+}
+
 /// Fails if copying may show everyone the records that the source guards.
-pub(super) async fn check_guarded(sites: &mut Sites) -> Result<(), String> {
-    if describe(&mut sites.helix).await?.is_some_and(|it| tag_value(&it.unknown_tagged_fields) == Some(true))
-    {
+pub(crate) async fn check_guarded(sites: &mut Sites) -> Result<(), String> {
+    if is_closed(&mut sites.helix).await? {
         return Ok(());
     }
     let reason = match describe(&mut sites.source).await {
@@ -71,7 +76,7 @@ pub(super) async fn check_guarded(sites: &mut Sites) -> Result<(), String> {
 }
 
 /// ACLs to add (`true`) or to remove. In this order, an interruption widens no right.
-pub(super) fn steps(source: &BTreeSet<Acl>, helix: &BTreeSet<Acl>, prunes: bool) -> Vec<(bool, Vec<Acl>)> {
+pub(crate) fn steps(source: &BTreeSet<Acl>, helix: &BTreeSet<Acl>, prunes: bool) -> Vec<(bool, Vec<Acl>)> {
     let order = [
         (true, Permission::Deny),
         (true, Permission::Allow),

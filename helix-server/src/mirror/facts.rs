@@ -1,6 +1,7 @@
 //! What the copier keeps in the note of a mirror. Pure.
 //!
 //! A note is stored before its records, which may never arrive. So each fact about records names its offset.
+//! The manifests of backups store these too.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -12,65 +13,65 @@ use crate::versioned;
 const MAX_REASON_CHARS: usize = 220;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Facts {
+pub(crate) struct Facts {
     /// Promotion deletes `helix.mirror`, but this stays.
-    pub(super) source_id: Uuid,
+    pub(crate) source_id: Uuid,
     /// The source's epoch of the last batch, if the mirror ends at `epoch_offset`, and if it ends later.
-    pub(super) epochs: [Option<i32>; 2],
-    pub(super) epoch_offset: i64,
+    pub(crate) epochs: [Option<i32>; 2],
+    pub(crate) epoch_offset: i64,
     /// Below this, only empty batches were copied since the mirror had no records.
-    pub(super) empty_end: i64,
+    pub(crate) empty_end: i64,
     /// The mirror has what the source had at this time.
-    pub(super) mark_ms: i64,
+    pub(crate) mark_ms: i64,
     /// A tombstone below this offset may have been missed.
-    pub(super) doubt_end: i64,
-    pub(super) trouble: Option<Trouble>,
+    pub(crate) doubt_end: i64,
+    pub(crate) trouble: Option<Trouble>,
 }
 
 /// Why a mirror has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Trouble {
-    pub(super) reason: String,
+pub(crate) struct Trouble {
+    pub(crate) reason: String,
     /// The histories differ. It is never checked again, because retention would hide it.
-    pub(super) is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 impl Trouble {
-    pub(super) fn new(reason: &str) -> Self {
+    pub(crate) fn new(reason: &str) -> Self {
         Self { reason: reason.chars().take(MAX_REASON_CHARS).collect(), is_final: false }
     }
 }
 
 /// A mirror's partition as its leader has stored it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Stored {
-    pub(super) report: MirrorReport,
-    pub(super) facts: Facts,
+pub(crate) struct Stored {
+    pub(crate) report: MirrorReport,
+    pub(crate) facts: Facts,
 }
 
 impl Stored {
-    pub(super) fn read(report: &MirrorReport) -> Result<Self, String> {
+    pub(crate) fn read(report: &MirrorReport) -> Result<Self, String> {
         let facts = report.note.as_ref().map(|note| versioned::decode(&note.facts)).transpose();
         let facts = facts.map_err(|_| "a newer copier has written to this mirror: upgrade this one")?;
         Ok(Self { report: report.clone(), facts: facts.unwrap_or_default() })
     }
 
     /// The source's epoch of the last batch.
-    pub(super) fn epoch(&self) -> Option<i32> {
+    pub(crate) fn epoch(&self) -> Option<i32> {
         let (end, offset) = (self.report.end, self.facts.epoch_offset);
         self.facts.epochs[usize::from(end > offset)].filter(|_| end >= offset)
     }
 
-    pub(super) fn has_records(&self) -> bool {
+    pub(crate) fn has_records(&self) -> bool {
         self.report.end > self.report.log_start.max(self.facts.empty_end)
     }
 
-    pub(super) const fn is_doubtful(&self) -> bool {
+    pub(crate) const fn is_doubtful(&self) -> bool {
         self.report.log_start < self.facts.doubt_end
     }
 
     /// Compares the histories, given what the source says about the end of [`Self::epoch`].
-    pub(super) fn divergence(&self, epoch_end: Option<(i32, i64)>) -> Option<Trouble> {
+    pub(crate) fn divergence(&self, epoch_end: Option<(i32, i64)>) -> Option<Trouble> {
         let end = self.report.end;
         let differs =
             epoch_end.is_some_and(|(epoch, epoch_end)| Some(epoch) != self.epoch() || epoch_end < end);
@@ -84,7 +85,7 @@ impl Stored {
     }
 
     /// Whether the source has deleted records that would follow those of the mirror.
-    pub(super) fn gap(&self, source_start: i64) -> Option<Trouble> {
+    pub(crate) fn gap(&self, source_start: i64) -> Option<Trouble> {
         let end = self.report.end;
         (source_start > end && self.has_records()).then(|| {
             Trouble::new(&format!(

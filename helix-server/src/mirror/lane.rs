@@ -24,9 +24,9 @@ const MAX_WAIT_MS: i32 = 500;
 const IDLE_PAUSE: Duration = Duration::from_millis(50);
 const MAX_THROTTLE_MS: i32 = 30_000;
 /// A larger batch goes alone, so that no other partition fails with it.
-const MAX_REQUEST_BYTES: usize = 4 << 20;
+pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// What a partition counts for in a request, besides its batches.
-const PARTITION_BYTES: usize = 2 << 10;
+pub(crate) const PARTITION_BYTES: usize = 2 << 10;
 
 /// The work of a lane.
 #[derive(Default)]
@@ -176,19 +176,10 @@ impl<'a> Lane<'a> {
     }
 
     async fn send(&mut self, steps: Vec<(PartitionId, Step)>) {
-        let mut request = ProduceRequest::default().with_acks(-1).with_unknown_tagged_fields(tagged(&()));
-        let mut sent = Vec::new();
-        for (id, Step { header, batches, after }) in steps {
-            sent.push((id, batches.len() as u64, after));
-            let data = PartitionProduceData::default()
-                .with_index(id.1)
-                .with_records(Some(batches.into()))
-                .with_unknown_tagged_fields(tagged(&header));
-            request.topic_data.push(
-                TopicProduceData::default()
-                    .with_topic_id(self.cursors[&id].route.mirror_id)
-                    .with_partition_data(vec![data]),
-            );
+        let (mut request, mut sent) = (copies(), Vec::new());
+        for (id, step) in steps {
+            let mirror = (self.cursors[&id].route.mirror_id, id.1);
+            sent.push((id, step.batches.len() as u64, add_copy(&mut request, mirror, step)));
         }
         let response = self.helix.call(&request, 13..=13).await;
         // Helix responds in the order of the request.
@@ -218,8 +209,24 @@ impl<'a> Lane<'a> {
     }
 }
 
+pub(crate) fn copies() -> ProduceRequest {
+    ProduceRequest::default().with_acks(-1).with_unknown_tagged_fields(tagged(&()))
+}
+
+/// Returns the mirror after the copy.
+pub(crate) fn add_copy(request: &mut ProduceRequest, (topic_id, index): PartitionId, step: Step) -> Stored {
+    let data = PartitionProduceData::default()
+        .with_index(index)
+        .with_records(Some(step.batches.into()))
+        .with_unknown_tagged_fields(tagged(&step.header));
+    request
+        .topic_data
+        .push(TopicProduceData::default().with_topic_id(topic_id).with_partition_data(vec![data]));
+    step.after
+}
+
 /// Waits as long as a quota demands.
-async fn obey(throttle_time_ms: i32) {
+pub(crate) async fn obey(throttle_time_ms: i32) {
     if throttle_time_ms > 0 {
         sleep(Duration::from_millis(throttle_time_ms.min(MAX_THROTTLE_MS) as u64)).await;
     }

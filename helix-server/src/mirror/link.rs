@@ -16,6 +16,8 @@ use crate::wire::guard::responses::Guarded;
 pub(crate) enum Side {
     Source,
     Helix,
+    /// The cluster of `backup run`.
+    Saved,
 }
 
 impl Side {
@@ -23,6 +25,7 @@ impl Side {
         match self {
             Self::Source => "the source",
             Self::Helix => "the destination",
+            Self::Saved => "the cluster",
         }
     }
 

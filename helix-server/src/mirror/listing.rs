@@ -26,14 +26,16 @@ pub(crate) struct Listed {
     pub(crate) is_internal: bool,
     /// By the numbers of the partitions.
     pub(crate) leaders: Vec<Option<Leader>>,
+    /// The least of its partitions: one that moves has more.
+    pub(crate) replication_factor: i16,
     /// The value of `helix.mirror`.
     pub(crate) source: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leader {
-    pub(super) node: i32,
-    pub(super) epoch: i32,
+    pub(crate) node: i32,
+    pub(crate) epoch: i32,
 }
 
 impl Listed {
@@ -50,6 +52,12 @@ impl Listed {
                 id: topic.topic_id,
                 is_internal,
                 leaders,
+                replication_factor: topic
+                    .partitions
+                    .iter()
+                    .map(|it| it.replica_nodes.len() as i16)
+                    .min()
+                    .unwrap_or(-1),
                 source: tag_value(&topic.unknown_tagged_fields),
             },
         ))
@@ -75,7 +83,7 @@ impl Listing {
     }
 
     /// Leaves out the topics that are not selected. Internal ones stay, and are never copied.
-    pub(super) fn only(mut self, selects: &dyn Fn(&str) -> bool) -> Self {
+    pub(crate) fn only(mut self, selects: &dyn Fn(&str) -> bool) -> Self {
         self.topics.retain(|name, topic| topic.is_internal || selects(name));
         self
     }
@@ -84,7 +92,7 @@ impl Listing {
         self.topics.iter().filter(|(_, topic)| !topic.is_internal)
     }
 
-    pub(super) fn leader(&self, (topic, index): &TopicPartition) -> Option<Leader> {
+    pub(crate) fn leader(&self, (topic, index): &TopicPartition) -> Option<Leader> {
         self.topics
             .get(topic)?
             .leaders

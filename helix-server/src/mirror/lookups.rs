@@ -40,7 +40,7 @@ impl<T> Found<T> {
         found.as_ref().map_err(Clone::clone)
     }
 
-    fn add(&mut self, topic: &str, index: i32, code: i16, value: Option<T>) {
+    pub(crate) fn add(&mut self, topic: &str, index: i32, code: i16, value: Option<T>) {
         let outcome = self.side.check(code, None).map(|()| value).transpose();
         self.all.extend(outcome.map(|outcome| ((topic.to_owned(), index), outcome)));
     }
@@ -105,7 +105,7 @@ pub(crate) trait Lookup {
 
 /// An offset of each partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bound {
+pub(crate) enum Bound {
     LogStart,
     LastStable,
     HighWatermark,
@@ -123,6 +123,23 @@ impl Lookup for Bound {
 
     fn read(response: &ListOffsetsResponse, found: &mut Found<i64>) {
         found.add_listed(response, |it| (it.offset >= 0).then_some(it.offset));
+    }
+}
+
+/// The first offset from this time on, or -1.
+pub(crate) struct ByTime(pub(crate) i64);
+
+impl Lookup for ByTime {
+    type Request = ListOffsetsRequest;
+    type Answer = i64;
+    const VERSIONS: RangeInclusive<i16> = 6..=7;
+
+    fn request(&self, partitions: &[TopicPartition]) -> Self::Request {
+        offsets::request(partitions, self.0, Isolation::Uncommitted)
+    }
+
+    fn read(response: &ListOffsetsResponse, found: &mut Found<i64>) {
+        found.add_listed(response, |it| Some(it.offset));
     }
 }
 
@@ -144,10 +161,10 @@ impl Lookup for Reports {
 }
 
 /// Where an epoch ends. Each partition has the epoch of its leader, and then that epoch.
-pub(super) struct EpochEnds(pub(super) BTreeMap<TopicPartition, (i32, i32)>);
+pub(crate) struct EpochEnds(pub(crate) BTreeMap<TopicPartition, (i32, i32)>);
 
 impl EpochEnds {
-    pub(super) fn partitions(&self) -> Vec<TopicPartition> {
+    pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
         // An outdated leader has not heard of the epoch, which would look like a truncation.
         let current = self.0.iter().filter(|(_, (leader_epoch, epoch))| leader_epoch >= epoch);
         current.map(|(partition, _)| partition.clone()).collect()

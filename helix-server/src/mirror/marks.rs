@@ -8,7 +8,7 @@ struct Seen {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Marks {
+pub(crate) struct Marks {
     /// An end of the source that the mirror has yet to reach.
     goal: Option<Seen>,
     /// The mirror has what the source had at this time.
@@ -19,6 +19,10 @@ pub(super) struct Marks {
 }
 
 impl Marks {
+    pub(crate) fn reached_at(reached_ms: i64) -> Self {
+        Self { reached_ms, ..Self::default() }
+    }
+
     /// A request from `asked_ms` has shown the end of the source.
     pub(super) fn note_source(&mut self, source_end: i64, asked_ms: i64, end: i64) {
         self.goal.get_or_insert(Seen { offset: source_end, at_ms: asked_ms });

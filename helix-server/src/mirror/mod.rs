@@ -4,17 +4,19 @@
 //! `topics` and `offsets` follow the rest. `survey` and `verify` compare the clusters. Errors are sentences for
 //! the operator, because the copier treats them all alike: it asks both clusters again.
 
+pub(crate) mod acls;
 mod compare;
 mod cursor;
-mod facts;
+pub(crate) mod facts;
 pub(crate) mod fuzzed;
-mod lane;
+pub(crate) mod lane;
 mod link;
 pub(crate) mod listing;
 pub(crate) mod lookups;
-mod marks;
+pub(crate) mod marks;
 pub(crate) mod offsets;
-mod position;
+pub(crate) mod position;
+pub(crate) mod quotas;
 pub(crate) mod routes;
 pub(crate) mod settings;
 pub(crate) mod shared;

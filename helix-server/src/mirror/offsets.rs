@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitio
 use kafka_protocol::messages::{
     FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 
 use super::link::Side;
 use super::listing::Listing;
@@ -24,7 +25,7 @@ use crate::client::topics::TopicPartition;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::{OffsetCopy, tag_value, tagged};
 
-const GROUPS_PER_REQUEST: usize = 20;
+pub(crate) const GROUPS_PER_REQUEST: usize = 20;
 /// A copy is written again after this time, so that it doesn't expire.
 const REWRITE_AFTER_MS: i64 = 3_600_000;
 
@@ -65,14 +66,14 @@ pub(crate) async fn list(
     errors: &mut BTreeSet<String>,
 ) -> Vec<(i32, ListedGroup)> {
     if source.topics.get(GROUPS_TOPIC).is_some_and(|topic| topic.leaders.contains(&None)) {
-        errors.insert(Side::Source.says("some groups have no coordinator"));
+        errors.insert(site.side.says("some groups have no coordinator"));
     }
     let mut groups = Vec::new();
     for (node, response) in site
         .each(source.nodes.keys().map(|node| (*node, ListGroupsRequest::default())).collect(), 4..=5)
         .await
     {
-        match response.and_then(|it| Side::Source.check(it.error_code, None).map(|()| it.groups)) {
+        match response.and_then(|it| site.side.check(it.error_code, None).map(|()| it.groups)) {
             Ok(listed) => groups.extend(listed.into_iter().map(|group| (node, group))),
             Err(error) => drop(errors.insert(format!("can't list the groups of {error}"))),
         }
@@ -108,10 +109,7 @@ impl Round<'_> {
         groups: &mut Groups,
     ) -> Result<(), String> {
         let keys = listed.iter().map(|(_, group)| group.group_id.0.clone()).collect();
-        let found =
-            sites.helix.any(&FindCoordinatorRequest::default().with_coordinator_keys(keys), 4..=4).await?;
-        let found = found.coordinators.into_iter().filter(|it| it.error_code == 0);
-        let coordinators = BTreeMap::from_iter(found.map(|it| (GroupId(it.key), it.node_id.0)));
+        let coordinators = coordinators(&mut sites.helix, keys).await?;
         // In this order, a slow copier expects an offset that a faster one has replaced.
         let mut here = fetch(&mut sites.helix, coordinators.clone()).await;
         let mut there =
@@ -183,29 +181,45 @@ impl Round<'_> {
                     topic_id: self.helix.topics[&key.0].id,
                     expected: stored.map(|it| it.committed_offset),
                 };
-                let partition = OffsetCommitRequestPartition::default()
-                    .with_partition_index(key.1)
-                    .with_committed_offset(offset)
-                    .with_committed_metadata(Some(metadata))
-                    .with_unknown_tagged_fields(tagged(&copy));
-                copies.push(
-                    OffsetCommitRequestTopic::default()
-                        .with_name(topic_name(&key.0))
-                        .with_partitions(vec![partition]),
-                );
+                copies.push(copy_of(key, offset, metadata, copy));
             }
         }
         Ok((GroupLine { digest: digest.finish(), ..line }, copies))
     }
 }
 
-async fn fetch(
+/// Leaves out the groups that have none at the moment.
+pub(crate) async fn coordinators(
+    site: &mut Site,
+    groups: Vec<StrBytes>,
+) -> Result<BTreeMap<GroupId, i32>, String> {
+    let found = site.any(&FindCoordinatorRequest::default().with_coordinator_keys(groups), 4..=4).await?;
+    let found = found.coordinators.into_iter().filter(|it| it.error_code == 0);
+    Ok(found.map(|it| (GroupId(it.key), it.node_id.0)).collect())
+}
+
+pub(crate) fn copy_of(
+    (topic, index): &TopicPartition,
+    offset: i64,
+    metadata: StrBytes,
+    copy: OffsetCopy,
+) -> OffsetCommitRequestTopic {
+    let partition = OffsetCommitRequestPartition::default()
+        .with_partition_index(*index)
+        .with_committed_offset(offset)
+        .with_committed_metadata(Some(metadata))
+        .with_unknown_tagged_fields(tagged(&copy));
+    OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition])
+}
+
+pub(crate) async fn fetch(
     site: &mut Site,
     coordinators: BTreeMap<GroupId, i32>,
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
     let (side, mut requests, mut found) = (site.side, BTreeMap::new(), BTreeMap::new());
     let empty = match side {
         Side::Source => OffsetFetchRequest::default().with_require_stable(true),
+        Side::Saved => OffsetFetchRequest::default(),
         Side::Helix => OffsetFetchRequest::default().with_unknown_tagged_fields(tagged(&())),
     };
     for (group, node) in &coordinators {
@@ -234,7 +248,11 @@ async fn fetch(
     found
 }
 
-async fn commit(helix: &mut Site, coordinator: i32, request: OffsetCommitRequest) -> Result<(), String> {
+pub(crate) async fn commit(
+    helix: &mut Site,
+    coordinator: i32,
+    request: OffsetCommitRequest,
+) -> Result<(), String> {
     // Another copier, a client or a promotion was faster.
     let overtaken =
         [ResponseError::RebalanceInProgress, ResponseError::UnknownTopicOrPartition].map(|it| it.code());

@@ -19,7 +19,7 @@ const MARKS_PER_RETENTION: i64 = 10;
 const MIN_MARK_INTERVAL_MS: i64 = 5_000;
 
 /// A mirror whose history has been compared with that of its source.
-pub(super) struct Position {
+pub(crate) struct Position {
     pub(super) stored: Stored,
     source_id: Uuid,
     source_start: i64,
@@ -31,14 +31,14 @@ pub(super) struct Position {
 }
 
 /// A copy, and the mirror after it.
-pub(super) struct Step {
+pub(crate) struct Step {
     pub(super) header: CopyHeader,
-    pub(super) batches: Vec<u8>,
-    pub(super) after: Stored,
+    pub(crate) batches: Vec<u8>,
+    pub(crate) after: Stored,
 }
 
 impl Position {
-    pub(super) fn new(
+    pub(crate) fn new(
         stored: Stored,
         source_id: Uuid,
         source_start: i64,
@@ -64,7 +64,7 @@ impl Position {
 
     /// Takes the batches up to the first bad one, and fails if that comes first. A response may end inside a
     /// batch, unless it `is_first`.
-    pub(super) fn take(&mut self, data: PartitionData, is_first: bool) -> Result<(), String> {
+    pub(crate) fn take(&mut self, data: PartitionData, is_first: bool) -> Result<(), String> {
         let (start, ends) = (data.log_start_offset, (data.last_stable_offset, data.high_watermark));
         let has_bytes = data.records.as_ref().is_some_and(|records| !records.is_empty());
         self.batches.clear();
@@ -100,7 +100,7 @@ impl Position {
     }
 
     /// `None` if the mirror needs no change.
-    pub(super) fn step(&mut self, rules: &Rules, marks: &Marks, now_ms: i64) -> Option<Step> {
+    pub(crate) fn step(&mut self, rules: &Rules, marks: &Marks, now_ms: i64) -> Option<Step> {
         // Only a fetch names the topic's id. Until then, the start may be that of a new topic of the same name.
         if self.source_ends.is_none() && self.trouble.is_none() {
             return None;
@@ -183,7 +183,7 @@ impl Position {
 }
 
 /// Whether these records begin with a whole batch.
-pub(super) fn has_whole_batch(data: &PartitionData) -> bool {
+pub(crate) fn has_whole_batch(data: &PartitionData) -> bool {
     let records = data.records.as_deref().unwrap_or_default();
     BatchHeader::parse(records).is_ok_and(|header| header.total_bytes() <= records.len())
 }

@@ -5,15 +5,16 @@ use std::fmt;
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
-use kafka_protocol::protocol::StrBytes;
+use serde::{Deserialize, Serialize};
 
+use crate::client::cluster::text;
 use crate::mirror::site::Site;
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Quota {
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Quota {
     /// By their kinds. No name means everyone without a quota of their own.
-    entity: BTreeMap<StrBytes, Option<StrBytes>>,
-    key: StrBytes,
+    entity: BTreeMap<String, Option<String>>,
+    key: String,
 }
 
 impl fmt::Display for Quota {
@@ -25,25 +26,33 @@ impl fmt::Display for Quota {
     }
 }
 
-pub(super) async fn list(site: &mut Site) -> Result<BTreeMap<Quota, f64>, String> {
+pub(crate) async fn list(site: &mut Site) -> Result<BTreeMap<Quota, f64>, String> {
     let response = site.any(&DescribeClientQuotasRequest::default(), 0..=1).await?;
     site.side
         .check(response.error_code, None)
         .map_err(|error| format!("can't list the quotas of {error}"))?;
     let all = response.entries.into_iter().flatten().flat_map(|entry| {
-        let entity = BTreeMap::from_iter(entry.entity.into_iter().map(|it| (it.entity_type, it.entity_name)));
-        entry.values.into_iter().map(move |it| (Quota { entity: entity.clone(), key: it.key }, it.value))
+        let entity = BTreeMap::from_iter(
+            entry
+                .entity
+                .into_iter()
+                .map(|it| (it.entity_type.to_string(), it.entity_name.map(|name| name.to_string()))),
+        );
+        entry
+            .values
+            .into_iter()
+            .map(move |it| (Quota { entity: entity.clone(), key: it.key.to_string() }, it.value))
     });
     Ok(all.collect())
 }
 
 /// Without a value, it removes the quota.
-pub(super) async fn set(site: &mut Site, quota: &Quota, value: Option<f64>) -> Result<(), String> {
+pub(crate) async fn set(site: &mut Site, quota: &Quota, value: Option<f64>) -> Result<(), String> {
     let entity = quota.entity.iter().map(|(kind, name)| {
-        EntityData::default().with_entity_type(kind.clone()).with_entity_name(name.clone())
+        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
     });
     let operation = OpData::default()
-        .with_key(quota.key.clone())
+        .with_key(text(&quota.key))
         .with_value(value.unwrap_or_default())
         .with_remove(value.is_none());
     let entry = EntryData::default().with_entity(entity.collect()).with_ops(vec![operation]);

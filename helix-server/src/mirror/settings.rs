@@ -35,7 +35,7 @@ const PURGED_SUFFIX: &str = "-repartition";
 
 /// What the settings mean for the copies of a topic.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Rules {
+pub(crate) struct Rules {
     /// How long the source keeps tombstones, if it compacts.
     pub(super) delete_retention_ms: Option<i64>,
     /// Whether the mirror does.
@@ -46,7 +46,7 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    pub(super) fn new(source: &Values, mirror: &Values, accepts_gaps: bool, read_ms: i64) -> Self {
+    pub(crate) fn new(source: &Values, mirror: &Values, accepts_gaps: bool, read_ms: i64) -> Self {
         let kept_ms = source.get("delete.retention.ms").and_then(|text| text.parse().ok()).unwrap_or(0);
         Self {
             delete_retention_ms: compacts(source).then_some(kept_ms),

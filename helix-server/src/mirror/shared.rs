@@ -22,7 +22,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn report(&self, error: String) {
+    pub(crate) fn report(&self, error: String) {
         let mut errors = self.errors.borrow_mut();
         if errors.len() < MAX_ERRORS {
             errors.insert(error);
@@ -30,6 +30,6 @@ impl Shared {
     }
 }
 
-pub(super) fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     crate::env::Env::real().unix_ms()
 }

@@ -8,13 +8,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join_all};
 use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use tokio::time::timeout;
 
 use super::link::{Link, Side};
 use super::listing::Listing;
-use crate::client::cluster::Cluster;
+use crate::client::cluster::{Cluster, topic_name};
+use crate::client::retry::Retry;
 use crate::client::settings::Settings;
 use crate::config::HostPort;
+use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::tagged;
 use crate::wire::guard::responses::Guarded;
 
@@ -47,6 +50,11 @@ impl Site {
         Self { side, settings: Rc::new(settings), cluster: None, links: BTreeMap::new() }
     }
 
+    /// The same with connections of its own.
+    pub(crate) fn again(&self) -> Self {
+        Self::new(self.side, (*self.settings).clone())
+    }
+
     pub(super) fn link(&self, address: &HostPort) -> Link {
         Link::new(self.side, address.clone(), Rc::clone(&self.settings))
     }
@@ -72,7 +80,14 @@ impl Site {
     }
 
     pub(crate) async fn listing(&mut self) -> Result<Listing, String> {
-        let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
+        self.listing_of(None).await
+    }
+
+    /// With one topic, or with all.
+    pub(crate) async fn listing_of(&mut self, topic: Option<&str>) -> Result<Listing, String> {
+        let topics =
+            topic.map(|name| vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]);
+        let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
         let request =
             if self.side == Side::Helix { request.with_unknown_tagged_fields(tagged(&())) } else { request };
         // The first attempt gives up a silent connection. The second has the time to try every node.
@@ -84,6 +99,12 @@ impl Site {
         if self.side == Side::Helix && !listing.has_mirrors {
             return Err("the cluster of --bootstrap has no mirrors: it must be Helix, with feature level 12 or higher".to_owned());
         }
+        self.follow(&listing);
+        Ok(listing)
+    }
+
+    /// Takes the nodes of a listing.
+    pub(crate) fn follow(&mut self, listing: &Listing) {
         let mut old = std::mem::take(&mut self.links);
         for (node, address) in &listing.nodes {
             let link = old
@@ -91,13 +112,33 @@ impl Site {
                 .filter(|link| link.address == *address)
                 .unwrap_or_else(|| self.link(address));
             self.links.insert(*node, link);
-            self.cluster().await?.add_node(*node, address.clone());
+            self.cluster.iter_mut().for_each(|cluster| cluster.add_node(*node, address.clone()));
         }
-        Ok(listing)
+    }
+
+    /// Requests to this node fail at once, until the next listing.
+    pub(crate) fn give_up(&mut self, node: i32) {
+        self.links.remove(&node);
+    }
+
+    /// Repeats what fails for as long as an election may take.
+    pub(crate) async fn insist<T>(
+        &mut self,
+        mut attempt: impl AsyncFnMut(&mut Self) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let mut retry = Retry::new();
+        loop {
+            match attempt(self).await {
+                Err(_) if !retry.is_over() => retry.pause().await,
+                outcome => return outcome,
+            }
+            // For the nodes alone.
+            drop(self.listing_of(Some(GROUPS_TOPIC)).await);
+        }
     }
 
     /// Sends these nodes a request each, all at once.
-    pub(super) async fn each<R: Guarded>(
+    pub(crate) async fn each<R: Guarded>(
         &mut self,
         requests: BTreeMap<i32, R>,
         versions: RangeInclusive<i16>,
@@ -122,9 +163,7 @@ async fn patiently<T>(side: Side, call: LocalBoxFuture<'_, Result<T, String>>) -
 impl Sites {
     /// The same with connections of its own.
     pub(crate) fn again(&self) -> Self {
-        let [source, helix] =
-            [&self.source, &self.helix].map(|site| Site::new(site.side, (*site.settings).clone()));
-        Self { source, helix, selects: Rc::clone(&self.selects) }
+        Self { source: self.source.again(), helix: self.helix.again(), selects: Rc::clone(&self.selects) }
     }
 
     pub(crate) async fn listings(&mut self) -> Result<Listings, String> {

@@ -96,10 +96,7 @@ pub(crate) async fn create(
         });
         let names =
             Vec::from_iter([first].into_iter().chain(fitting.map(|(name, _)| name)).take(TOPICS_PER_REQUEST));
-        let mut request = CreateTopicsRequest::default()
-            .with_timeout_ms(TIMEOUT_MS)
-            .with_validate_only(is_dry_run)
-            .with_unknown_tagged_fields(tagged(&()));
+        let mut request = creation(is_dry_run);
         for (name, values) in names.iter().zip(configs(&mut sites.source, &names, Wanted::Copied).await?) {
             match values.and_then(|values| new_mirror(source, name, &values, choices)) {
                 Ok(topic) => request.topics.push(topic),
@@ -129,16 +126,27 @@ fn new_mirror(
             "it has no topic id: set inter.broker.protocol.version of the source to 3.1 or later".to_owned()
         );
     }
-    let mut wanted = settings::wanted(values, &Values::new(), &choices.configs)?;
-    wanted.insert(MIRROR.to_owned(), source.pin(original));
-    let configs = wanted.iter().map(|(name, value)| {
+    let wanted = settings::wanted(values, &Values::new(), &choices.configs)?;
+    Ok(creatable(name, source.pin(original), wanted, original.leaders.len())
+        .with_replication_factor(choices.replication_factor.unwrap_or(-1)))
+}
+
+pub(crate) fn creation(is_dry_run: bool) -> CreateTopicsRequest {
+    CreateTopicsRequest::default()
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_validate_only(is_dry_run)
+        .with_unknown_tagged_fields(tagged(&()))
+}
+
+pub(crate) fn creatable(name: &str, pin: String, mut configs: Values, partitions: usize) -> CreatableTopic {
+    configs.insert(MIRROR.to_owned(), pin);
+    let configs = configs.iter().map(|(name, value)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
     });
-    Ok(CreatableTopic::default()
+    CreatableTopic::default()
         .with_name(topic_name(name))
-        .with_num_partitions(original.leaders.len() as i32)
-        .with_replication_factor(choices.replication_factor.unwrap_or(-1))
-        .with_configs(configs.collect()))
+        .with_num_partitions(partitions as i32)
+        .with_configs(configs.collect())
 }
 
 /// Adds partitions, and copies the settings that are due. Reports the errors of single topics to `shared`.
@@ -224,7 +232,7 @@ pub(crate) async fn promote(helix: &mut Site, name: &str, mirror_id: Uuid) -> Re
 }
 
 /// Sets configurations, and deletes those without a value.
-async fn alter(
+pub(crate) async fn alter(
     helix: &mut Site,
     name: &str,
     mirror_id: Uuid,

@@ -40,6 +40,9 @@ fn other(reason: impl std::fmt::Display) -> HttpError {
     HttpError::Other(reason.to_string())
 }
 
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
 /// A GET, or a POST if it has a form.
 #[derive(Default)]
 pub(crate) struct HttpCall<'a> {
@@ -77,15 +80,20 @@ impl HttpCall<'_> {
     }
 
     async fn ask(&self, uri: &Uri, authorization: Option<&str>) -> Result<Response<Bytes>, HttpError> {
-        let (has_tls, host, port) = origin(uri)?;
         let request = self.request(uri, authorization)?;
+        exchange(self.connect(uri).await?, request).await
+    }
+
+    pub(crate) async fn connect(&self, uri: &Uri) -> Result<Box<dyn Stream>, HttpError> {
+        let (has_tls, host, port) = origin(uri)?;
         let stream = TcpStream::connect((host.as_str(), port)).await?;
+        stream.set_nodelay(true)?;
         if !has_tls {
-            return exchange(stream, request).await;
+            return Ok(Box::new(stream));
         }
         let connector = TlsConnector::from(Arc::new(self.client_config()?));
         let stream = connector.connect(ServerName::try_from(host).map_err(other)?, stream).await;
-        exchange(stream.map_err(certificate_advice::added)?, request).await
+        Ok(Box::new(stream.map_err(certificate_advice::added)?))
     }
 
     fn request(&self, uri: &Uri, authorization: Option<&str>) -> Result<Request<Full<Bytes>>, HttpError> {

@@ -190,11 +190,16 @@ impl FromStr for ScramCredential {
             server_key: bytes("server_key")?,
             account: Account::default(),
         };
-        let key_bytes = hash.digest(&[]).len();
-        let is_whole = credential.stored_key.len() == key_bytes
-            && credential.server_key.len() == key_bytes
-            && (1..=MAX_ITERATIONS).contains(&iterations);
-        if is_whole { Ok(credential) } else { Err(CredentialError) }
+        if credential.is_whole() { Ok(credential) } else { Err(CredentialError) }
+    }
+}
+
+impl ScramCredential {
+    pub(crate) fn is_whole(&self) -> bool {
+        let key_bytes = self.hash.digest(&[]).len();
+        self.stored_key.len() == key_bytes
+            && self.server_key.len() == key_bytes
+            && (1..=MAX_ITERATIONS).contains(&self.iterations)
     }
 }
 

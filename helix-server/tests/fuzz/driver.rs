@@ -29,6 +29,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::command_input::TARGET,
         targets::searches::TARGET,
         targets::copies::TARGET,
+        targets::backups::TARGET,
     ])
 });
 

@@ -79,6 +79,11 @@ fn searches() {
 }
 
 #[test]
+fn backups() {
+    replay(&targets::backups::TARGET);
+}
+
+#[test]
 fn copies() {
     replay(&targets::copies::TARGET);
 }

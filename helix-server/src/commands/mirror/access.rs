@@ -4,18 +4,16 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
-use super::acls;
-use super::quotas::{self, Quota};
 use super::source::Clusters;
 use crate::client::error::ClientError;
 use crate::commands::acls::change;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output, warn};
 use crate::commands::users::users;
+use crate::mirror::acls;
+use crate::mirror::quotas::{self, Quota};
 use crate::mirror::site::{Site, Sites};
 use crate::security::acl::{Acl, Operation, Permission};
-
-const ACLS_PER_REQUEST: usize = 1000;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct AccessArgs {
@@ -101,7 +99,7 @@ impl AccessArgs {
             }
         }
         for (adds, part) in
-            acls.iter().flat_map(|(adds, all)| all.chunks(ACLS_PER_REQUEST).map(|part| (*adds, part)))
+            acls.iter().flat_map(|(adds, all)| all.chunks(acls::PER_REQUEST).map(|part| (*adds, part)))
         {
             let planned = |acl| Change {
                 name: change::shown(acl),

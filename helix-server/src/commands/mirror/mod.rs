@@ -1,15 +1,15 @@
 //! `helix-server mirror`.
 
 mod access;
-mod acls;
+
 mod dry_run;
 mod metrics;
 mod once;
 mod promote;
-mod quotas;
+
 mod readiness;
 mod run;
-mod selection;
+
 mod source;
 mod status;
 mod summary;
@@ -17,6 +17,7 @@ mod verify;
 
 use clap::{Args, Subcommand};
 
+pub(super) use self::run::own_config;
 use self::source::Clusters;
 use super::failure::Failure;
 use super::output::Output;

@@ -7,18 +7,19 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use super::metrics::Metrics;
 use super::once::Once;
-use super::selection::Selection;
 use super::source::Clusters;
 use super::summary::{lag, reasons, summary, unpromoted};
-use super::{acls, dry_run};
+use super::{dry_run, metrics};
 use crate::commands::arguments::configuration;
 use crate::commands::failure::Failure;
+use crate::commands::metrics::Metrics;
 use crate::commands::output::{Change, Output, warn};
 use crate::commands::progress::StatusLine;
+use crate::commands::selection::Selection;
 use crate::config::HostPort;
 use crate::config::topic;
+use crate::mirror::acls;
 use crate::mirror::offsets::Round;
 use crate::mirror::routes;
 use crate::mirror::shared::Shared;
@@ -66,7 +67,7 @@ pub(super) struct RunArgs {
     metrics_listen: Option<HostPort>,
 }
 
-fn own_config(text: &str) -> Result<(String, String), String> {
+pub(in crate::commands) fn own_config(text: &str) -> Result<(String, String), String> {
     let (name, value) = configuration(text)?;
     topic::check(&name, &value).map_err(|error| error.to_string())?;
     if topic::OF_MIRRORS.contains(&name.as_str()) {
@@ -140,7 +141,8 @@ impl RunArgs {
             let error = self.check(&mut sites, shared, &mut checked).await.err();
             let Checked { survey, mut errors, skipped } = checked;
             errors.extend(shared.errors.take().into_iter().chain(error));
-            metrics.set(survey.as_ref(), errors.len(), shared.copied_bytes.get());
+            metrics
+                .set("mirror", &metrics::families(survey.as_ref(), errors.len(), shared.copied_bytes.get()));
             let text = survey
                 .as_ref()
                 .map_or("lag unknown".to_owned(), |it| summary(it, earlier.0, earlier.1.elapsed()));

@@ -1,5 +1,6 @@
 //! One file per target.
 
+pub(crate) mod backups;
 pub(crate) mod batches;
 pub(crate) mod client_frames;
 pub(crate) mod command_input;

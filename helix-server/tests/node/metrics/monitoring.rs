@@ -135,7 +135,7 @@ async fn a_node_has_every_metric_and_label_of_the_dashboard_and_the_alerts() {
     // The tests of mirrors check the metrics of a copier.
     all.extend(
         rules
-            .filter(|text| !text.contains("helix_mirror_"))
+            .filter(|text| !text.contains("helix_mirror_") && !text.contains("helix_backup_"))
             .map(|text| Query { text: text.to_owned(), legend: String::new() }),
     );
     assert!(all.len() > 40, "{} queries", all.len());

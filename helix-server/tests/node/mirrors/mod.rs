@@ -1,6 +1,7 @@
 //! Mirrors between two nodes, with the program as the copier.
 
 mod access;
+mod backups;
 mod copying;
 mod refusals;
 mod troubles;

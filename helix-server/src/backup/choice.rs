@@ -1,0 +1,32 @@
+//! A saved topic that a command has chosen, and how its mirror names it. Pure.
+
+use uuid::Uuid;
+
+use super::manifest::{Manifest, Topic};
+
+pub(crate) struct Choice {
+    /// In the destination.
+    pub(crate) name: String,
+    pub(crate) topic: Topic,
+    /// The value of `helix.mirror`. With it, an interrupted restore continues with the same round.
+    pub(crate) pin: String,
+    /// The same for the notes of the mirror, which stay after its promotion.
+    pub(super) source_id: Uuid,
+}
+
+impl Manifest {
+    pub(crate) fn choose(&self, name: &str) -> Option<Choice> {
+        let topic = self.topics.get(name)?.clone();
+        Some(Choice {
+            name: name.to_owned(),
+            pin: format!("backup/{}/{}/{}", self.cluster_id, self.time_ms, topic.id),
+            source_id: Uuid::from_u128(topic.id.as_u128() ^ self.time_ms as u128),
+            topic,
+        })
+    }
+
+    /// The time of the round that a mirror is restored from, if that is of the same cluster.
+    pub(crate) fn pinned_ms(&self, pin: &str) -> Option<i64> {
+        pin.strip_prefix(&format!("backup/{}/", self.cluster_id))?.split_once('/')?.0.parse().ok()
+    }
+}

@@ -1,0 +1,144 @@
+//! Adds objects to a chain, until it has what the cluster had when the round began.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use kafka_protocol::messages::fetch_response::PartitionData;
+use object_store::PutMode;
+use tokio::sync::Semaphore;
+use uuid::Uuid;
+
+use super::chain::{Chain, Part};
+use crate::client::fetch_session::{Read, without_session};
+use crate::env::Env;
+use crate::mirror::lane::obey;
+use crate::mirror::listing::Leader;
+use crate::mirror::marks::Marks;
+use crate::mirror::position::{Position, has_whole_batch};
+use crate::mirror::settings::Rules;
+use crate::mirror::shared::{Shared, now_ms};
+use crate::mirror::site::Site;
+use crate::store::object::Builder;
+use crate::store::{Store, StoreError};
+
+/// An object ends with the response that takes it past this.
+const OBJECT_BYTES: usize = 12 << 20;
+const FETCH_BYTES: i32 = 4 << 20;
+const PARTITIONS_PER_FETCH: usize = 200;
+/// Then other topics have their turn.
+const OBJECTS_PER_TURN: usize = 8;
+
+/// What a partition is to reach in this round.
+pub(super) struct Goal {
+    pub(super) index: usize,
+    pub(super) leader: Leader,
+    pub(super) start: i64,
+    pub(super) end: i64,
+    pub(super) time_ms: i64,
+}
+
+impl Goal {
+    /// Notes in the part whether it has been reached.
+    pub(super) fn check(&self, part: &mut Part) -> bool {
+        let is_reached = part.end >= self.end && part.start >= self.start;
+        part.saved_ms = is_reached.then_some(self.time_ms).or(part.saved_ms);
+        is_reached
+    }
+}
+
+pub(super) struct Extension<'a> {
+    pub(super) name: &'a str,
+    pub(super) topic_id: Uuid,
+    pub(super) rules: Rules,
+    pub(super) chain: &'a mut Chain,
+    /// The most urgent comes first. One that fails waits for the next round.
+    pub(super) goals: Vec<Goal>,
+    pub(super) shared: &'a Shared,
+}
+
+impl Extension<'_> {
+    /// Uploads some objects at once. Each needs one of the `buffers`. The chain gets all of them or none.
+    pub(super) async fn turn(
+        &mut self,
+        site: &mut Site,
+        store: &Store,
+        buffers: &Semaphore,
+    ) -> Result<(), StoreError> {
+        let before = self.chain.clone();
+        let uploads = stream::unfold((&mut *self, site), async |(this, site)| {
+            let (buffer, mut object) = (buffers.acquire().await, Builder::default());
+            while object.bytes < OBJECT_BYTES && !this.goals.is_empty() {
+                this.fetch(site, &mut object).await;
+            }
+            let (bytes, shared) = (object.bytes as u64, this.shared);
+            let name = (bytes > 0).then(|| this.chain.add(bytes, Env::real().random_u64()))?;
+            let upload = async move {
+                store.put(&name, object.finish(&name), PutMode::Overwrite).await?;
+                shared.copied_bytes.update(|total| total + bytes);
+                drop(buffer);
+                Ok(())
+            };
+            Some((upload, (this, site)))
+        });
+        let outcome: Result<(), _> =
+            uploads.take(OBJECTS_PER_TURN).buffer_unordered(OBJECTS_PER_TURN).try_collect().await;
+        if outcome.is_err() {
+            *self.chain = before;
+            self.chain.has_open_run = false;
+        }
+        outcome
+    }
+
+    /// Asks the leader of the first goal.
+    async fn fetch(&mut self, site: &mut Site, object: &mut Builder) {
+        let node = self.goals[0].leader.node;
+        let mut goals =
+            Vec::from_iter(self.goals.extract_if(.., |it| it.leader.node == node).take(PARTITIONS_PER_FETCH));
+        let wanted = Vec::from_iter(goals.iter().map(|it| {
+            let offset = self.chain.parts[it.index].end.max(it.start);
+            ((self.topic_id, it.index as i32), Read { offset, leader_epoch: it.leader.epoch })
+        }));
+        let request = without_session(&wanted).with_max_bytes(FETCH_BYTES);
+        let response = match site.each([(node, request)].into(), 13..=13).await.remove(0).1 {
+            Ok(response) => response,
+            Err(error) => {
+                // Each further topic would wait for a silent node again.
+                site.give_up(node);
+                return self.shared.report(error);
+            }
+        };
+        let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
+        let mut fetched = BTreeMap::from_iter(partitions.map(|it| (it.partition_index as usize, it)));
+        let had_room = !fetched.values().any(has_whole_batch) && response.throttle_time_ms == 0;
+        goals.retain(|goal| {
+            let taken = fetched.remove(&goal.index).map_or(Ok(false), |data| {
+                site.side.check(data.error_code, None)?;
+                self.take(goal, data, object)
+            });
+            let error = match taken {
+                Ok(false) if had_room => site.side.says("it sends no records"),
+                Ok(_) => return !goal.check(&mut self.chain.parts[goal.index]),
+                Err(error) => error,
+            };
+            self.shared.report(format!("{}-{}: {error}", self.name, goal.index));
+            false
+        });
+        self.goals.splice(..0, goals);
+        obey(response.throttle_time_ms).await;
+    }
+
+    /// Returns whether the part has changed.
+    fn take(&mut self, goal: &Goal, data: PartitionData, object: &mut Builder) -> Result<bool, String> {
+        let part = &mut self.chain.parts[goal.index];
+        let mut position = Position::new(part.stored(), Uuid::nil(), goal.start, None);
+        position.take(data, false)?;
+        let marks = Marks::reached_at(part.saved_ms.unwrap_or_default());
+        let Some(step) = position.step(&self.rules, &marks, now_ms()) else { return Ok(false) };
+        let (report, facts) = (step.after.report, step.after.facts);
+        if report.end > part.end {
+            object.add(goal.index as u32, part.end..report.end, step.batches);
+        }
+        *part = Part { start: report.log_start, end: report.end, facts, saved_ms: part.saved_ms };
+        Ok(true)
+    }
+}

@@ -1,0 +1,29 @@
+//! The entry of the fuzz target for the objects of a backup.
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::chain::{self, Part};
+use super::fill;
+use super::manifest::{self, Manifest};
+use crate::mirror::facts::Stored;
+use crate::store::object::{self, Page};
+
+/// Reads these bytes as each kind of object, also behind a checksum that fits.
+pub fn read_backup(bytes: &[u8]) {
+    let (text, bytes) = (String::from_utf8_lossy(bytes), Bytes::copy_from_slice(bytes));
+    let _rounds = [manifest::round_of(&text), chain::first_round(&text)];
+    drop(object::pages("", &bytes));
+    if let Ok((pages, rest)) = postcard::take_from_bytes::<Vec<Page>>(&bytes) {
+        drop(object::pages("", &[&object::frame("", &pages), rest].concat().into()));
+    }
+    if let Ok(manifest) = postcard::from_bytes::<Manifest>(&bytes) {
+        assert!(Manifest::decode(manifest.round, &manifest.encode()).is_ok());
+    }
+    drop(fill::step(
+        &Stored::default(),
+        Uuid::max(),
+        &Part { start: 1, end: i64::MAX, ..Part::default() },
+        bytes,
+    ));
+}

@@ -1,0 +1,111 @@
+//! What a backup has after one round. Pure.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::access::Access;
+use super::chain::Chain;
+use crate::mirror::settings::Values;
+use crate::store::{StoreError, object};
+use crate::versioned;
+
+pub(super) const FOLDER: &str = "manifests";
+const MAX_BYTES: u64 = 1 << 30;
+
+/// By group and partition, with their metadata.
+pub(super) type Offsets = BTreeMap<String, BTreeMap<i32, (i64, String)>>;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    /// The first is 1.
+    pub(crate) round: u64,
+    /// Names the process that wrote it.
+    pub(super) writer: u64,
+    /// The end of the round. It rises with the rounds, whatever the clock does.
+    pub(crate) time_ms: i64,
+    pub(crate) cluster_id: String,
+    pub(crate) keep_ms: i64,
+    pub(crate) patterns: Vec<String>,
+    pub(crate) topics: BTreeMap<String, Topic>,
+    pub(crate) gone: Vec<Gone>,
+    /// When the offsets of all groups were last read.
+    pub(super) offsets_ms: Option<i64>,
+    pub(crate) access: Access,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Topic {
+    pub(crate) id: Uuid,
+    pub(crate) replication_factor: i16,
+    pub(crate) configs: Values,
+    pub(crate) offsets: Offsets,
+    /// What a restore reads.
+    pub(crate) chain: Chain,
+    /// It replaces `chain` once it has caught up.
+    pub(crate) successor: Option<Chain>,
+}
+
+/// A topic that only earlier manifests have, with the last of those.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Gone {
+    pub(crate) name: String,
+    pub(crate) round: u64,
+    pub(crate) time_ms: i64,
+}
+
+pub(super) fn name(round: u64) -> String {
+    format!("{FOLDER}/{round:012}")
+}
+
+pub(super) fn round_of(object: &str) -> Option<u64> {
+    object.rsplit_once('/')?.1.parse().ok().filter(|round| name(*round) == object)
+}
+
+impl Manifest {
+    pub(super) fn encode(&self) -> Bytes {
+        let packed = zstd::encode_all(&versioned::encode(self)[..], 0).expect("it reads and writes memory");
+        object::frame(&name(self.round), &packed)
+    }
+
+    pub(super) fn decode(round: u64, bytes: &Bytes) -> Result<Self, StoreError> {
+        let (packed, mut plain) = (object::unframe::<Vec<u8>>(&name(round), bytes)?.0, Vec::new());
+        let unpacked =
+            zstd::Decoder::new(&packed[..]).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut plain));
+        unpacked
+            .ok()
+            .and_then(|_| versioned::decode(&plain).ok())
+            .ok_or_else(|| StoreError::damaged(&name(round)))
+    }
+
+    pub(crate) fn chains(&self) -> impl Iterator<Item = &Chain> {
+        self.topics.values().flat_map(|topic| topic.successor.iter().chain([&topic.chain]))
+    }
+
+    /// The backup has all that the cluster had at this time.
+    pub(crate) fn saved_ms(&self) -> Option<i64> {
+        self.topics.values().map(|topic| topic.chain.saved_ms()).fold(self.offsets_ms, Option::min)
+    }
+}
+
+impl Topic {
+    pub(super) fn chains_mut(&mut self) -> impl Iterator<Item = &mut Chain> {
+        [&mut self.chain].into_iter().chain(&mut self.successor)
+    }
+
+    pub(super) fn needs_new_chain(&self, topic_bytes: Option<u64>, now_ms: i64) -> bool {
+        match &self.successor {
+            Some(successor) => successor.is_cut_off(),
+            None => self.chain.is_cut_off() || self.chain.is_worn(topic_bytes, now_ms),
+        }
+    }
+
+    pub(super) fn replace_chain(&mut self) {
+        if let Some(successor) = self.successor.take_if(|it| it.has_caught_up_with(&self.chain)) {
+            self.chain = successor;
+        }
+    }
+}

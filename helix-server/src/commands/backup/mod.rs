@@ -1,0 +1,49 @@
+//! `helix-server backup`.
+
+mod choose;
+mod copy;
+mod list;
+mod metrics;
+mod restore;
+mod rights;
+mod run;
+mod verify;
+
+use clap::{Args, Subcommand};
+
+use super::connection::ConnectionArgs;
+use super::failure::Failure;
+use super::output::Output;
+
+/// The arguments of `backup`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct BackupArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq, Subcommand)]
+enum Action {
+    /// Save topics, offsets of groups, users, ACLs and quotas, until it is stopped
+    Run(run::RunArgs),
+    /// Show the topics of a backup; it needs no cluster
+    List(choose::Chosen),
+    /// Read and check everything that a restore would; it needs no cluster
+    Verify(choose::Chosen),
+    /// Fill a new cluster, or bring back single topics, with the same offsets
+    Restore(restore::RestoreArgs),
+}
+
+impl BackupArgs {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let output = &mut Output::new(self.connection.json);
+        match &self.action {
+            Action::Run(args) => args.run(&self.connection, output).await,
+            Action::List(chosen) => list::run(chosen, output).await,
+            Action::Verify(chosen) => verify::run(chosen, output).await,
+            Action::Restore(args) => args.run(&self.connection, output).await,
+        }
+    }
+}

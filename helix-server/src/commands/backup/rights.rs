@@ -1,0 +1,53 @@
+//! Adds the ACLs, quotas and users of a backup that a cluster lacks.
+
+use crate::backup::access::{Access, add_user};
+use crate::commands::acls::change;
+use crate::commands::failure::Failure;
+use crate::commands::output::{Change, warn};
+use crate::mirror::site::Site;
+use crate::mirror::{acls, quotas};
+use crate::security::users::IN_USERS_FILE;
+
+/// Denials come first and users last, so an interruption widens no right.
+pub(super) async fn restore(
+    site: &mut Site,
+    saved: &Access,
+    is_dry_run: bool,
+    changes: &mut Vec<Change>,
+) -> Result<(), Failure> {
+    let here = Access::read(site).await?;
+    let added = |name| Change { name, text: if is_dry_run { "would be added" } else { "added" }.to_owned() };
+    if saved.acls.is_some() && here.acls.is_none() {
+        warn("the cluster has no authorizer, so the ACLs are not restored");
+    }
+    for (_, all) in
+        saved.acls.iter().zip(&here.acls).flat_map(|(saved, here)| acls::steps(saved, here, false))
+    {
+        for some in all.chunks(acls::PER_REQUEST) {
+            if !is_dry_run {
+                Failure::of_all(&change::add(some, site.cluster().await?).await?.1)?;
+            }
+            changes.extend(some.iter().map(change::shown).map(added));
+        }
+    }
+    for (quota, value) in saved.quotas.iter().filter(|(quota, _)| !here.quotas.contains_key(quota)) {
+        if !is_dry_run {
+            quotas::set(site, quota, Some(*value)).await.map_err(|error| format!("{quota}: {error}"))?;
+        }
+        changes.push(added(quota.to_string()));
+    }
+    for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.users.contains_key(*name)) {
+        if credentials.is_empty() {
+            warn(&format!("the backup lacks the password of user {name}: run `helix-server users set`"));
+            continue;
+        }
+        match if is_dry_run { Ok(()) } else { add_user(site, name, credentials).await } {
+            Ok(()) => changes.push(added(format!("user {name}"))),
+            Err(error) if error.contains(IN_USERS_FILE) => {
+                warn(&format!("user {name} keeps the password in helix.users.file"));
+            }
+            Err(error) => return Err(format!("user {name}: {error}").into()),
+        }
+    }
+    Ok(())
+}

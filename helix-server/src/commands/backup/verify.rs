@@ -1,0 +1,43 @@
+//! `backup verify`.
+
+use super::choose::Chosen;
+use crate::backup::catalog::Catalog;
+use crate::backup::choice::Choice;
+use crate::backup::replay::{Pages, replay};
+use crate::commands::failure::Failure;
+use crate::commands::output::Output;
+use crate::commands::progress::StatusLine;
+use crate::commands::table::Table;
+use crate::store::Store;
+
+pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Failure> {
+    let store = Store::open(&chosen.url)?;
+    let (_, choices) = chosen.topics(&mut Catalog::list(&store).await?, |_| None).await?;
+    let (mut table, mut faults, mut line) =
+        (Table::new(&["topic", "bytes", "result"]), Vec::new(), StatusLine::new());
+    for (number, Choice { name, topic, .. }) in (1..).zip(&choices) {
+        let (chain, mut bytes) = (&topic.chain, 0);
+        let count = async |pages: Pages| {
+            bytes += pages.iter().map(|(_, batches)| batches.len()).sum::<usize>();
+            line.show(&format!(
+                "topic {number} of {}, {name}: {} of {} MiB",
+                choices.len(),
+                bytes >> 20,
+                chain.bytes >> 20
+            ));
+            Ok(())
+        };
+        let fault = replay(&store, chain, &vec![0; chain.parts.len()], count).await.err();
+        let fault = fault.as_deref().or(chain.flaw());
+        faults.extend(fault.map(|fault| format!("{name}: {fault}")));
+        table.row([name.as_str().into(), bytes.into(), fault.unwrap_or("sound").into()]);
+    }
+    drop(line);
+    output.table(&table)?;
+    let meaning = format!(
+        "{} of {} topics can't be restored as they were; `backup run --full` copies all anew. First",
+        faults.len(),
+        choices.len()
+    );
+    Failure::because(&meaning, faults.first())
+}

@@ -1,0 +1,134 @@
+//! Sends the requests of `object_store` with the HTTP and TLS libraries that Helix has anyway.
+
+use std::io;
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::{HOST, HeaderValue};
+use hyper::{StatusCode, Uri};
+use hyper_util::rt::TokioIo;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use crate::env::Env;
+use crate::security::http_client::HttpCall;
+
+/// How long the store may be silent. An upload gets further time for its bytes.
+const PATIENCE: Duration = Duration::from_secs(20);
+const MIN_BYTES_PER_S: usize = 64 << 10;
+/// Servers close idle connections soon after this.
+const MAX_IDLE: Duration = Duration::from_secs(4);
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
+type Sender = SendRequest<HttpRequestBody>;
+
+#[derive(Debug)]
+pub(super) struct Connector;
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let allowed = options.get_config_value(&ClientConfigKey::AllowHttp).unwrap_or_default();
+        Ok(HttpClient::new(Pool {
+            allows_http: allowed.eq_ignore_ascii_case("true"),
+            idle: Mutex::default(),
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct Pool {
+    allows_http: bool,
+    /// Each with its origin and its last use.
+    idle: Mutex<Vec<(String, Instant, Sender)>>,
+}
+
+#[async_trait::async_trait]
+impl HttpService for Pool {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let uri = request.uri();
+        let host = uri.authority().map_or("", |it| it.as_str());
+        let origin = format!("{}://{host}", uri.scheme_str().unwrap_or_default());
+        if !self.allows_http && uri.scheme_str() != Some("https") {
+            let text = format!("{origin} has no TLS: use https, or set AWS_ALLOW_HTTP=true");
+            return Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(text)));
+        }
+        // The library repeats errors of this kind. All requests of Helix may be sent twice.
+        self.send(&origin, request).await.map_err(|error| {
+            let text = format!("{origin}: {error}; check AWS_ENDPOINT and that server");
+            HttpError::new(HttpErrorKind::Request, io::Error::other(text))
+        })
+    }
+}
+
+impl Pool {
+    fn take(&self, origin: &str) -> Option<Sender> {
+        let mut idle = self.idle.lock();
+        idle.retain(|(_, used, sender)| used.elapsed() < MAX_IDLE && !sender.is_closed());
+        let place = idle.iter().rposition(|(to, _, sender)| to == origin && sender.is_ready())?;
+        Some(idle.remove(place).2)
+    }
+
+    async fn send(&self, origin: &str, mut request: HttpRequest) -> io::Result<HttpResponse> {
+        let uri = request.uri().clone();
+        let mut sender = match self.take(origin) {
+            Some(sender) => sender,
+            None => timeout(PATIENCE, connect(&uri)).await??,
+        };
+        let host = HeaderValue::from_str(uri.authority().map_or("", |it| it.as_str()));
+        request.headers_mut().entry(HOST).or_insert(host.map_err(io::Error::other)?);
+        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        let limit =
+            PATIENCE + Duration::from_secs((request.body().content_length() / MIN_BYTES_PER_S) as u64);
+        let (head, mut body) =
+            timeout(limit, sender.send_request(request)).await?.map_err(io::Error::other)?.into_parts();
+        let mut bytes = Vec::new();
+        while let Some(frame) = timeout(PATIENCE, body.frame()).await? {
+            bytes.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
+            if bytes.len() > MAX_RESPONSE_BYTES {
+                return Err(io::Error::other("the response is too large"));
+            }
+        }
+        self.idle.lock().push((origin.to_owned(), Instant::now(), sender));
+        let body = if head.status.is_success() { bytes } else { explain(head.status, &bytes).into() };
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+async fn connect(uri: &Uri) -> io::Result<Sender> {
+    let stream = HttpCall::default().connect(uri).await.map_err(io::Error::other)?;
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    Env::real().spawn(async move { drop(connection.await) });
+    Ok(sender)
+}
+
+/// Keeps only the code of an error. The rest may repeat the key id and the session token.
+fn explain(status: StatusCode, body: &[u8]) -> String {
+    let body = String::from_utf8_lossy(body);
+    let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
+    let code = String::from_iter(code.chars().take_while(char::is_ascii_alphanumeric).take(60));
+    let advice = match status.as_u16() {
+        _ if code == "NoSuchBucket" => "create the bucket",
+        _ if code == "RequestTimeTooSkewed" => "correct the clock",
+        401 | 403 => "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
+        400 | 404 | 405 => "check AWS_ENDPOINT and AWS_REGION",
+        _ => "check the server",
+    };
+    if code.is_empty() { advice.to_owned() } else { format!("{code}; {advice}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_only_its_code() {
+        let body = b"<Error><Code>NoSuchBucket</Code><AWSAccessKeyId>secret</AWSAccessKeyId></Error>";
+        assert_eq!(explain(StatusCode::NOT_FOUND, body), "NoSuchBucket; create the bucket");
+    }
+}

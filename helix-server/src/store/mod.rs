@@ -1,0 +1,128 @@
+//! A store: a prefix in an S3 bucket, or a folder.
+
+mod http;
+pub(crate) mod object;
+mod open;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::path::Path;
+use object_store::{Error, GetOptions, ObjectStore, PutMode};
+
+pub(crate) use open::CREDENTIALS_VARIABLE;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StoreError {
+    /// One object is missing or damaged.
+    #[error("{name} is {how}")]
+    Lost { name: String, how: &'static str },
+    /// Nothing is known about the object.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl StoreError {
+    pub(crate) fn damaged(name: &str) -> Self {
+        Self::Lost { name: name.to_owned(), how: "damaged" }
+    }
+}
+
+impl From<StoreError> for String {
+    fn from(error: StoreError) -> Self {
+        error.to_string()
+    }
+}
+
+pub(crate) struct Store {
+    pub(crate) url: String,
+    objects: Arc<dyn ObjectStore>,
+    folder: Option<PathBuf>,
+}
+
+impl Store {
+    /// With [`PutMode::Create`], it fails if the name is taken.
+    pub(crate) async fn put(&self, name: &str, chunks: Vec<Bytes>, mode: PutMode) -> Result<(), StoreError> {
+        self.check_folder()?;
+        let put = self.objects.put_opts(&name.into(), chunks.into_iter().collect(), mode.into()).await;
+        put.map(drop).map_err(|error| self.failed(&error))
+    }
+
+    /// A range may reach beyond the end.
+    pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        let (path, has_range) = (Path::from(name), range.is_some());
+        let get = async |options| self.objects.get_opts(&path, options).await;
+        match async { get(GetOptions::new().with_range(range)).await?.bytes().await }.await {
+            Ok(bytes) => Ok(bytes),
+            Err(Error::NotFound { .. }) => {
+                self.check_folder().and(Err(StoreError::Lost { name: name.to_owned(), how: "missing" }))
+            }
+            // No range of an empty object is valid.
+            Err(_)
+                if has_range
+                    && get(GetOptions::new().with_head(true)).await.is_ok_and(|it| it.meta.size == 0) =>
+            {
+                Ok(Bytes::new())
+            }
+            Err(error) => Err(self.failed(&error)),
+        }
+    }
+
+    /// The names in a folder that follow `after`, in order, each with its time by the store's clock.
+    pub(crate) async fn list(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<(String, i64)>, StoreError> {
+        self.check_folder()?;
+        let listed = match after {
+            Some(after) => self.objects.list_with_offset(Some(&folder.into()), &after.into()),
+            None => self.objects.list(Some(&folder.into())),
+        };
+        let listed = listed.map_ok(|it| (it.location.into(), it.last_modified.timestamp_millis()));
+        let mut listed: Vec<_> = listed.try_collect().await.map_err(|error| self.failed(&error))?;
+        listed.sort();
+        Ok(listed)
+    }
+
+    pub(crate) async fn folders(&self, parent: &str) -> Result<Vec<String>, StoreError> {
+        let listed = self.objects.list_with_delimiter(Some(&parent.into())).await;
+        Ok(listed.map_err(|error| self.failed(&error))?.common_prefixes.into_iter().map(Into::into).collect())
+    }
+
+    pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), StoreError> {
+        let mut outcomes = self.objects.delete_stream(stream::iter(names).map(|it| Ok(it.into())).boxed());
+        while let Some(outcome) = outcomes.next().await {
+            match outcome {
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(error) => return Err(self.failed(&error)),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn delete_folder(&self, name: &str) -> Result<(), StoreError> {
+        match &self.folder {
+            // Listings hide the files of interrupted uploads.
+            Some(root) => std::fs::remove_dir_all(root.join(name)).map_err(|error| self.failed(&error)),
+            None => {
+                self.delete(self.list(name, None).await?.into_iter().map(|(name, _)| name).collect()).await
+            }
+        }
+    }
+
+    /// The library would create a folder that is not mounted, and list it as empty.
+    fn check_folder(&self) -> Result<(), StoreError> {
+        self.folder.as_deref().map_or(Ok(()), open::check_folder).map_err(StoreError::Failed)
+    }
+
+    /// Only the innermost cause is shown: the others repeat it, with addresses that may hold a token.
+    fn failed(&self, error: &(dyn std::error::Error + 'static)) -> StoreError {
+        let cause = std::iter::successors(Some(error), |it| it.source()).last().unwrap_or(error).to_string();
+        let cause = cause.trim_start_matches("Server returned non-2xx status code: ");
+        StoreError::Failed(format!("the store {}: {cause}", self.url))
+    }
+}

@@ -1,0 +1,177 @@
+//! Backups, which are restored through mirrors. Under `scripts/with-s3`, most of them go to a bucket.
+
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::access_control::server::{LOGINS, RIGHTS, Server};
+use crate::support::node::metric_of;
+use crate::support::writer::Writer;
+
+fn store() -> (String, TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    (
+        format!(
+            "{}{}",
+            std::env::var("TEST_BUCKET").unwrap_or("file://".to_owned()),
+            folder.path().display()
+        ),
+        folder,
+    )
+}
+
+/// Returns the time of the round.
+fn save(cluster: &Cluster, url: &str) -> String {
+    cluster.run(&format!("backup run {url} --once")).ok();
+    cluster.run(&format!("backup list {url} --json")).json()["time"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_lost_cluster_returns_with_its_committed_records_and_its_groups() {
+    let (pair, (url, _folder), http) = (Pair::start().await, store(), free_address());
+    let mut writer = Writer::new(&pair.source.node, "orders", "shop", 600_000).await;
+    let mut saver = Process::start(&mut program(&[
+        "backup",
+        "run",
+        &url,
+        "--every=200ms",
+        "-b",
+        &pair.source.node.kafka,
+        "--metrics-listen",
+        &http,
+    ]));
+    for (value, is_commit) in [("a", true), ("aborted", false), ("b", true)] {
+        writer.write(value, 2).await.unwrap();
+        writer.end(is_commit).await.unwrap();
+    }
+    writer.write("open", 1).await.unwrap();
+    let alerts = include_str!("../../../../docs/monitoring/alerts.yml").split([' ', '(', '[']);
+    for name in alerts.filter(|word| word.starts_with("helix_backup_")) {
+        until(name, async || metric_of(&http, name).await).await;
+    }
+    saver.kill();
+    pair.write("emptied", "x y");
+    pair.source.run("topics alter emptied --add-partitions 2").ok();
+    save(&pair.source, &url);
+    pair.source.run("topics delete-records emptied --partition 0 --before 2").ok();
+    pair.source.run("topics delete-records orders --before 1").ok();
+    pair.source.run("groups reset-offsets readers --topic orders --to 7 --execute").ok();
+    save(&pair.source, &url);
+    let (Pair { source, helix }, restore) = (pair, format!("backup restore {url}"));
+    assert_has(source.run(&restore).error(), "--topic");
+    source.node.end().await;
+
+    assert_has(helix.run(&format!("backup run {url}")).error(), "another prefix");
+    assert_has(helix.run(&format!("{restore} --dry-run")).ok(), "would be restored");
+    assert_eq!(helix.run("topics list --json").json(), serde_json::json!([]));
+    // The records of the writer are years old.
+    assert_has(
+        helix.run(&format!("{restore} --config retention.ms=1d")).error(),
+        "orders: it has its records but stays read-only",
+    );
+    assert_has(helix.run(&format!("{restore} --config retention.ms=-1")).ok(), "was restored before");
+    for (topic, expected) in [("orders", "1:a 6:b 7:b 9:new"), ("emptied", "2:new")] {
+        helix.run_with(&format!("produce {topic} --partition 0"), "new").ok();
+        assert_eq!(records(&helix, topic), expected);
+    }
+    assert_eq!(helix.run("consume orders --group readers").ok(), "b\nnew\n");
+}
+
+#[tokio::test]
+async fn a_deleted_topic_returns_as_it_was_at_a_chosen_time() {
+    let (pair, (url, _folder)) = (Pair::start().await, store());
+    let backup = |line: &str| pair.source.run(&format!("backup {line} {url}"));
+    let times = ["a", "b"].map(|word| {
+        pair.write("orders", word);
+        save(&pair.source, &url)
+    });
+    for narrower in ["--keep 1d", "--topics other"] {
+        assert_has(backup(&format!("run {narrower}")).error(), "--yes");
+    }
+    pair.source.run("topics delete orders").ok();
+    save(&pair.source, &url);
+    backup("restore --topic orders --as last").ok();
+    pair.write("orders", "again");
+    save(&pair.source, &url);
+    assert_has(backup("restore --topic orders").error(), &times[1]);
+    assert_has(backup(&format!("restore --topic orders --at {}", times[0])).error(), "--as");
+    backup(&format!("restore --topic orders --at {} --as first", times[0])).ok();
+    assert_eq!(
+        ["first", "last", "orders"].map(|topic| records(&pair.source, topic)),
+        ["0:a", "0:a 1:b", "0:again"]
+    );
+
+    backup("run --once --full --keep 1ms --yes").ok();
+    until("the expiry", async || {
+        backup("run --once").ok();
+        (!backup("list").ok().contains("deleted")).then_some(())
+    })
+    .await;
+    assert_has(backup(&format!("verify --at {}", times[1])).error(), "no round up to");
+    backup("restore --topic orders --as copy").ok();
+    assert_eq!(records(&pair.source, "copy"), "0:again");
+}
+
+#[tokio::test]
+async fn a_restore_stops_at_damage_and_continues_with_the_same_round() {
+    let (pair, folder) = (Pair::start().await, tempfile::tempdir().unwrap());
+    let url = format!("file://{}", folder.path().display());
+    let backup = |line: &str| pair.helix.run(&format!("backup {line} {url}"));
+    for word in ["a", "damaged", "c"] {
+        pair.write("orders", word);
+        pair.source.run("groups reset-offsets readers --topic orders --to end --execute").ok();
+        save(&pair.source, &url);
+    }
+    let found = Command::new("grep").args(["-rl", "damaged"]).arg(folder.path()).output().unwrap().stdout;
+    let path = str::from_utf8(&found).unwrap().trim();
+    let sound = std::fs::read(path).unwrap();
+    std::fs::write(path, &sound[..sound.len() - 1]).unwrap();
+    for command in ["verify", "restore"] {
+        assert_has(backup(command).error(), "partition 0 lacks the records from offset 1");
+    }
+    assert_eq!(records(&pair.helix, "orders"), "0:a");
+    pair.write("orders", "later");
+    pair.source.run(&format!("backup run {url} --once --full")).ok();
+    backup("verify").ok();
+
+    std::fs::write(path, sound).unwrap();
+    pair.helix.run("groups reset-offsets readers --topic orders --to 0 --execute").ok();
+    assert_has(backup("restore").error(), "group readers has committed");
+    pair.helix.run("groups delete-offsets readers --topic orders").ok();
+    backup("restore").ok();
+    assert_eq!(records(&pair.helix, "orders"), "0:a 1:damaged 2:c");
+    assert_eq!(pair.helix.run("consume orders --group readers").ok(), "");
+}
+
+#[tokio::test]
+async fn only_a_super_user_saves_and_restores_users() {
+    let (secured, open, (url, _folder)) =
+        (format!("{LOGINS}{RIGHTS}"), format!("{LOGINS}super.users=User:root"), store());
+    let (old, new, open) =
+        tokio::join!(Server::started(&secured), Server::started(&secured), Server::started(&open));
+    let login = |user: &str| {
+        old.write(user, &format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username={user}\nsasl.password={user}"));
+        format!("--command-config {}", old.path().join(user).display())
+    };
+    let (alice, bob) = (login("alice"), login("bob"));
+    old.run("topics create orders").ok();
+    old.run_with("produce orders", "secret").ok();
+    old.run_with("users set bob", "bob").ok();
+    old.run("acls add --allow-principal User:bob --operation Read --topic orders").ok();
+    old.run("acls add --allow-principal User:alice --operation All --cluster").ok();
+    old.run("quotas set --user bob producer_byte_rate=1000").ok();
+    assert_has(old.run(&format!("backup run {url} {alice}")).error(), "super.users");
+    old.run(&format!("backup run {url} --once")).ok();
+    new.run(&format!("backup restore {url}")).ok();
+    assert_eq!(new.run(&format!("consume orders {bob}")).ok(), "secret\n");
+    for line in ["acls list", "quotas list"] {
+        assert_eq!(new.run(line).ok(), old.run(line).ok());
+    }
+
+    assert_has(open.run(&format!("backup restore {url}")).error(), "--allow-open");
+    assert_has(open.run(&format!("backup restore {url} --allow-open {alice}")).error(), "super.users");
+    open.run(&format!("backup restore {url} --allow-open")).ok();
+    let (url, _folder) = store();
+    assert_has(open.run(&format!("backup run {url} --once {alice}")).errors, "user bob is not saved");
+}
