@@ -65,7 +65,10 @@ move_clients() {
     prepare_java History java
     history=("${program[@]}" "$old" "$run")
     "${history[@]}" 50 0 0 199 2>>"$logs/move"
-    for name in "${members[@]}"; do take "$name" "$old" 120; done
+    for name in "${members[@]}"; do
+        # kcat commits the marker that it has fetched ahead, so it must read up to there.
+        if [ "$name" = kcat ]; then take kcat "$old" 200; else take "$name" "$old" 120; fi
+    done
     "${history[@]}" 0 3000 200 299 2>>"$logs/move"
     prepare confluent-kafka-python
     "${program[@]}" compact "$old" "$run" 2>>"$logs/compact" | record compacted

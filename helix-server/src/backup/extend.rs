@@ -28,6 +28,9 @@ const PARTITIONS_PER_FETCH: usize = 200;
 /// Then other topics have their turn.
 const OBJECTS_PER_TURN: usize = 8;
 
+pub(super) const CUT_OFF: &str =
+    "the cluster has lost records that earlier rounds have; the topic is copied anew";
+
 /// What a partition is to reach in this round.
 pub(super) struct Goal {
     pub(super) index: usize,
@@ -35,9 +38,19 @@ pub(super) struct Goal {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) time_ms: i64,
+    /// The cluster has shown the last batch again.
+    pub(super) is_confirmed: bool,
 }
 
 impl Goal {
+    fn position(&self, part: &Part) -> Position {
+        let mut position = Position::new(part.stored(), Uuid::nil(), self.start, None);
+        if !self.is_confirmed {
+            position.confirm();
+        }
+        position
+    }
+
     /// Notes in the part whether it has been reached.
     pub(super) fn check(&self, part: &mut Part) -> bool {
         let is_reached = part.end >= self.end && part.start >= self.start;
@@ -95,7 +108,7 @@ impl Extension<'_> {
         let mut goals =
             Vec::from_iter(self.goals.extract_if(.., |it| it.leader.node == node).take(PARTITIONS_PER_FETCH));
         let wanted = Vec::from_iter(goals.iter().map(|it| {
-            let offset = self.chain.parts[it.index].end.max(it.start);
+            let offset = it.position(&self.chain.parts[it.index]).fetch_offset().unwrap_or(it.start);
             ((self.topic_id, it.index as i32), Read { offset, leader_epoch: it.leader.epoch })
         }));
         let request = without_session(&wanted).with_max_bytes(FETCH_BYTES);
@@ -110,7 +123,7 @@ impl Extension<'_> {
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let mut fetched = BTreeMap::from_iter(partitions.map(|it| (it.partition_index as usize, it)));
         let had_room = !fetched.values().any(has_whole_batch) && response.throttle_time_ms == 0;
-        goals.retain(|goal| {
+        goals.retain_mut(|goal| {
             let taken = fetched.remove(&goal.index).map_or(Ok(false), |data| {
                 site.side.check(data.error_code, None)?;
                 self.take(goal, data, object)
@@ -128,10 +141,11 @@ impl Extension<'_> {
     }
 
     /// Returns whether the part has changed.
-    fn take(&mut self, goal: &Goal, data: PartitionData, object: &mut Builder) -> Result<bool, String> {
+    fn take(&mut self, goal: &mut Goal, data: PartitionData, object: &mut Builder) -> Result<bool, String> {
         let part = &mut self.chain.parts[goal.index];
-        let mut position = Position::new(part.stored(), Uuid::nil(), goal.start, None);
+        let mut position = goal.position(part);
         position.take(data, false)?;
+        goal.is_confirmed = position.unconfirmed.is_none();
         let marks = Marks::reached_at(part.saved_ms.unwrap_or_default());
         let Some(step) = position.step(&self.rules, &marks, now_ms()) else { return Ok(false) };
         let (report, facts) = (step.after.report, step.after.facts);
@@ -139,6 +153,6 @@ impl Extension<'_> {
             object.add(goal.index as u32, part.end..report.end, step.batches);
         }
         *part = Part { start: report.log_start, end: report.end, facts, saved_ms: part.saved_ms };
-        Ok(true)
+        if part.facts.trouble.is_some() { Err(CUT_OFF.to_owned()) } else { Ok(true) }
     }
 }

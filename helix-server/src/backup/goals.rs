@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::chain::{Chain, Part};
-use super::extend::Goal;
+use super::extend::{CUT_OFF, Goal};
 use crate::client::topics::TopicPartition;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Bound, EpochEnds, Found, Lookup};
@@ -71,9 +71,7 @@ impl<'a> Bounds<'a> {
         let epoch_end = stored.epoch().map(|_| self.epoch_ends.of(partition).copied()).transpose()?;
         part.facts.trouble = stored.divergence(epoch_end);
         if part.facts.trouble.is_some() {
-            return Err(
-                "the cluster has lost records that earlier rounds have; the topic is copied anew".to_owned()
-            );
+            return Err(CUT_OFF.to_owned());
         }
         if end < part.end {
             return Err(BEHIND.to_owned());
@@ -81,7 +79,7 @@ impl<'a> Bounds<'a> {
         // Behind a transaction that stays open, the backup ages.
         let time_ms =
             part.saved_ms.filter(|_| (stable_end..end).contains(&part.end)).unwrap_or(self.asked_ms);
-        Ok(Goal { index: partition.1 as usize, leader, start, end: stable_end, time_ms })
+        Ok(Goal { index: partition.1 as usize, leader, start, end: stable_end, time_ms, is_confirmed: false })
     }
 }
 

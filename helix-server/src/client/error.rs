@@ -138,6 +138,9 @@ fn reason(error: ResponseError) -> String {
         ResponseError::OffsetOutOfRange => "the partition has no such offset",
         ResponseError::LeaderNotAvailable => "the partition has no leader at the moment",
         ResponseError::MessageTooLarge => "the record is larger than max.message.bytes of the topic allows",
+        ResponseError::PolicyViolation => {
+            "POLICY_VIOLATION (44): the settings forbid it, as they do for a mirror or a compacted topic"
+        }
         _ => return format!("the cluster answers {} ({})", constant(error), error.code()),
     };
     known.to_owned()

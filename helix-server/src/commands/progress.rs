@@ -63,6 +63,13 @@ impl StatusLine {
         Self { is_terminal: std::io::stderr().is_terminal(), shown: String::new(), next: Instant::now() }
     }
 
+    /// A file gets nothing from short work.
+    pub(super) fn late() -> Self {
+        let mut line = Self::new();
+        line.next += FILE_INTERVAL;
+        line
+    }
+
     pub(super) fn show(&mut self, text: &str) {
         if text == self.shown || (!self.is_terminal && Instant::now() < self.next) {
             return;
@@ -78,7 +85,7 @@ impl StatusLine {
 
 /// Shows a text while long work goes on.
 pub(super) async fn showing<T>(text: impl Fn() -> String, work: impl Future<Output = T>) -> T {
-    let (mut line, mut work) = (StatusLine::new(), Box::pin(work));
+    let (mut line, mut work) = (StatusLine::late(), Box::pin(work));
     loop {
         match tokio::time::timeout(2 * INTERVAL, &mut work).await {
             Ok(outcome) => return outcome,

@@ -22,6 +22,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 const YIELD_FOR: Duration = Duration::from_secs(1);
 /// Bad responses in a row that stop a partition.
 const MAX_TRIES: u32 = 3;
+/// Kafka sends neither records nor an error from a batch with a damaged length.
+const STARVED_AFTER: Duration = Duration::from_secs(10);
 /// Fewer failures in a row are what an election causes.
 const REPORTED_FAILURES: u32 = 6;
 
@@ -42,6 +44,9 @@ pub(super) struct Cursor {
     pub(super) position: Option<Position>,
     pub(super) due: Instant,
     marks: Marks,
+    /// Nothing has failed since the source showed the last batch.
+    is_confirmed: bool,
+    starved_since: Option<Instant>,
     tries: u32,
     failures: u32,
     failed_at: Instant,
@@ -56,9 +61,42 @@ impl Cursor {
             position: None,
             due: now,
             marks: Marks::default(),
+            is_confirmed: false,
+            starved_since: None,
             tries: 0,
             failures: 0,
             failed_at: now,
+        }
+    }
+
+    pub(super) fn place(&mut self, mut position: Position) {
+        if !self.is_confirmed {
+            position.confirm();
+            position.frees_first = true;
+        }
+        self.position = Some(position);
+    }
+
+    /// The source may have restarted with less than it had.
+    pub(super) fn distrust(&mut self) {
+        (self.position, self.is_confirmed) = (None, false);
+    }
+
+    /// After each fetch. Without `had_room`, other partitions or a quota may have taken its place.
+    pub(super) fn check_starved(&mut self, had_room: bool) {
+        let Some(position) =
+            self.position.as_mut().filter(|it| it.source_ends.is_some() && it.trouble.is_none())
+        else {
+            return;
+        };
+        let is_over = self.starved_since.is_some_and(|since| since.elapsed() > STARVED_AFTER);
+        self.starved_since = (position.is_starved() && (had_room || is_over))
+            .then(|| self.starved_since.unwrap_or_else(Instant::now));
+        if is_over && position.is_starved() {
+            position.trouble = Some(Trouble::new(&format!(
+                "the source sends no records from offset {}: check its files for damage",
+                position.end()
+            )));
         }
     }
 
@@ -67,6 +105,7 @@ impl Cursor {
     }
 
     pub(super) fn fail(&mut self, error: &str, shared: &Shared) {
+        self.distrust();
         let is_in_a_row = self.failed_at.elapsed() < 30 * LONGEST_PAUSE;
         (self.failures, self.failed_at) = (if is_in_a_row { self.failures + 1 } else { 1 }, Instant::now());
         self.pause(LONGEST_PAUSE.min(FIRST_PAUSE * (1 << self.failures.min(10))));
@@ -83,7 +122,8 @@ impl Cursor {
         let Err(reason) =
             Side::Source.check(data.error_code, None).and_then(|()| position.take(data, is_first))
         else {
-            self.tries = 0;
+            (self.tries, self.is_confirmed) =
+                (0, position.unconfirmed.is_none() && position.trouble.is_none());
             return;
         };
         let is_lasting =

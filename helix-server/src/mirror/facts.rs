@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::ops::mirror_fields::MirrorReport;
+use crate::partition::batch::BatchHeader;
 use crate::versioned;
 
 /// With four bytes for each, a reason still fits in a note.
@@ -19,6 +20,7 @@ pub(crate) struct Facts {
     /// The source's epoch of the last batch, if the mirror ends at `epoch_offset`, and if it ends later.
     pub(crate) epochs: [Option<i32>; 2],
     pub(crate) epoch_offset: i64,
+    pub(crate) last_batch: Option<LastBatch>,
     /// Below this, only empty batches were copied since the mirror had no records.
     pub(crate) empty_end: i64,
     /// The mirror has what the source had at this time.
@@ -26,6 +28,34 @@ pub(crate) struct Facts {
     /// A tombstone below this offset may have been missed.
     pub(crate) doubt_end: i64,
     pub(crate) trouble: Option<Trouble>,
+}
+
+/// A source that restarts with less than it had may use its epoch again. Then only its batches tell.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastBatch {
+    pub(super) end: i64,
+    records: i32,
+    max_timestamp_ms: i64,
+}
+
+impl LastBatch {
+    /// `None` if it is thinned: another replica may have more of it.
+    pub(super) fn of(header: &BatchHeader) -> Option<Self> {
+        let (end, records) = (header.next_offset(), header.record_count);
+        (records > header.last_offset_delta).then_some(Self {
+            end,
+            records,
+            max_timestamp_ms: header.max_timestamp_ms,
+        })
+    }
+
+    /// Whether this is the same batch, or what compaction may leave of it.
+    pub(super) fn may_be(self, header: &BatchHeader) -> bool {
+        let is_less = header.record_count < self.records && header.max_timestamp_ms <= self.max_timestamp_ms;
+        header.record_count == 0
+            || Self::of(header) == Some(self)
+            || (is_less && header.next_offset() == self.end)
+    }
 }
 
 /// Why a mirror has stopped.
@@ -37,6 +67,13 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
+    pub(super) fn truncated(end: i64) -> Self {
+        let reason = format!(
+            "the source was truncated below offset {end}: delete the mirror, or promote it with --force"
+        );
+        Self { reason, is_final: true }
+    }
+
     pub(crate) fn new(reason: &str) -> Self {
         Self { reason: reason.chars().take(MAX_REASON_CHARS).collect(), is_final: false }
     }
@@ -75,12 +112,7 @@ impl Stored {
         let end = self.report.end;
         let differs =
             epoch_end.is_some_and(|(epoch, epoch_end)| Some(epoch) != self.epoch() || epoch_end < end);
-        let reason = || {
-            format!(
-                "the source was truncated below offset {end}: delete the mirror, or promote it with --force"
-            )
-        };
-        let found = differs.then(|| Trouble { reason: reason(), is_final: true });
+        let found = differs.then(|| Trouble::truncated(end));
         self.facts.trouble.clone().filter(|it| it.is_final).or(found)
     }
 

@@ -91,8 +91,7 @@ impl<'a> Lane<'a> {
         self.find_positions().await?;
         let asked_ms = self.fetch().await?;
         if std::mem::replace(&mut self.connection, self.source.connections) != self.connection {
-            // The node may have restarted with less than it had.
-            self.cursors.values_mut().for_each(|cursor| cursor.position = None);
+            self.cursors.values_mut().for_each(Cursor::distrust);
         }
         let now_ms = now_ms();
         let steps =
@@ -136,7 +135,7 @@ impl<'a> Lane<'a> {
             self.session.restart();
             match position(&cursor.route) {
                 Ok(position) if position.stored.report.is_writable => cursor.overtaken(),
-                Ok(position) => cursor.position = Some(position),
+                Ok(position) => cursor.place(position),
                 Err(error) => cursor.fail(&error, self.shared),
             }
         }
@@ -163,7 +162,9 @@ impl<'a> Lane<'a> {
             .await?;
         self.session.note(&response);
         Side::Source.check(response.error_code, None)?;
-        let is_first = !response.responses.iter().flat_map(|topic| &topic.partitions).any(has_whole_batch);
+        let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
+        let is_first = !partitions().any(has_whole_batch);
+        let bytes: usize = partitions().flat_map(|it| &it.records).map(|records| records.len()).sum();
         for topic in response.responses {
             for data in topic.partitions {
                 if let Some(cursor) = self.cursors.get_mut(&(topic.topic_id, data.partition_index)) {
@@ -171,6 +172,8 @@ impl<'a> Lane<'a> {
                 }
             }
         }
+        let had_room = bytes < self.fetch_bytes as usize / 2 && response.throttle_time_ms == 0;
+        self.cursors.values_mut().for_each(|cursor| cursor.check_starved(had_room));
         obey(response.throttle_time_ms).await;
         Ok((response.throttle_time_ms == 0).then_some(asked_ms))
     }

@@ -120,7 +120,7 @@ impl Listing {
                 "the source topic was deleted and created again: delete the mirror, or promote it with --force",
             ),
             None => Err(
-                "the source topic was deleted, or this login may not see it: delete the mirror, or promote it with --force",
+                "the source doesn't show the topic to this login: if it was deleted, promote the mirror with --force",
             ),
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct GroupLine {
     pub(crate) behind: usize,
     /// A client has committed in Helix, so no copy is taken.
     pub(crate) moved: usize,
+    /// Such a commit is behind that in the source.
+    pub(crate) repeats: bool,
     /// It changes with the offsets in the source.
     pub(crate) digest: u64,
 }
@@ -118,7 +120,9 @@ impl Round<'_> {
         for (_, group) in listed {
             let id = &group.group_id;
             let followed = async {
-                let missing = |side: Side| side.says("the group has no coordinator at the moment");
+                let missing = |side: Side| {
+                    side.says("the group has no coordinator at the moment, or this login lacks the right Read on it")
+                };
                 let (there, here) = (
                     there.remove(id).ok_or(missing(Side::Source))??,
                     here.remove(id).ok_or(missing(Side::Helix))??,
@@ -153,6 +157,7 @@ impl Round<'_> {
             let copied_ms = stored.and_then(|it| tag_value::<i64>(&it.unknown_tagged_fields));
             if stored.is_some() && copied_ms.is_none() {
                 line.moved += 1;
+                line.repeats |= stored.is_some_and(|it| it.committed_offset < original.committed_offset);
                 continue;
             }
             let is_stable = original.error_code != ResponseError::UnstableOffsetCommit.code();

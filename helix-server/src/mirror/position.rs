@@ -3,7 +3,7 @@
 use kafka_protocol::messages::fetch_response::PartitionData;
 use uuid::Uuid;
 
-use super::facts::{Facts, Stored, Trouble};
+use super::facts::{Facts, LastBatch, Stored, Trouble};
 use super::marks::Marks;
 use super::settings::Rules;
 use crate::client::consumer::each_batch;
@@ -28,6 +28,12 @@ pub(crate) struct Position {
     /// Checked batches that continue the mirror.
     batches: Vec<FetchedBatch>,
     pub(super) trouble: Option<Trouble>,
+    /// The source has yet to show this batch again.
+    pub(crate) unconfirmed: Option<LastBatch>,
+    /// The last fetch began after the end of the mirror.
+    has_skipped: bool,
+    /// The next copy takes no records if it moves the log start: only so does a full disk get room again.
+    pub(super) frees_first: bool,
 }
 
 /// A copy, and the mirror after it.
@@ -45,15 +51,39 @@ impl Position {
         epoch_end: Option<(i32, i64)>,
     ) -> Self {
         let trouble = stored.divergence(epoch_end);
-        Self { stored, source_id, source_start, source_ends: None, batches: Vec::new(), trouble }
+        Self {
+            stored,
+            source_id,
+            source_start,
+            source_ends: None,
+            batches: Vec::new(),
+            trouble,
+            unconfirmed: None,
+            has_skipped: false,
+            frees_first: false,
+        }
+    }
+
+    /// The next fetch begins with the last batch, if the source still has that.
+    pub(crate) fn confirm(&mut self) {
+        self.unconfirmed =
+            self.stored.facts.last_batch.filter(|it| it.end == self.end() && it.end > self.source_start);
+    }
+
+    /// Whether the source has later records, but has not sent any.
+    pub(super) fn is_starved(&self) -> bool {
+        self.batches.is_empty()
+            && self.source_ends.is_some_and(|(end, _)| end > self.end().max(self.source_start))
     }
 
     pub(super) const fn end(&self) -> i64 {
         self.stored.report.end
     }
 
-    pub(super) fn fetch_offset(&self) -> Option<i64> {
-        self.trouble.is_none().then(|| self.end().max(self.source_start))
+    pub(crate) fn fetch_offset(&self) -> Option<i64> {
+        self.trouble
+            .is_none()
+            .then(|| (self.end() - i64::from(self.unconfirmed.is_some())).max(self.source_start))
     }
 
     /// Whether the next copy needs no records of the source.
@@ -68,9 +98,21 @@ impl Position {
         let (start, ends) = (data.log_start_offset, (data.last_stable_offset, data.high_watermark));
         let has_bytes = data.records.as_ref().is_some_and(|records| !records.is_empty());
         self.batches.clear();
-        let taken = each_batch(data).try_for_each(|batch| self.push(batch.map_err(describe)?, ends.0));
+        self.has_skipped = self.source_start > self.end();
+        let mut batches = each_batch(data).peekable();
+        let last = self.unconfirmed.take_if(|_| batches.peek().is_some());
+        let repeated = batches
+            .next_if(|it| last.is_some() && it.as_ref().is_ok_and(|it| it.header.base_offset < self.end()));
+        if let (Some(last), Some(Ok(batch))) = (last, &repeated)
+            && !last.may_be(&batch.header)
+            && settle::check(&batch.header, &batch.bytes).is_ok()
+        {
+            self.trouble = Some(Trouble::truncated(last.end));
+            return Ok(());
+        }
+        let taken = batches.try_for_each(|batch| self.push(batch.map_err(describe)?, ends.0));
         if self.batches.is_empty() {
-            let taken = taken.and(if has_bytes && is_first {
+            let taken = taken.and(if has_bytes && is_first && repeated.is_none() {
                 Err("its length or offset is wrong".to_owned())
             } else {
                 Ok(())
@@ -106,15 +148,18 @@ impl Position {
             return None;
         }
         let fetched = std::mem::take(&mut self.batches);
-        let continues = fetched.first().is_some_and(|first| first.header.base_offset == self.end());
+        let continues =
+            !self.has_skipped && fetched.first().is_some_and(|first| first.header.base_offset == self.end());
         let gap = self.stored.gap(self.source_start).filter(|_| !continues);
         self.trouble = self.trouble.take().or_else(|| gap.clone().filter(|_| !rules.accepts_gaps));
         let before = &self.stored.report;
         let mut facts =
             Facts { source_id: self.source_id, trouble: self.trouble.clone(), ..self.stored.facts.clone() };
 
+        let frees = std::mem::take(&mut self.frees_first)
+            && (before.log_start + 1..=before.end).contains(&self.source_start);
         // Records before a gap go in a copy of their own, so that none outlives a skipped tombstone.
-        let (batches, end) = match self.trouble.is_some() || gap.is_some() {
+        let (batches, end) = match self.trouble.is_some() || gap.is_some() || frees {
             true => (Vec::new(), before.end),
             false => self.records(
                 &fetched,
@@ -172,6 +217,7 @@ impl Position {
         if facts.epochs[1] != epoch || facts.epoch_offset > from {
             (facts.epochs, facts.epoch_offset) = ([self.stored.epoch(), epoch], from);
         }
+        facts.last_batch = taken.last().and_then(|it| LastBatch::of(&it.header));
         let records: i64 = taken.iter().map(|it| i64::from(it.header.record_count)).sum();
         if !self.stored.has_records() {
             facts.empty_end = if taken.is_empty() { end } else { from };
@@ -191,7 +237,7 @@ pub(crate) fn has_whole_batch(data: &PartitionData) -> bool {
 fn describe(error: BatchError) -> String {
     match error {
         BatchError::Magic { magic: 0 | 1 } => {
-            "it has a format from before Kafka 0.11; delete those records there".to_owned()
+            "it has a format from before Kafka 0.11; raise message.format.version there, and wait until those records expire".to_owned()
         }
         error => error.to_string(),
     }

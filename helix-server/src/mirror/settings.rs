@@ -85,12 +85,14 @@ pub(crate) fn wanted(source: &Values, mirror: &Values, own: &Values) -> Result<V
         }
     }
     let earlier = mirror.get(topic::MIRROR_OWN_CONFIGS).into_iter().flat_map(|names| names.split(','));
+    // One that has been unset follows the source again.
+    let earlier = earlier.filter(|name| mirror.contains_key(*name));
     let mut own_names = Vec::from_iter(earlier.chain(own.keys().map(String::as_str)));
     own_names.sort_unstable();
     own_names.dedup();
     wanted.retain(|name, _| !own_names.contains(&name.as_str()));
     wanted.extend(own.clone());
-    if !own_names.is_empty() {
+    if !own_names.is_empty() || mirror.contains_key(topic::MIRROR_OWN_CONFIGS) {
         wanted.insert(topic::MIRROR_OWN_CONFIGS.to_owned(), own_names.join(","));
     }
     for (name, value) in wanted.iter().filter(|(name, value)| mirror.get(*name) != Some(value)) {

@@ -2,10 +2,12 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
 use uuid::Uuid;
 
+use super::cursor::{Cursor, Route};
 use super::facts::Stored;
 use super::marks::Marks;
 use super::position::{Position, Step};
 use super::settings::{self, Rules, Values};
+use super::shared::Shared;
 use crate::partition::batch::BatchHeader;
 use crate::partition::batch::codec::committed_batches;
 use crate::partition::batch::thin::empty_at;
@@ -146,4 +148,63 @@ fn settings_of_kafka_3_are_translated_and_unknown_retention_is_refused() {
         values(&format!("{required} message.timestamp.before.max.ms=9 message.timestamp.after.max.ms=5"));
     assert_eq!(settings::wanted(&source, &values(""), &values("")), Ok(expected));
     assert!(settings::wanted(&values("cleanup.policy=delete"), &values(""), &values("")).is_err());
+}
+
+#[test]
+fn a_source_that_uses_its_epoch_again_must_show_the_same_last_batch() {
+    let changed = |record_count, max_timestamp_ms| {
+        let header = BatchHeader {
+            record_count,
+            max_timestamp_ms,
+            ..BatchHeader::parse(&batch(0..3, 0, -1)).unwrap()
+        };
+        BatchHeader { checksum: header.compute_checksum(&[]), ..header }.encode().to_vec()
+    };
+    let shown = [
+        (changed(3, 7), 9),
+        (changed(1, 6), 9),
+        (Vec::new(), 9),
+        (changed(3, 8), 3),
+        (changed(3, 6), 3),
+        (batch(2..4, 0, -1), 3),
+    ];
+    for (shown, end) in shown {
+        let mut position = empty_mirror();
+        copy(&mut position, fetched(0..3, &[changed(3, 7)]), Rules::default());
+        position.confirm();
+        assert_eq!(position.fetch_offset(), Some(2));
+        copy(&mut position, fetched(0..9, &[shown, batch(4..9, 0, -1)]), Rules::default());
+        assert_eq!((position.end(), position.stored.divergence(None).is_some()), (end, end == 3));
+    }
+}
+
+/// A cursor of a mirror with the offsets 0 and 1, after a fetch.
+fn cursor(data: PartitionData) -> Cursor {
+    let mut position = empty_mirror();
+    copy(&mut position, fetched(0..2, &[batch(0..2, 0, -1)]), Rules::default());
+    let (partition, source_id, source_epoch, mirror_id, mirror_epoch) = Default::default();
+    let mut cursor =
+        Cursor::new(Route { partition, source_id, source_epoch, mirror_id, mirror_epoch }, Rules::default());
+    cursor.place(Position::new(position.stored, Uuid::max(), data.log_start_offset, None));
+    cursor.fetched(data, true, &Shared::default());
+    cursor
+}
+
+#[test]
+fn after_a_failure_a_log_start_goes_alone_and_never_beyond_the_mirror() {
+    for (start, expected) in [(0, (0, 9)), (1, (1, 2)), (5, (0, 2))] {
+        let after = cursor(fetched(start..9, &[batch(2..9, 0, -1)])).step(None, 0).unwrap().after.report;
+        assert_eq!((after.log_start, after.end), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_withholds_its_records_stops_the_partition() {
+    for (end, had_room, stops) in [(9, true, true), (9, false, false), (2, true, false)] {
+        let mut cursor = cursor(fetched(0..end, &[]));
+        cursor.check_starved(had_room);
+        tokio::time::advance(std::time::Duration::from_secs(11)).await;
+        cursor.check_starved(had_room);
+        assert_eq!(cursor.position.unwrap().trouble.is_some(), stops);
+    }
 }

@@ -74,6 +74,14 @@ pub fn take_batches(
     out: &mut Slice,
 ) -> bool {
     let mut cursor = ChunkCursor::new(payload.chunks());
+    // A mirror has entries of one empty batch, and kafka-go panics at two such batches in a row.
+    if payload.len() == BATCH_HEADER_BYTES && out.bytes > 0 {
+        if out.bytes > BATCH_HEADER_BYTES {
+            out.cut = true;
+            return false;
+        }
+        *out = Slice::default();
+    }
     if let Some(first) = cursor.peek_batch()
         && first.base_offset >= offset
         && out.bytes + payload.len() <= max_bytes
@@ -259,6 +267,21 @@ mod tests {
         cuts.sort_unstable();
         cuts.dedup();
         Payload::from_chunks(cuts.windows(2).map(|w| bytes.slice(w[0]..w[1])).collect())
+    }
+
+    #[test]
+    fn no_two_empty_batches_follow_each_other() {
+        use crate::partition::batch::{testing::BatchBuilder, thin::empty_at};
+        let empty = |offset| Bytes::from(empty_at(offset, 0).to_vec());
+        let full = |offset| BatchBuilder::new().base_offset(offset).records(1).build();
+        let log = [vec![full(0), empty(1)], vec![empty(2)], vec![empty(3)], vec![full(4)]]
+            .map(Payload::from_chunks);
+        for (offset, expected) in [(0, [0, 1]), (1, [3, 4]), (3, [3, 4])] {
+            let mut out = Slice::default();
+            let has_room = log.iter().all(|entry| take_batches(entry, offset, 1000, true, &mut out));
+            assert_eq!(Vec::from_iter(out.headers().map(|it| it.base_offset)), expected);
+            assert_eq!(out.cut, !has_room);
+        }
     }
 
     #[test]

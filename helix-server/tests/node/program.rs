@@ -36,6 +36,13 @@ impl Ran {
         assert!(!self.succeeded && self.errors.starts_with("helix-server: "), "{self:?}");
         self.errors
     }
+
+    /// The same for a command that may show its progress first.
+    #[track_caller]
+    pub(crate) fn failure(self) -> String {
+        assert!(!self.succeeded && self.errors.contains("helix-server: "), "{self:?}");
+        self.errors
+    }
 }
 
 /// Runs a command with this standard input.

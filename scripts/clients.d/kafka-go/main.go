@@ -343,6 +343,10 @@ func (client *client) Take(topic, group string, count int) (records []harness.Re
 		if err != nil {
 			return nil, err
 		}
+		// It also delivers the markers of transactions, from Apache Kafka too.
+		if len(message.Key) == 4 && message.Key[0] == 0 {
+			continue
+		}
 		if err := reader.CommitMessages(ctx, message); err != nil {
 			return nil, err
 		}

@@ -10,7 +10,7 @@ use super::list::{kind_word, permission_word};
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::commands::output::Change;
-use crate::security::acl::Acl;
+use crate::security::acl::{Acl, PatternKind};
 
 /// What has changed, and why the rest has not.
 pub(in crate::commands) type Outcome = (Vec<Change>, Vec<ClientError>);
@@ -20,7 +20,8 @@ pub(in crate::commands) fn shown(acl: &Acl) -> String {
     let Acl { principal, operation, name, permission, .. } = acl;
     let (kind, permission) = (kind_word(acl.kind.code()), permission_word(*permission));
     let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
-    format!("{permission} {principal} {} {kind} {name}{from}", operation.word())
+    let pattern = if acl.pattern == PatternKind::Prefixed { " (prefixed)" } else { "" };
+    format!("{permission} {principal} {} {kind} {name}{pattern}{from}", operation.word())
 }
 
 pub(in crate::commands) async fn add(rules: &[Acl], cluster: &mut Cluster) -> Result<Outcome, ClientError> {

@@ -91,7 +91,7 @@ impl RestoreArgs {
             }
             rights::restore(site, &manifest.access, self.dry_run, changes).await?;
         }
-        let (mut begun, mut line) = (Vec::new(), StatusLine::new());
+        let (mut begun, mut line) = (Vec::new(), StatusLine::late());
         for choice in &choices {
             choice.topic.chain.flaw().inspect(|flaw| warn(&format!("topic {} is {flaw}", choice.name)));
         }
@@ -109,7 +109,7 @@ impl RestoreArgs {
         showing(|| "restoring the offsets of groups".to_owned(), copy::groups(site, &targets, faults))
             .await?;
         targets.sort_by_key(|target| target.name);
-        let mut line = StatusLine::new();
+        let mut line = StatusLine::late();
         for (choice, target) in begun.into_iter().zip(&targets) {
             if !faults.contains_key(target.name) {
                 line.show(&format!("promoting {}", choice.name));

@@ -172,7 +172,9 @@ fn summary(manifest: &Manifest, copied_bytes: u64) -> Change {
 
 fn flaws(manifest: &Manifest) -> impl Iterator<Item = String> {
     let users = manifest.access.users.iter().filter(|(_, credentials)| credentials.is_empty());
-    let users = users.map(|(name, _)| format!("user {name} is not saved: log in as a member of super.users"));
+    let users = users.map(|(name, _)| {
+        format!("user {name} is not saved: log in as a member of super.users, which needs an authorizer")
+    });
     let finished = manifest.topics.iter().filter(|(_, it)| it.chain.saved_ms().is_some());
     let none =
         manifest.topics.is_empty().then(|| "the cluster has no topic that --topics selects".to_owned());

@@ -14,7 +14,7 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
     let store = Store::open(&chosen.url)?;
     let (_, choices) = chosen.topics(&mut Catalog::list(&store).await?, |_| None).await?;
     let (mut table, mut faults, mut line) =
-        (Table::new(&["topic", "bytes", "result"]), Vec::new(), StatusLine::new());
+        (Table::new(&["topic", "bytes", "result"]), Vec::new(), StatusLine::late());
     for (number, Choice { name, topic, .. }) in (1..).zip(&choices) {
         let (chain, mut bytes) = (&topic.chain, 0);
         let count = async |pages: Pages| {

@@ -14,6 +14,7 @@ use crate::mirror::acls;
 use crate::mirror::quotas::{self, Quota};
 use crate::mirror::site::{Site, Sites};
 use crate::security::acl::{Acl, Operation, Permission};
+use crate::security::host;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct AccessArgs {
@@ -41,7 +42,7 @@ impl AccessArgs {
         } else {
             "Nothing was changed: add --execute.\n"
         };
-        let missing = "missing; passwords can't be copied, so run `helix-server users set`";
+        let missing = "missing; passwords can't be copied, so run `helix-server users set` unless helix.users.file has it";
         changes.extend(
             there
                 .difference(&here)
@@ -61,6 +62,16 @@ impl AccessArgs {
         };
         let here = acls::list(&mut sites.helix).await?.or(there.is_empty().then(BTreeSet::new));
         let here = here.ok_or("the source has ACLs, but the destination has no authorizer: set authorizer.class.name on its nodes")?;
+        for acl in there.iter().filter(|acl| host::never_matches(&acl.host).is_some()) {
+            let text =
+                format!("`{}` would never match: Helix knows only single addresses", change::shown(acl));
+            match acl.permission {
+                Permission::Deny => {
+                    return Err(format!("{text}. Replace it in the source; nothing was changed"));
+                }
+                Permission::Allow => warn(&text),
+            }
+        }
         let denies_writes = |acl: &&Acl| {
             acl.permission == Permission::Deny && matches!(acl.operation, Operation::Write | Operation::All)
         };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::readiness::check_lists_groups;
+use super::summary::left_out;
 use crate::client::configs::Resource;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
@@ -11,24 +13,9 @@ use crate::mirror::listing::Listing;
 use crate::mirror::offsets;
 use crate::mirror::settings::COPIED;
 use crate::mirror::site::{Listings, Sites};
-use crate::mirror::survey::{State, Survey, survey};
+use crate::mirror::survey::{State, survey};
 use crate::mirror::topics::{self, Choices, TOPICS_PER_REQUEST, Wanted};
 use crate::security::acl::Operation;
-
-pub(super) const TAKEN: &str =
-    "the destination has another topic of this name: delete that, or add --exclude-topics";
-
-/// The topics of the source whose names are in use.
-pub(super) fn taken<'a>(
-    source: &'a Listing,
-    helix: &Listing,
-    survey: &Survey,
-) -> impl Iterator<Item = &'a String> {
-    source
-        .user_topics()
-        .map(|(name, _)| name)
-        .filter(|name| helix.topics.contains_key(*name) && !survey.contains_key(&((*name).clone(), 0)))
-}
 
 struct Findings {
     table: Table,
@@ -74,7 +61,11 @@ pub(super) async fn run(
             _ => {}
         }
     }
-    taken(source, &listings.helix, &survey).for_each(|name| findings.add("error", "topic", name, TAKEN));
+    left_out(source, &listings.helix, &survey)
+        .for_each(|(name, why)| findings.add("error", "topic", name, why));
+    check_lists_groups(&mut sites.source)
+        .await
+        .unwrap_or_else(|error| findings.add("warning", "cluster", "groups", &error));
     check_settings(sites, source, choices, &mut findings).await?;
     check_groups(sites, source, selects_group, &mut findings).await?;
     guarded.unwrap_or_else(|error| findings.add("error", "cluster", "ACLs", &error));
@@ -99,6 +90,19 @@ async fn check_settings(
         }
         for (name, own) in names.iter().zip(topics::configs(&mut sites.source, names, Wanted::Own).await?) {
             for (key, value) in own.unwrap_or_default() {
+                if key == "message.format.version"
+                    && ["0.8", "0.9", "0.10"].iter().any(|old| value.starts_with(old))
+                {
+                    findings.add(
+                        "error",
+                        "topic",
+                        name,
+                        &format!(
+                            "records of {key}={value} can't be copied: raise it, and wait until they expire"
+                        ),
+                    );
+                    continue;
+                }
                 let why = match topic::find(&key).map(|property| property.ignored_because(&value)) {
                     _ if COPIED.contains(&key.as_str())
                         || choices.configs.contains_key(&key)
@@ -132,7 +136,7 @@ async fn check_groups(
         let (id, kind) = (group.group_id.as_str(), group.group_type.to_lowercase());
         match kind.as_str() {
             "" | "classic" | "consumer" => {
-                findings.add("ok", "group", id, "its offsets for these topics would be copied");
+                findings.add("ok", "group", id, "any offsets that it has for these topics would be copied");
             }
             "streams" => findings.add(
                 "warning",

@@ -13,10 +13,11 @@ use crate::client::retry::Retry;
 use crate::client::topics::unknown;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
-use crate::commands::output::{Output, counted, warn};
+use crate::commands::output::{Output, Warnings, counted, warn};
 use crate::commands::progress::StatusLine;
 use crate::commands::table::Table;
 use crate::commands::time::parse_duration;
+use crate::mirror::facts::Stored;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Lookup, Reports};
 use crate::mirror::site::{Site, Sites};
@@ -33,7 +34,7 @@ pub(super) struct PromoteArgs {
     /// The mirrors. None is promoted before all are ready
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// All mirrors of the source; with --force, those of any source
+    /// All mirrors of the source
     #[arg(long)]
     all: bool,
     /// How long to wait until nothing would be lost
@@ -75,7 +76,10 @@ impl PromoteArgs {
         let (mut names, mut skipped) =
             (BTreeSet::from_iter(survey.into_keys().map(|(topic, _)| topic)), Vec::new());
         for (name, _) in source.user_topics().filter(|(name, _)| !names.contains(*name)) {
-            warn(&format!("topic {name} of the source has no mirror"));
+            match listings.helix.topics.contains_key(name) {
+                true => skipped.push(format!("{name}: the topic of this name is no mirror of this source")),
+                false => warn(&format!("topic {name} of the source has no mirror")),
+            }
         }
         for (name, mirror) in listings.helix.user_topics().filter(|(_, topic)| source.feeds(topic)) {
             if let Err(reason) = source.original(name, mirror) {
@@ -90,29 +94,31 @@ impl PromoteArgs {
         sites.selects = Rc::new(move |name| selected.contains(name));
         let listing = self.wait(&mut sites).await?;
         promote(&mut sites.helix, &listing, &names, output).await?;
-        Failure::because("some mirrors were not promoted", &skipped)
+        Failure::because("some topics were not promoted", &skipped)
     }
 
     /// Returns the topics of Helix once nothing would be lost.
     async fn wait(&self, sites: &mut Sites) -> Result<Listing, String> {
         let (begun, mut line, mut still) = (Instant::now(), StatusLine::new(), None);
+        let mut warnings = Warnings::default();
         loop {
             let asked = Instant::now();
-            let obstacle = match (readiness::check(sites, self.allow_doubtful).await, still.take()) {
-                (Err(obstacle), _) => Some(obstacle),
-                (Ok((listings, now)), before) => {
-                    let has_changed = before.as_ref().is_some_and(|(before, _)| *before != now);
-                    let (_, since) =
-                        still.insert(before.filter(|_| !has_changed).unwrap_or((now, Instant::now())));
-                    if asked >= *since + STANDSTILL
-                        || listings.helix.topics.values().all(|topic| topic.source.is_none())
-                    {
-                        return Ok(listings.helix);
+            let obstacle =
+                match (readiness::check(sites, self.allow_doubtful, &mut warnings).await, still.take()) {
+                    (Err(obstacle), _) => Some(obstacle),
+                    (Ok((listings, now)), before) => {
+                        let has_changed = before.as_ref().is_some_and(|(before, _)| *before != now);
+                        let (_, since) =
+                            still.insert(before.filter(|_| !has_changed).unwrap_or((now, Instant::now())));
+                        if asked >= *since + STANDSTILL
+                            || listings.helix.topics.values().all(|topic| topic.source.is_none())
+                        {
+                            return Ok(listings.helix);
+                        }
+                        has_changed
+                            .then(|| "the source still gets records or commits: stop its clients".to_owned())
                     }
-                    has_changed
-                        .then(|| "the source still gets records or commits: stop its clients".to_owned())
-                }
-            };
+                };
             if let Some(obstacle) = obstacle.as_ref().filter(|_| begun.elapsed() > self.timeout) {
                 return Err(format!("nothing was promoted: {obstacle}"));
             }
@@ -139,11 +145,28 @@ impl PromoteArgs {
             }
             None => names.retain(|name| self.all || self.topics.contains(name)),
         }
+        let pins = names.iter().filter_map(|name| listing.topics[name].source.as_ref()?.split('/').next());
+        if self.all && BTreeSet::from_iter(pins).len() > 1 {
+            return Err(Failure::new(
+                "the mirrors have several sources, and --force asks none: name the topics",
+            ));
+        }
+        warn_of_doubts(helix, &listing, &names).await;
         self.confirmation.ask(&format!(
             "This ends the copying of {} for good. What the mirrors lack is lost.",
             counted(names.len(), "topic")
         ))?;
         promote(helix, &listing, &names, output).await
+    }
+}
+
+async fn warn_of_doubts(helix: &mut Site, listing: &Listing, names: &BTreeSet<String>) {
+    let partitions = Vec::from_iter(names.iter().flat_map(|name| listing.topics[name].partitions(name)));
+    let reports = Reports.at(helix, listing, &partitions).await;
+    let is_doubtful =
+        |it: &&_| reports.of(it).and_then(Stored::read).is_ok_and(|stored| stored.is_doubtful());
+    for name in BTreeSet::from_iter(partitions.iter().filter(is_doubtful).map(|(name, _)| name)) {
+        warn(&format!("topic {name} is doubtful: it may have keys that the source has deleted"));
     }
 }
 

@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::DescribeClusterRequest;
 
 use crate::commands::groups::members;
-use crate::commands::output::counted;
+use crate::commands::output::{Warnings, counted};
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::mirror::Side;
 use crate::mirror::offsets::{GroupLine, Round};
@@ -18,7 +18,6 @@ use crate::security::acl::Operation;
 #[derive(PartialEq, Eq)]
 pub(super) struct Standstill(Vec<Option<i64>>, Vec<u64>);
 
-/// Kafka lists only the groups that a login may describe, unless it may describe the cluster.
 pub(super) async fn check_sees_groups(source: &mut Site) -> Result<(), String> {
     // Only this topic shows that some groups have no coordinator, and so are not listed.
     let metadata = source.cluster().await?.metadata(Some(&[GROUPS_TOPIC.to_owned()])).await;
@@ -30,6 +29,11 @@ pub(super) async fn check_sees_groups(source: &mut Site) -> Result<(), String> {
     {
         return Err(format!("give this login the right Describe on the topic {GROUPS_TOPIC} of the source"));
     }
+    check_lists_groups(source).await
+}
+
+/// Kafka lists only the groups that a login may describe, unless it may describe the cluster.
+pub(super) async fn check_lists_groups(source: &mut Site) -> Result<(), String> {
     let response = source
         .any(&DescribeClusterRequest::default().with_include_cluster_authorized_operations(true), 0..=1)
         .await?;
@@ -45,7 +49,11 @@ pub(super) async fn check_sees_groups(source: &mut Site) -> Result<(), String> {
 }
 
 /// Copies the settings and offsets once more. Fails with the first thing that stands in the way.
-pub(super) async fn check(sites: &mut Sites, allows_doubt: bool) -> Result<(Listings, Standstill), String> {
+pub(super) async fn check(
+    sites: &mut Sites,
+    allows_doubt: bool,
+    warnings: &mut Warnings,
+) -> Result<(Listings, Standstill), String> {
     let listings = sites.listings().await?;
     let (source, helix) = (listings.source()?, &listings.helix);
     let mut survey = survey(sites, &listings).await;
@@ -58,8 +66,17 @@ pub(super) async fn check(sites: &mut Sites, allows_doubt: bool) -> Result<(List
     let groups = Round { source, helix, survey: &survey, selects: &|_| true, copies: true }.run(sites).await;
     shared.errors.take().into_iter().chain(groups.errors).next().map_or(Ok(()), Err)?;
     for group in &groups.lines {
+        let id = group.listed.group_id.as_str();
+        if group.repeats {
+            warnings.once(
+                id,
+                format!(
+                    "group {id} has committed here, but is further in the source: it will read records again"
+                ),
+            );
+        }
         let checked = check_group(&mut sites.source, group, &survey).await;
-        checked.map_err(|reason| format!("group {}: {reason}", group.listed.group_id.as_str()))?;
+        checked.map_err(|reason| format!("group {id}: {reason}"))?;
     }
     let digests = groups.lines.iter().filter(|it| it.equal + it.moved > 0).map(|it| it.digest);
     Ok((listings, Standstill(survey.values().map(|line| line.end).collect(), digests.collect())))
@@ -85,7 +102,12 @@ async fn check_group(source: &mut Site, group: &GroupLine, survey: &Survey) -> R
     let state = group.listed.group_state.as_str();
     if !["Empty", "Dead"].contains(&state) {
         let described = members::describe(source.cluster().await?, &group.listed.group_id).await;
-        let readers = described.map_err(|error| Side::Source.says(error))?.readers;
+        let readers = described
+            .map_err(|error| {
+                Side::Source
+                    .says(format!("{error} This login needs Describe on all topics that the group reads"))
+            })?
+            .readers;
         // While a group rebalances, only its offsets tell what it reads.
         let may_read =
             (state != "Stable" || readers.is_empty()) && group.equal + group.behind + group.moved > 0;

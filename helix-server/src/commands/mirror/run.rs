@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep};
 
 use super::once::Once;
 use super::source::Clusters;
-use super::summary::{lag, reasons, summary, unpromoted};
-use super::{dry_run, metrics};
+use super::summary::{lag, left_out, reasons, summary, unpromoted};
+use super::{dry_run, metrics, readiness};
 use crate::commands::arguments::configuration;
 use crate::commands::failure::Failure;
 use crate::commands::metrics::Metrics;
@@ -53,7 +53,7 @@ pub(super) struct RunArgs {
     /// Change nothing; show what would be copied, and what will not work
     #[arg(long, conflicts_with = "once")]
     dry_run: bool,
-    /// Exit once the mirrors have what the source had at first
+    /// Exit once the mirrors have what the source had at first, up to any open transaction
     #[arg(long)]
     once: bool,
     /// If the source has deleted records before they were copied, delete the older ones here too, and continue
@@ -108,6 +108,7 @@ impl RunArgs {
             .await;
         }
         guarded?;
+        readiness::check_lists_groups(&mut sites.source).await.unwrap_or_else(|error| warn(&error));
         let (shared, metrics) = (Shared::default(), Metrics::default());
         tokio::select! {
             biased;
@@ -141,15 +142,18 @@ impl RunArgs {
             let error = self.check(&mut sites, shared, &mut checked).await.err();
             let Checked { survey, mut errors, skipped } = checked;
             errors.extend(shared.errors.take().into_iter().chain(error));
-            metrics
-                .set("mirror", &metrics::families(survey.as_ref(), errors.len(), shared.copied_bytes.get()));
+            metrics.set(
+                "mirror",
+                &metrics::families(survey.as_ref(), errors.len() + skipped.len(), shared.copied_bytes.get()),
+            );
             let text = survey
                 .as_ref()
                 .map_or("lag unknown".to_owned(), |it| summary(it, earlier.0, earlier.1.elapsed()));
             let survey = survey.unwrap_or_default();
             earlier = (lag(unpromoted(&survey)), Instant::now());
-            let troubles =
-                reasons(&survey, |line| line.state != State::Blocked).into_iter().take(MAX_WARNINGS);
+            let troubles = reasons(&survey, |line| self.once || line.state != State::Blocked)
+                .into_iter()
+                .take(MAX_WARNINGS);
             for warning in
                 errors.iter().take(MAX_WARNINGS).cloned().chain(troubles).chain(skipped.iter().cloned())
             {
@@ -187,9 +191,9 @@ impl RunArgs {
         }
         let survey = checked.survey.insert(survey(sites, &listings).await);
         let (source, helix) = (listings.source()?, &listings.helix);
-        checked.skipped.extend(
-            dry_run::taken(source, helix, survey).map(|name| format!("topic {name}: {}", dry_run::TAKEN)),
-        );
+        checked
+            .skipped
+            .extend(left_out(source, helix, survey).map(|(name, why)| format!("topic {name}: {why}")));
         let round = Round {
             source,
             helix,

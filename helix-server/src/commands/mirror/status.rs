@@ -6,9 +6,9 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use super::source::{Clusters, check_named};
-use super::summary::{lag, seconds_left, summary, unpromoted};
+use super::summary::{lag, left_out, seconds_left, summary, unpromoted};
 use crate::commands::failure::Failure;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
 use crate::mirror::offsets::{GroupLine, Groups, Round};
 use crate::mirror::survey::{Line, State, Survey, survey};
@@ -56,6 +56,8 @@ impl StatusArgs {
             selects: &|_| true,
             copies: false,
         };
+        left_out(round.source, round.helix, &now)
+            .for_each(|(name, why)| warn(&format!("topic {name}: {why}")));
         let Groups { lines, errors } =
             if is_for_people || self.groups { round.run(&mut sites).await } else { Groups::default() };
         match groups(&lines) {

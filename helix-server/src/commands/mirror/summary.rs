@@ -3,7 +3,26 @@
 use std::time::Duration;
 
 use crate::commands::output::counted;
+use crate::mirror::listing::Listing;
 use crate::mirror::survey::{Line, State, Survey};
+
+const TAKEN: &str = "the destination has another topic of this name: check --source and --bootstrap, or add \
+    --exclude-topics to `mirror run`; delete it only if you don't need its records";
+const FOREIGN: &str = "it mirrors another cluster than --source: if that is lost, promote it with --force; \
+    otherwise add --exclude-topics to `mirror run`";
+
+/// Topics that one might take for mirrors of this source, and why they are none.
+pub(super) fn left_out<'a>(
+    source: &Listing,
+    helix: &'a Listing,
+    survey: &Survey,
+) -> impl Iterator<Item = (&'a String, &'static str)> {
+    let others = helix.user_topics().filter(|(name, _)| !survey.contains_key(&((*name).clone(), 0)));
+    others.filter_map(|(name, topic)| match topic.source {
+        Some(_) => Some((name, FOREIGN)),
+        None => source.topics.contains_key(name).then_some((name, TAKEN)),
+    })
+}
 
 pub(super) fn count(survey: &Survey, state: State) -> usize {
     survey.values().filter(|line| line.state == state).count()

@@ -45,13 +45,13 @@ async fn rights_move_before_records_and_a_copier_needs_its_own() {
             "",
         )
     };
-    assert_has(helix.run(&format!("mirror access {}", from(&root))).error(), "HELIX_SOURCE_PASSWORD");
+    assert_has(helix.run(&format!("mirror access {}", from(&root))).failure(), "HELIX_SOURCE_PASSWORD");
 
     let open = ready(Node::alone(&SETTINGS)).await;
-    assert_has(open.run(&format!("mirror run {}", from(&alice))).error(), "--allow-open");
+    assert_has(open.run(&format!("mirror run {}", from(&alice))).failure(), "--allow-open");
     let before = helix.run("acls list").ok();
     assert_has(
-        helix.run(&format!("mirror access --execute {}", from(&alice))).error(),
+        helix.run(&format!("mirror access --execute {}", from(&alice))).failure(),
         "can't list the quotas",
     );
     assert_has(access("--prune").errors, "also denies writes");
@@ -66,10 +66,10 @@ async fn rights_move_before_records_and_a_copier_needs_its_own() {
     helix.run(&format!("mirror run --once {}", from(&alice))).ok();
     assert_eq!(helix.run("consume orders").ok(), "secret\n");
     source.run("acls add --deny-principal User:alice --operation All --topic __consumer_offsets").ok();
-    assert_has(helix.run(&format!("mirror promote orders {}", from(&alice))).error(), "__consumer_offsets");
+    assert_has(helix.run(&format!("mirror promote orders {}", from(&alice))).failure(), "__consumer_offsets");
     let as_alice = format!("-b 127.0.0.1:{} --command-config {alice}", helix.ports[0]);
     assert_has(
-        helix.run(&format!("mirror promote orders --force {as_alice}")).error(),
+        helix.run(&format!("mirror promote orders --force {as_alice}")).failure(),
         "Alter on the cluster",
     );
     source.run_with("produce orders", "more").ok();

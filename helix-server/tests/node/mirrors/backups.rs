@@ -59,15 +59,15 @@ async fn a_lost_cluster_returns_with_its_committed_records_and_its_groups() {
     pair.source.run("groups reset-offsets readers --topic orders --to 7 --execute").ok();
     save(&pair.source, &url);
     let (Pair { source, helix }, restore) = (pair, format!("backup restore {url}"));
-    assert_has(source.run(&restore).error(), "--topic");
+    assert_has(source.run(&restore).failure(), "--topic");
     source.node.end().await;
 
-    assert_has(helix.run(&format!("backup run {url}")).error(), "another prefix");
+    assert_has(helix.run(&format!("backup run {url}")).failure(), "another prefix");
     assert_has(helix.run(&format!("{restore} --dry-run")).ok(), "would be restored");
     assert_eq!(helix.run("topics list --json").json(), serde_json::json!([]));
     // The records of the writer are years old.
     assert_has(
-        helix.run(&format!("{restore} --config retention.ms=1d")).error(),
+        helix.run(&format!("{restore} --config retention.ms=1d")).failure(),
         "orders: it has its records but stays read-only",
     );
     assert_has(helix.run(&format!("{restore} --config retention.ms=-1")).ok(), "was restored before");
@@ -87,15 +87,15 @@ async fn a_deleted_topic_returns_as_it_was_at_a_chosen_time() {
         save(&pair.source, &url)
     });
     for narrower in ["--keep 1d", "--topics other"] {
-        assert_has(backup(&format!("run {narrower}")).error(), "--yes");
+        assert_has(backup(&format!("run {narrower}")).failure(), "--yes");
     }
     pair.source.run("topics delete orders").ok();
     save(&pair.source, &url);
     backup("restore --topic orders --as last").ok();
     pair.write("orders", "again");
     save(&pair.source, &url);
-    assert_has(backup("restore --topic orders").error(), &times[1]);
-    assert_has(backup(&format!("restore --topic orders --at {}", times[0])).error(), "--as");
+    assert_has(backup("restore --topic orders").failure(), &times[1]);
+    assert_has(backup(&format!("restore --topic orders --at {}", times[0])).failure(), "--as");
     backup(&format!("restore --topic orders --at {} --as first", times[0])).ok();
     assert_eq!(
         ["first", "last", "orders"].map(|topic| records(&pair.source, topic)),
@@ -108,7 +108,7 @@ async fn a_deleted_topic_returns_as_it_was_at_a_chosen_time() {
         (!backup("list").ok().contains("deleted")).then_some(())
     })
     .await;
-    assert_has(backup(&format!("verify --at {}", times[1])).error(), "no round up to");
+    assert_has(backup(&format!("verify --at {}", times[1])).failure(), "no round up to");
     backup("restore --topic orders --as copy").ok();
     assert_eq!(records(&pair.source, "copy"), "0:again");
 }
@@ -128,7 +128,7 @@ async fn a_restore_stops_at_damage_and_continues_with_the_same_round() {
     let sound = std::fs::read(path).unwrap();
     std::fs::write(path, &sound[..sound.len() - 1]).unwrap();
     for command in ["verify", "restore"] {
-        assert_has(backup(command).error(), "partition 0 lacks the records from offset 1");
+        assert_has(backup(command).failure(), "partition 0 lacks the records from offset 1");
     }
     assert_eq!(records(&pair.helix, "orders"), "0:a");
     pair.write("orders", "later");
@@ -137,7 +137,7 @@ async fn a_restore_stops_at_damage_and_continues_with_the_same_round() {
 
     std::fs::write(path, sound).unwrap();
     pair.helix.run("groups reset-offsets readers --topic orders --to 0 --execute").ok();
-    assert_has(backup("restore").error(), "group readers has committed");
+    assert_has(backup("restore").failure(), "group readers has committed");
     pair.helix.run("groups delete-offsets readers --topic orders").ok();
     backup("restore").ok();
     assert_eq!(records(&pair.helix, "orders"), "0:a 1:damaged 2:c");
@@ -146,10 +146,9 @@ async fn a_restore_stops_at_damage_and_continues_with_the_same_round() {
 
 #[tokio::test]
 async fn only_a_super_user_saves_and_restores_users() {
-    let (secured, open, (url, _folder)) =
-        (format!("{LOGINS}{RIGHTS}"), format!("{LOGINS}super.users=User:root"), store());
+    let (secured, (url, _folder)) = (format!("{LOGINS}{RIGHTS}"), store());
     let (old, new, open) =
-        tokio::join!(Server::started(&secured), Server::started(&secured), Server::started(&open));
+        tokio::join!(Server::started(&secured), Server::started(&secured), Server::started(LOGINS));
     let login = |user: &str| {
         old.write(user, &format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username={user}\nsasl.password={user}"));
         format!("--command-config {}", old.path().join(user).display())
@@ -161,7 +160,7 @@ async fn only_a_super_user_saves_and_restores_users() {
     old.run("acls add --allow-principal User:bob --operation Read --topic orders").ok();
     old.run("acls add --allow-principal User:alice --operation All --cluster").ok();
     old.run("quotas set --user bob producer_byte_rate=1000").ok();
-    assert_has(old.run(&format!("backup run {url} {alice}")).error(), "super.users");
+    assert_has(old.run(&format!("backup run {url} {alice}")).failure(), "super.users");
     old.run(&format!("backup run {url} --once")).ok();
     new.run(&format!("backup restore {url}")).ok();
     assert_eq!(new.run(&format!("consume orders {bob}")).ok(), "secret\n");
@@ -169,9 +168,9 @@ async fn only_a_super_user_saves_and_restores_users() {
         assert_eq!(new.run(line).ok(), old.run(line).ok());
     }
 
-    assert_has(open.run(&format!("backup restore {url}")).error(), "--allow-open");
-    assert_has(open.run(&format!("backup restore {url} --allow-open {alice}")).error(), "super.users");
-    open.run(&format!("backup restore {url} --allow-open")).ok();
+    assert_has(open.run(&format!("backup restore {url}")).failure(), "--allow-open");
+    assert_has(open.run(&format!("backup restore {url} --allow-open {alice}")).failure(), "super.users");
+    open.run_with("users set bob", "bob").ok();
     let (url, _folder) = store();
     assert_has(open.run(&format!("backup run {url} --once {alice}")).errors, "user bob is not saved");
 }

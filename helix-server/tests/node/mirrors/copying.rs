@@ -24,7 +24,7 @@ async fn a_topic_moves_with_its_committed_records_its_settings_and_its_groups() 
     assert_eq!(pair.status("orders")["state"], "blocked");
     assert_eq!(pair.mirror("status --groups --json").json()[0]["offsets"], "behind");
     assert_has(
-        pair.mirror("promote orders --timeout 0s").error(),
+        pair.mirror("promote orders --timeout 0s").failure(),
         "a transaction is open in the source from offset 6",
     );
 
@@ -95,4 +95,17 @@ async fn a_group_that_has_moved_keeps_its_own_offset() {
     pair.helix.run("groups delete-offsets readers --topic orders").ok();
     pair.mirror("run --once").ok();
     assert_eq!(pair.helix.run("consume orders --group readers").ok(), "c\n");
+}
+
+#[tokio::test]
+async fn a_setting_that_is_unset_follows_the_source_again() {
+    let pair = Pair::start().await;
+    pair.write("orders", "a");
+    pair.mirror("run --once --config retention.ms=1000").ok();
+    pair.helix.run("configs unset --topic orders retention.ms").ok();
+    for value in ["77777777", "88888888"] {
+        pair.source.run(&format!("configs set --topic orders retention.ms={value}")).ok();
+        pair.mirror("run --once").ok();
+        assert_has(pair.helix.run("configs describe --topic orders").ok(), value);
+    }
 }

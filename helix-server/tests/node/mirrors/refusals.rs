@@ -98,10 +98,10 @@ async fn only_a_copier_changes_a_mirror_and_producers_begin_anew() {
         "configs set --topic plain helix.mirror=a/b",
         "topics create other --config helix.mirror=a/b",
     ] {
-        assert_has(helix.run(line).error(), "mirror");
+        assert_has(helix.run(line).failure(), "mirror");
     }
 
-    assert_has(helix.run("topics delete-records t --before end").error(), "POLICY_VIOLATION");
+    assert_has(helix.run("topics delete-records t --before end").failure(), "POLICY_VIOLATION");
 
     helix.run("mirror promote t --force").ok();
     assert_eq!(produce(&helix, 13, &local).await, 0);
@@ -153,10 +153,10 @@ async fn a_copier_needs_another_cluster_with_the_feature_level() {
     let node = Node::alone_of(Level::HISTORY, &free_address(), &[]);
     let pair = Pair { source: ready(Node::alone(&SETTINGS)).await, helix: Cluster { node } };
     assert!(create(&pair.helix, &[]).await.is_nil());
-    assert_has(pair.mirror("run").error(), "feature level 12");
+    assert_has(pair.mirror("run").failure(), "feature level 12");
     assert_has(
-        pair.source.run(&format!("mirror run --source {}", pair.source.node.kafka)).error(),
+        pair.source.run(&format!("mirror run --source {}", pair.source.node.kafka)).failure(),
         "the same cluster",
     );
-    assert_has(pair.source.run("mirror run").error(), "--source HOST:PORT");
+    assert_has(pair.source.run("mirror run").failure(), "--source HOST:PORT");
 }
