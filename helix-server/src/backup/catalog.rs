@@ -59,7 +59,12 @@ impl<'a> Catalog<'a> {
     }
 
     fn nothing(&self) -> String {
-        format!("{} has no backup that can be read: check the URL", self.store.url)
+        let advice = if self.rounds.is_empty() {
+            "check the URL"
+        } else {
+            "its manifests are damaged, so use another store"
+        };
+        format!("{} has no backup that can be read: {advice}", self.store.url)
     }
 
     pub(crate) async fn oldest(&mut self) -> Result<Manifest, String> {

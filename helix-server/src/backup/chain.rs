@@ -22,6 +22,9 @@ pub(crate) struct Chain {
     /// Only then does the last run grow. After a restart or a failure, an upload may still be on its way.
     #[serde(skip)]
     pub(super) has_open_run: bool,
+    /// What failed uploads may have left in the store.
+    #[serde(skip)]
+    pub(super) orphans: Vec<String>,
     pub(crate) bytes: u64,
     weight: u64,
     pub(crate) parts: Vec<Part>,
@@ -35,6 +38,8 @@ pub(crate) struct Part {
     pub(super) facts: Facts,
     /// The chain has what the partition had at this time.
     pub(super) saved_ms: Option<i64>,
+    /// Except for the records behind an open transaction.
+    pub(super) is_held_up: bool,
 }
 
 impl Part {
@@ -78,6 +83,16 @@ impl Chain {
         self.bytes += bytes;
         self.weight += bytes.max(MIN_OBJECT_WEIGHT);
         self.object(run, number)
+    }
+
+    /// Takes back the objects that were added since.
+    pub(super) fn return_to(&mut self, before: Self) {
+        let orphans = self.objects().skip(before.objects().count()).collect();
+        *self = Self { orphans, has_open_run: false, ..before };
+    }
+
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.parts.iter().any(|part| part.is_held_up)
     }
 
     pub(crate) fn offsets(&self) -> i64 {

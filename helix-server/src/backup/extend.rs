@@ -1,11 +1,13 @@
 //! Adds objects to a chain, until it has what the cluster had when the round began.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use object_store::PutMode;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::chain::{Chain, Part};
@@ -76,11 +78,14 @@ impl Extension<'_> {
         site: &mut Site,
         store: &Store,
         buffers: &Semaphore,
+        time: Duration,
     ) -> Result<(), StoreError> {
-        let before = self.chain.clone();
-        let uploads = stream::unfold((&mut *self, site), async |(this, site)| {
+        self.delete_orphans(store).await?;
+        let (before, mut deadline) = (self.chain.clone(), None);
+        let mut has_time = || Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + time);
+        let uploads = stream::unfold((&mut *self, site, &mut has_time), async |(this, site, has_time)| {
             let (buffer, mut object) = (buffers.acquire().await, Builder::default());
-            while object.bytes < OBJECT_BYTES && !this.goals.is_empty() {
+            while object.bytes < OBJECT_BYTES && !this.goals.is_empty() && has_time() {
                 this.fetch(site, &mut object).await;
             }
             let (bytes, shared) = (object.bytes as u64, this.shared);
@@ -91,15 +96,20 @@ impl Extension<'_> {
                 drop(buffer);
                 Ok(())
             };
-            Some((upload, (this, site)))
+            Some((upload, (this, site, has_time)))
         });
         let outcome: Result<(), _> =
             uploads.take(OBJECTS_PER_TURN).buffer_unordered(OBJECTS_PER_TURN).try_collect().await;
         if outcome.is_err() {
-            *self.chain = before;
-            self.chain.has_open_run = false;
+            self.chain.return_to(before);
+            // Otherwise the next turn does it.
+            drop(self.delete_orphans(store).await);
         }
         outcome
+    }
+
+    async fn delete_orphans(&mut self, store: &Store) -> Result<(), StoreError> {
+        store.delete(self.chain.orphans.clone()).await.map(|()| self.chain.orphans.clear())
     }
 
     /// Asks the leader of the first goal.
@@ -152,7 +162,7 @@ impl Extension<'_> {
         if report.end > part.end {
             object.add(goal.index as u32, part.end..report.end, step.batches);
         }
-        *part = Part { start: report.log_start, end: report.end, facts, saved_ms: part.saved_ms };
+        *part = Part { start: report.log_start, end: report.end, facts, ..*part };
         if part.facts.trouble.is_some() { Err(CUT_OFF.to_owned()) } else { Ok(true) }
     }
 }

@@ -7,6 +7,7 @@ use super::extend::{CUT_OFF, Goal};
 use crate::client::topics::TopicPartition;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Bound, EpochEnds, Found, Lookup};
+use crate::mirror::settings::is_purged;
 use crate::mirror::shared::{Shared, now_ms};
 use crate::mirror::site::Site;
 
@@ -53,7 +54,12 @@ impl<'a> Bounds<'a> {
         let mut goals = Vec::new();
         for (index, part) in (0..).zip(&mut chain.parts).filter(|(_, part)| part.facts.trouble.is_none()) {
             match self.goal(&(name.to_owned(), index), part) {
-                Ok(goal) => goals.extend((!goal.check(part)).then_some(goal)),
+                Ok(goal) => {
+                    if goal.start > part.end && part.saved_ms.is_some() && !is_purged(name) {
+                        shared.report(format!("{name}-{index}: records were deleted before they were saved; lower --every if you need such"));
+                    }
+                    goals.extend((!goal.check(part)).then_some(goal));
+                }
                 Err(error) => shared.report(format!("{name}-{index}: {error}")),
             }
         }
@@ -76,6 +82,7 @@ impl<'a> Bounds<'a> {
         if end < part.end {
             return Err(BEHIND.to_owned());
         }
+        part.is_held_up = stable_end < end;
         // Behind a transaction that stays open, the backup ages.
         let time_ms =
             part.saved_ms.filter(|_| (stable_end..end).contains(&part.end)).unwrap_or(self.asked_ms);

@@ -104,7 +104,13 @@ impl Topic {
     }
 
     pub(super) fn replace_chain(&mut self) {
-        if let Some(successor) = self.successor.take_if(|it| it.has_caught_up_with(&self.chain)) {
+        if let Some(mut successor) = self.successor.take_if(|it| it.has_caught_up_with(&self.chain)) {
+            // The same open transaction may hold up both.
+            for (new, old) in
+                successor.parts.iter_mut().zip(&self.chain.parts).filter(|(new, old)| new.end == old.end)
+            {
+                new.saved_ms = old.saved_ms.or(new.saved_ms);
+            }
             self.chain = successor;
         }
     }

@@ -28,6 +28,7 @@ use crate::store::Store;
 
 /// So many topics are copied at once, and so many objects are in memory.
 const WORKERS: usize = 8;
+const MIN_TURN_TIME: Duration = Duration::from_secs(1);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Saver<'a> {
@@ -58,6 +59,10 @@ impl<'a> Saver<'a> {
         let (deadline, begun_ms) = (Instant::now() + time, now_ms());
         let listing = self.listing().await?;
         let access = Access::read(&mut self.site).await?;
+        // First, because a full store takes no manifest.
+        self.prune()
+            .await
+            .unwrap_or_else(|error| self.shared.report(format!("can't delete old rounds: {error}")));
         let mut offsets = offsets::Read::of(&mut self.site, &listing).await;
         // Again, or the last manifest of a topic that was just deleted would lack its offsets.
         let listing = self.listing().await?.only(selects);
@@ -71,9 +76,7 @@ impl<'a> Saver<'a> {
         self.manifest.topics.values_mut().for_each(Topic::replace_chain);
         self.manifest.time_ms = now_ms().max(self.manifest.time_ms + 1);
         catalog::add(self.store, &mut self.manifest).await?;
-        self.prune()
-            .await
-            .unwrap_or_else(|error| self.shared.report(format!("can't delete old rounds: {error}")));
+
         Ok(is_done)
     }
 
@@ -170,12 +173,14 @@ impl<'a> Saver<'a> {
             }
         }
         let (queue, buffers) = (RefCell::new(queue), Semaphore::new(WORKERS));
+        // A slow topic must not hold up the manifest.
+        let turn_time = MIN_TURN_TIME.max((deadline - Instant::now()) / 6);
         let next = || queue.borrow_mut().pop_front();
         let work = async |site: &mut Site| {
             let mut is_done = true;
             site.follow(listing);
             while let Some(mut extension) = next() {
-                match extension.turn(site, store, &buffers).await {
+                match extension.turn(site, store, &buffers, turn_time).await {
                     Err(error) => {
                         shared.report(error.into());
                         break;
@@ -191,7 +196,7 @@ impl<'a> Saver<'a> {
     }
 
     async fn prune(&mut self) -> Result<(), String> {
-        if Instant::now() >= self.prune_at {
+        if Instant::now() >= self.prune_at && self.manifest.round > 0 {
             let first = Catalog::list(self.store).await?.prune(&self.manifest).await?;
             self.manifest.gone.retain(|it| it.round >= first);
             self.prune_at =

@@ -104,4 +104,9 @@ fn a_chain_is_replaced_when_it_is_heavy_and_old_and_its_successor_has_caught_up(
         topic.replace_chain();
         assert_eq!(topic.chain.objects().count(), objects);
     }
+    let before = topic.chain.clone();
+    let failed = topic.chain.add(1, 8);
+    topic.chain.return_to(before);
+    assert_ne!(topic.chain.add(1, 9), failed);
+    assert_eq!(topic.chain.orphans, [failed]);
 }

@@ -62,7 +62,7 @@ impl Rules {
     }
 }
 
-pub(super) fn is_purged(topic: &str) -> bool {
+pub(crate) fn is_purged(topic: &str) -> bool {
     topic.ends_with(PURGED_SUFFIX)
 }
 

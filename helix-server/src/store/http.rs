@@ -60,7 +60,8 @@ impl HttpService for Pool {
         }
         // The library repeats errors of this kind. All requests of Helix may be sent twice.
         self.send(&origin, request).await.map_err(|error| {
-            let text = format!("{origin}: {error}; check AWS_ENDPOINT and that server");
+            let text =
+                format!("{origin}: {error}; check that server, AWS_ENDPOINT and, for TLS, SSL_CERT_FILE");
             HttpError::new(HttpErrorKind::Request, io::Error::other(text))
         })
     }

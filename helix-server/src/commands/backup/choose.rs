@@ -35,7 +35,9 @@ fn moment(text: &str) -> Result<Moment, &'static str> {
 }
 
 async fn at(catalog: &mut Catalog<'_>, time_ms: i64) -> Result<Manifest, String> {
-    match catalog.at(time_ms).await? {
+    let found = catalog.at(time_ms).await?;
+    std::mem::take(&mut catalog.skipped).iter().for_each(|damage| warn(damage));
+    match found {
         Some(manifest) => Ok(manifest),
         None => Err(format!(
             "the backup has no round up to {}: choose --at {} or later",
@@ -60,13 +62,13 @@ impl Chosen {
             Some(moment) => at(catalog, moment.ms).await?,
             None => catalog.newest().await?,
         };
-        if let Some(damage) = catalog.skipped.last().filter(|_| self.at.is_none()) {
+        if let Some(damage) = catalog.skipped.last() {
             return Err(format!(
                 "{damage}: choose the round before it with --at {}",
                 time::format(manifest.time_ms)
             ));
         }
-        catalog.skipped.iter().for_each(|damage| warn(damage));
+
         Ok(manifest)
     }
 
@@ -81,8 +83,15 @@ impl Chosen {
             manifest.pinned_ms(pin(name)?).filter(|_| self.at.is_none_or(|it| it.is_relative))
         };
         if self.topic.is_empty() {
-            if let Some(time_ms) = manifest.topics.keys().filter_map(pinned_ms).max() {
+            let names = manifest.topics.keys().chain(manifest.gone.iter().map(|it| &it.name));
+            if let Some(time_ms) = names.filter_map(pinned_ms).max() {
                 manifest = continued(catalog, time_ms).await?;
+            }
+            for it in gone(catalog, &manifest) {
+                warn(&format!(
+                    "this leaves out the deleted topic {}: see --topic and `backup list`",
+                    it.name
+                ));
             }
             let choices = manifest.topics.keys().filter_map(|name| manifest.choose(name)).collect();
             return Ok((manifest, choices));
@@ -115,6 +124,9 @@ impl Chosen {
 }
 
 async fn continued(catalog: &mut Catalog<'_>, time_ms: i64) -> Result<Manifest, String> {
+    if catalog.oldest().await?.time_ms > time_ms {
+        return Err("the round of an earlier restore has expired: keep its mirrors with `helix-server mirror promote TOPIC --force`, or delete them".to_owned());
+    }
     warn(&format!(
         "this continues a restore of the round of {}; to choose another, delete its mirrors",
         time::format(time_ms)

@@ -32,8 +32,10 @@ pub(super) async fn records<'a>(
         while let Some(choice) = next() {
             let mut fill = Fill::new(&mut site, choice, &done);
             if let Err(error) = fill.run(store).await {
-                let advice =
-                    "Run this again, or keep what is there with `helix-server mirror promote --force`";
+                let advice = format!(
+                    "Run this again, or keep what is there with `helix-server mirror promote {} --force`",
+                    choice.name
+                );
                 faults.borrow_mut().insert(choice.name.clone(), format!("{error}. {advice}"));
             }
             targets.push(Target {

@@ -25,7 +25,10 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
             chain.bytes.into(),
             topic.offsets.len().into(),
             chain.saved_ms().map(time::format).into(),
-            chain.flaw().unwrap_or("whole").into(),
+            chain
+                .flaw()
+                .unwrap_or(if chain.is_held_up() { "up to an open transaction" } else { "whole" })
+                .into(),
         ]);
     }
     for it in gone(&catalog, &manifest).into_iter().filter(|it| is_shown(&it.name)) {

@@ -21,7 +21,7 @@ use crate::mirror::{Side, acls, topics};
 use crate::store::Store;
 
 const EXISTS: &str =
-    "the cluster has a topic of this name: delete it, or restore beside it with --topic and --as";
+    "the cluster has a topic of this name, which stays as it is: restore beside it with --topic and --as";
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct RestoreArgs {
@@ -119,6 +119,10 @@ impl RestoreArgs {
                 }
             }
         }
+        // Last, or they would slow the restore down.
+        if self.chosen.topic.is_empty() {
+            rights::restore_quotas(site, &manifest.access, self.dry_run, changes).await?;
+        }
         Ok(())
     }
 
@@ -154,6 +158,11 @@ impl RestoreArgs {
     /// Promotes the mirror, and waits until it takes records.
     async fn finish(&self, site: &mut Site, choice: &Choice, target: &Target<'_>) -> Result<(), String> {
         let name = &choice.name;
+        if choice.topic.chain.saved_ms().is_none() {
+            return Err(format!(
+                "its backup is unfinished: keep what is there with `helix-server mirror promote {name} --force`"
+            ));
+        }
         let expiry = async |site: &mut Site| {
             let listing = site.listing_of(Some(name)).await?;
             expiry::cause(site, &listing, name).await

@@ -16,7 +16,7 @@ pub(super) async fn restore(
     changes: &mut Vec<Change>,
 ) -> Result<(), Failure> {
     let here = Access::read(site).await?;
-    let added = |name| Change { name, text: if is_dry_run { "would be added" } else { "added" }.to_owned() };
+    let added = |name| added(name, is_dry_run);
     if saved.acls.is_some() && here.acls.is_none() {
         warn("the cluster has no authorizer, so the ACLs are not restored");
     }
@@ -29,12 +29,6 @@ pub(super) async fn restore(
             }
             changes.extend(some.iter().map(change::shown).map(added));
         }
-    }
-    for (quota, value) in saved.quotas.iter().filter(|(quota, _)| !here.quotas.contains_key(quota)) {
-        if !is_dry_run {
-            quotas::set(site, quota, Some(*value)).await.map_err(|error| format!("{quota}: {error}"))?;
-        }
-        changes.push(added(quota.to_string()));
     }
     for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.users.contains_key(*name)) {
         if credentials.is_empty() {
@@ -50,4 +44,24 @@ pub(super) async fn restore(
         }
     }
     Ok(())
+}
+
+pub(super) async fn restore_quotas(
+    site: &mut Site,
+    saved: &Access,
+    is_dry_run: bool,
+    changes: &mut Vec<Change>,
+) -> Result<(), Failure> {
+    let here = quotas::list(site).await?;
+    for (quota, value) in saved.quotas.iter().filter(|(quota, _)| !here.contains_key(quota)) {
+        if !is_dry_run {
+            quotas::set(site, quota, Some(*value)).await.map_err(|error| format!("{quota}: {error}"))?;
+        }
+        changes.push(added(quota.to_string(), is_dry_run));
+    }
+    Ok(())
+}
+
+fn added(name: String, is_dry_run: bool) -> Change {
+    Change { name, text: if is_dry_run { "would be added" } else { "added" }.to_owned() }
 }

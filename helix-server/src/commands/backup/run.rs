@@ -42,7 +42,7 @@ pub(super) struct RunArgs {
     /// The topics: regular expressions for whole names [default: as before, or .*]
     #[arg(long, value_name = "PATTERN,...")]
     topics: Vec<String>,
-    /// Exit after the first round that has saved everything
+    /// Exit after the first round that has saved everything up to any open transaction
     #[arg(long)]
     once: bool,
     /// Copy every topic anew
@@ -63,6 +63,8 @@ fn positive_ms(text: &str) -> Result<i64, &'static str> {
 impl RunArgs {
     pub(super) async fn run(&self, connection: &ConnectionArgs, output: &mut Output) -> Result<(), Failure> {
         let (store, shared, metrics) = (Store::open(&self.url)?, Shared::default(), Metrics::default());
+        // A folder gets the hashes of passwords.
+        rustix::process::umask(0o077.into());
         let mut manifest = last_manifest(&store).await?;
         let topics = self.apply(&mut manifest)?;
         let mut saver = Saver::new(&store, &shared, Site::new(Side::Saved, connection.settings()?), manifest);
@@ -162,6 +164,12 @@ async fn last_manifest(store: &Store) -> Result<Manifest, String> {
 fn summary(manifest: &Manifest, copied_bytes: u64) -> Change {
     let state =
         manifest.saved_ms().map_or("unfinished".to_owned(), |ms| format!("saved up to {}", time::format(ms)));
+    let held = manifest.topics.values().filter(|topic| topic.chain.is_held_up()).count();
+    let state = if held == 0 {
+        state
+    } else {
+        format!("{state}, and {} only up to an open transaction", counted(held, "topic"))
+    };
     let text = format!(
         "{}, {}, {state}",
         counted(manifest.topics.len(), "topic"),

@@ -35,7 +35,7 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
     drop(line);
     output.table(&table)?;
     let meaning = format!(
-        "{} of {} topics can't be restored as they were; `backup run --full` copies all anew. First",
+        "{} of {} topics can't be restored as they were; restart `backup run` with --full to copy all anew. First",
         faults.len(),
         choices.len()
     );

@@ -58,6 +58,7 @@ async fn a_lost_cluster_returns_with_its_committed_records_and_its_groups() {
     pair.source.run("topics delete-records orders --before 1").ok();
     pair.source.run("groups reset-offsets readers --topic orders --to 7 --execute").ok();
     save(&pair.source, &url);
+    assert_has(pair.source.run(&format!("backup list {url}")).ok(), "up to an open transaction");
     let (Pair { source, helix }, restore) = (pair, format!("backup restore {url}"));
     assert_has(source.run(&restore).failure(), "--topic");
     source.node.end().await;
@@ -91,6 +92,7 @@ async fn a_deleted_topic_returns_as_it_was_at_a_chosen_time() {
     }
     pair.source.run("topics delete orders").ok();
     save(&pair.source, &url);
+    assert_has(backup("verify").errors, "the deleted topic orders");
     backup("restore --topic orders --as last").ok();
     pair.write("orders", "again");
     save(&pair.source, &url);
@@ -173,4 +175,18 @@ async fn only_a_super_user_saves_and_restores_users() {
     open.run_with("users set bob", "bob").ok();
     let (url, _folder) = store();
     assert_has(open.run(&format!("backup run {url} --once {alice}")).errors, "user bob is not saved");
+}
+
+/// Every later release must read this archive.
+#[tokio::test]
+async fn a_backup_of_the_first_format_is_restored() {
+    let (new, archive) = (
+        Server::started(&format!("{LOGINS}{RIGHTS}")).await,
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/mirrors/backup-1.tar.gz"),
+    );
+    assert!(Command::new("tar").args(["-xf", archive, "-C"]).arg(new.path()).status().unwrap().success());
+    new.run(&format!("backup restore file://{}/backup", new.path().display())).ok();
+    new.write("shop", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=shop\nsasl.password=shop");
+    assert_eq!(new.run("consume sales --group shop --command-config shop").ok(), "3\n4\n");
+    assert_has(new.run("quotas list").ok(), "producer_byte_rate");
 }
