@@ -45,7 +45,7 @@ create_distant_topic() {
 # take CLIENT BOOTSTRAP COUNT
 take() {
     prepare "$1"
-    HELIX_CLIENTS_COUNT=$3 timeout "$program_deadline_s" "${program[@]}" take "$2" "$run" 2>>"$logs/$1" | tee -a "$logs/$1" |
+    HELIX_CLIENTS_COUNT=$3 timeout "$program_deadline_s" "${program[@]}" take "$2" "$run" 2>>"$logs/$1" | tee -a "$logs/$1-taken" |
         grep ^took | grep -Eo '[0-9]+' >>"$work/taken-$1" || true
 }
 

@@ -151,7 +151,7 @@ export function topic(main, page, name) {
           button("Delete topic", () => deleteTopic(page, now, readers), "danger"),
         ],
         page.mayChange && now.is_internal && marked("soft", "The console doesn't change internal topics."),
-        now.is_mirror && marked("soft", "A read-only mirror. Its records and settings follow its source."),
+        now.is_mirror && marked("soft", "A read-only mirror. See helix-server mirror status for its lag."),
       );
       show(
         partitions,
