@@ -1,4 +1,5 @@
-//! Checks a design for keeping old records in a store: uploads, trims and the sweep. The broker doesn't do this.
+//! Checks a design for keeping old records in a store: uploads, trims and the sweep.
+//! The broker doesn't do this.
 //!
 //! Raft is reduced to its committed log, of which a power failure may lose what no replica has synced. One
 //! partition has two replicas. Left out: deleted topics, compaction, damage and forced elections.

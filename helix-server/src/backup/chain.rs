@@ -38,7 +38,7 @@ pub(crate) struct Part {
     pub(super) facts: Facts,
     /// The chain has what the partition had at this time.
     pub(super) saved_ms: Option<i64>,
-    /// Except for the records behind an open transaction.
+    /// The last round stopped at an open transaction.
     pub(super) is_held_up: bool,
 }
 

@@ -9,7 +9,7 @@ use super::manifest::{self, Manifest};
 use crate::mirror::facts::Stored;
 use crate::store::object::{self, Page};
 
-/// Reads these bytes as each kind of object, also behind a checksum that fits.
+/// Reads these bytes as each kind of object, also with a correct checksum.
 pub fn read_backup(bytes: &[u8]) {
     let (text, bytes) = (String::from_utf8_lossy(bytes), Bytes::copy_from_slice(bytes));
     let _rounds = [manifest::round_of(&text), chain::first_round(&text)];

@@ -83,7 +83,7 @@ impl<'a> Bounds<'a> {
             return Err(BEHIND.to_owned());
         }
         part.is_held_up = stable_end < end;
-        // Behind a transaction that stays open, the backup ages.
+        // The backup ages while a transaction stays open.
         let time_ms =
             part.saved_ms.filter(|_| (stable_end..end).contains(&part.end)).unwrap_or(self.asked_ms);
         Ok(Goal { index: partition.1 as usize, leader, start, end: stable_end, time_ms, is_confirmed: false })

@@ -104,6 +104,7 @@ impl Pool {
 async fn connect(uri: &Uri) -> io::Result<Sender> {
     let stream = HttpCall::default().connect(uri).await.map_err(io::Error::other)?;
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // A request gets the errors of its connection.
     Env::real().spawn(async move { drop(connection.await) });
     Ok(sender)
 }

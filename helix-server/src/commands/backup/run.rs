@@ -45,7 +45,7 @@ pub(super) struct RunArgs {
     /// Exit after the first round that has saved everything up to any open transaction
     #[arg(long)]
     once: bool,
-    /// Copy every topic anew
+    /// Begin a new full copy of every topic
     #[arg(long)]
     full: bool,
     /// Agree to a shorter --keep, or to --topics that leave out saved topics
