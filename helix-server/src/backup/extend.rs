@@ -80,7 +80,7 @@ impl Extension<'_> {
         buffers: &Semaphore,
         time: Duration,
     ) -> Result<(), StoreError> {
-        self.delete_orphans(store).await?;
+        self.delete_orphans(store).await;
         let (before, mut deadline) = (self.chain.clone(), None);
         let mut has_time = || Instant::now() < *deadline.get_or_insert_with(|| Instant::now() + time);
         let uploads = stream::unfold((&mut *self, site, &mut has_time), async |(this, site, has_time)| {
@@ -102,14 +102,17 @@ impl Extension<'_> {
             uploads.take(OBJECTS_PER_TURN).buffer_unordered(OBJECTS_PER_TURN).try_collect().await;
         if outcome.is_err() {
             self.chain.return_to(before);
-            // Otherwise the next turn does it.
-            drop(self.delete_orphans(store).await);
+            self.delete_orphans(store).await;
         }
         outcome
     }
 
-    async fn delete_orphans(&mut self, store: &Store) -> Result<(), StoreError> {
-        store.delete(self.chain.orphans.clone()).await.map(|()| self.chain.orphans.clear())
+    /// A store that refuses this must still get new records.
+    async fn delete_orphans(&mut self, store: &Store) {
+        match store.delete(self.chain.orphans.clone()).await {
+            Ok(()) => self.chain.orphans.clear(),
+            Err(error) => self.shared.report(format!("can't delete failed uploads: {error}")),
+        }
     }
 
     /// Asks the leader of the first goal.
