@@ -9,7 +9,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
 use kafka_protocol::protocol::{StrBytes, encode_request_header_into_buffer};
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -18,6 +18,7 @@ use super::error::ClientError;
 use super::settings::Settings;
 use super::{login, tls};
 use crate::config::HostPort;
+use crate::security::http_client::Stream;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
 /// How long a connection, with TLS and login, may take.
@@ -31,9 +32,6 @@ const TRUSTED_BYTES: usize = 8 << 20;
 /// Enough for the length and the header of a request.
 const HEADER_BYTES: usize = 32;
 const CLIENT_ID: &str = "helix-cli";
-
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// A connection to a broker.
 pub(crate) struct Connection {
