@@ -127,6 +127,14 @@ groups:
           summary: The source of a promoted topic has records that Helix lacks
           description: Find the topic with `helix-server mirror status`. Move its producer, and copy those records by hand.
 
+      - alert: HelixTierFailing
+        expr: helix_tier_errors > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The store of tiered topics fails, or lacks an object
+          description: Run `helix-server cluster health` for the reason, and `topics describe` for the partitions. The disks fill meanwhile.
+
       - alert: HelixBackupOld
         expr: time() - last_over_time(helix_backup_timestamp_seconds[7d]) > 1200 and on (job, instance) up
         labels: {severity: critical}

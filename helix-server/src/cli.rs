@@ -13,6 +13,7 @@ use thiserror::Error;
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
 use crate::commands::{ClusterCommand, Request, Tool, acls};
+use crate::config::tiering;
 use crate::config::{
     ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
 };
@@ -127,6 +128,9 @@ struct RunArgs {
     /// Run only in the cluster with this id, and found none
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
+    /// Where tiered topics keep their history: `s3://BUCKET/PREFIX` or `file:///FOLDER`
+    #[arg(long, value_name = "URL")]
+    remote_store: Option<String>,
     /// The nodes that found the cluster, with the same list on each. A node with a new id joins through them
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
@@ -450,6 +454,10 @@ impl RunArgs {
             ("log-level", self.log_level),
             ("log-format", self.log_format),
         ];
+        if let Some(url) = self.remote_store {
+            gathered
+                .add(Ok(Given { name: tiering::STORE.to_owned(), ..Given::by_flag("remote-store", url) }));
+        }
         for (name, value) in flags {
             if let Some(value) = value {
                 gathered.add(Ok(Given::by_flag(name, value)));

@@ -70,7 +70,7 @@ pub enum EntryTag {
     /// Removes the state of expired producer ids.
     ProducerExpiry = 5,
     /// A command of group 0 above feature level 1. The first release skips metadata commands that it can't
-    /// read, but refuses a log with an unknown tag. In a partition: the note or the seal of a mirror.
+    /// read, but refuses a log with an unknown tag. In a partition: an entry of a mirror, or a segment.
     LaterMetadata = 6,
     /// The leader allows the replicas to compact the records below an offset.
     Compactable = 7,

@@ -41,8 +41,10 @@ impl Level {
     pub const HISTORY: Self = Self(11);
     /// Adds mirrors.
     pub const MIRRORS: Self = Self(12);
+    /// Adds tiered topics.
+    pub const TIERING: Self = Self(13);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::MIRRORS;
+    pub const NEWEST: Self = Self::TIERING;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

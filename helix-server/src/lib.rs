@@ -42,6 +42,7 @@ pub mod security;
 pub mod shard;
 mod store;
 mod text_file;
+mod tier;
 pub mod versioned;
 pub mod watch;
 pub mod wire;
@@ -56,5 +57,7 @@ pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::r
 pub use mirror::fuzzed::copy_fetched;
 #[doc(hidden)]
 pub use pattern::match_pattern;
+#[doc(hidden)]
+pub use tier::fuzzed::read_segment;
 #[doc(hidden)]
 pub use wire::guard::responses::{RESPONSE_CHECKS, ResponseCheck};

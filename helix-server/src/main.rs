@@ -33,7 +33,10 @@ fn main() -> ExitCode {
             .map_err(node::NodeError::from)
             .and_then(|()| node::check_directory(&config))
         {
-            Ok(()) => print_config(&config.for_machine(Env::real().memory_bytes())),
+            Ok(()) => match node::check_store(&Env::real(), &config) {
+                Ok(()) => print_config(&config.for_machine(Env::real().memory_bytes())),
+                Err(error) => fail(&error),
+            },
             Err(error) => fail(&error),
         },
         Ok(Command::WalDump { data_dir, json: false }) => inspect_log(&data_dir, Inspection::Dump),

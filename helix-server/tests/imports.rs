@@ -22,6 +22,7 @@ const LAYERS: &[&[&str]] = &[
     &["api"],
     &["coordinator"],
     &["broker"],
+    &["tier"],
     &["shard"],
     &["controller"],
     &["cluster", "founding"],

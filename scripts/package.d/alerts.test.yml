@@ -116,6 +116,16 @@ tests:
           - {labels: '{alertname="HelixBackupOld", instance="a"}', value: 1}
           - {labels: '{alertname="HelixBackupFailing", instance="b"}', value: 1}
 
+  - name: a store that fails, and one that has failed briefly
+    interval: 1m
+    input_series:
+      - {series: 'helix_tier_errors{job="helix", instance="a"}', values: 1x10}
+      - {series: 'helix_tier_errors{job="helix", instance="b"}', values: 0x8 1 1}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="HelixTierFailing", instance="a"}', value: 1}]
+
   - name: a sound cluster raises none, nor does another program
     interval: 1m
     input_series:

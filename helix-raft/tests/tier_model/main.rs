@@ -1,5 +1,4 @@
-//! Checks a design for keeping old records in a store: uploads, trims and the sweep.
-//! The broker doesn't do this.
+//! Checks the rules of tiered topics: uploads, trims and the sweep.
 //!
 //! Raft is reduced to its committed log, of which a power failure may lose what no replica has synced. One
 //! partition has two replicas. Left out: deleted topics, compaction, damage and forced elections.
@@ -75,8 +74,10 @@ impl Snapshot {
 enum Sweep {
     #[default]
     Idle,
-    /// The listed objects below the first answer, its term, and whether the wait is over.
-    Asked(BTreeSet<Segment>, u8, bool),
+    /// The first answer, its term, and whether the wait is over.
+    Asked(usize, u8, bool),
+    /// The objects below that answer, and its term.
+    Listed(BTreeSet<Segment>, u8),
     Deleting(BTreeSet<Segment>),
 }
 
@@ -167,22 +168,23 @@ impl World {
 
     fn sweep(&mut self, flaw: Option<Flaw>) {
         let log_start = self.state(0).log_start;
-        let below = |all: &BTreeSet<Segment>| {
+        let below = |all: &BTreeSet<Segment>, log_start| {
             BTreeSet::from_iter(all.iter().filter(|it| it.end() <= log_start).cloned())
         };
         self.sweep = match std::mem::take(&mut self.sweep) {
-            Sweep::Idle if below(&self.store).is_empty() => Sweep::Idle,
-            Sweep::Idle => Sweep::Asked(below(&self.store), self.term, flaw == Some(Flaw::SweepWithoutWait)),
+            Sweep::Idle if log_start == 0 => Sweep::Idle,
+            Sweep::Idle => Sweep::Asked(log_start, self.term, flaw == Some(Flaw::SweepWithoutWait)),
             // The assumption: the log is synced at least once during the wait.
-            Sweep::Asked(listed, term, false) => {
+            Sweep::Asked(first, term, false) => {
                 self.synced = self.log.len();
-                Sweep::Asked(listed, term, true)
+                Sweep::Asked(first, term, true)
             }
+            Sweep::Asked(first, term, true) => Sweep::Listed(below(&self.store, first), term),
             // In another term, the first log start may have been lost, and the second may not be synced yet.
-            Sweep::Asked(_, term, true) if term != self.term && flaw != Some(Flaw::SweepAcrossTerms) => {
+            Sweep::Listed(_, term) if term != self.term && flaw != Some(Flaw::SweepAcrossTerms) => {
                 Sweep::Idle
             }
-            Sweep::Asked(listed, ..) => Sweep::Deleting(below(&listed)),
+            Sweep::Listed(listed, _) => Sweep::Deleting(below(&listed, log_start)),
             Sweep::Deleting(listed) => {
                 self.store.retain(|it| !listed.contains(it));
                 Sweep::Idle

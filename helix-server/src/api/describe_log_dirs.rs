@@ -1,8 +1,9 @@
 //! DescribeLogDirs (key 35): the disk space that this node's replicas use.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
+use helix_raft::GroupId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -15,7 +16,15 @@ use super::context::Context;
 use crate::broker::Broker;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::ops::compaction_report::REPORT_TAG;
-use crate::partition::reader::{dirt, stored_bytes};
+use crate::ops::tier_report::{TIER_TAG, TierReport, WHOLE_SIZE_TAG};
+use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
+
+/// What only Helix's commands ask for.
+struct Extra {
+    compaction: bool,
+    whole_size: bool,
+    tiers: BTreeMap<GroupId, TierReport>,
+}
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -24,13 +33,20 @@ pub(super) async fn handle(
     let (broker, version) = (context.broker(), context.version);
     let image = broker.image();
     let requested = request.topics.as_deref().map(requested_partitions);
-    let wants_reports = request.unknown_tagged_fields.contains_key(&REPORT_TAG);
+    let wants = |tag| request.unknown_tagged_fields.contains_key(&tag);
+    let mut extra =
+        Extra { compaction: wants(REPORT_TAG), whole_size: wants(WHOLE_SIZE_TAG), tiers: BTreeMap::new() };
+    if wants(TIER_TAG) {
+        let named = requested.iter().flatten().filter_map(|(name, _)| image.topic_named(name));
+        let groups = named.flat_map(|topic| &topic.partitions).map(|it| it.group).collect();
+        extra.tiers = broker.tier_reports(groups).await;
+    }
     let topics = image.topics().filter_map(|topic| {
         let requested = match &requested {
             Some(requested) => Some(requested.get(topic.name.as_str())?),
             None => None,
         };
-        let partitions = hosted(broker, topic, requested, wants_reports);
+        let partitions = hosted(broker, topic, requested, &extra);
         (!partitions.is_empty()).then(|| {
             DescribeLogDirsTopic::default()
                 .with_name(TopicName(StrBytes::from_string(topic.name.clone())))
@@ -72,27 +88,35 @@ fn hosted(
     broker: &Broker,
     topic: &TopicImage,
     requested: Option<&HashSet<i32>>,
-    wants_reports: bool,
+    extra: &Extra,
 ) -> Vec<DescribeLogDirsPartition> {
     let numbered = topic.partitions.iter().zip(0i32..);
     let matching =
         numbered.filter(|(_, number)| requested.is_none_or(|requested| requested.contains(number)));
-    matching.filter_map(|(partition, number)| describe(broker, partition, number, wants_reports)).collect()
+    matching.filter_map(|(partition, number)| describe(broker, partition, number, extra)).collect()
 }
 
 fn describe(
     broker: &Broker,
     partition: &PartitionImage,
     number: i32,
-    wants_report: bool,
+    extra: &Extra,
 ) -> Option<DescribeLogDirsPartition> {
     let view = broker.partition(partition.group)?;
     let bytes = stored_bytes(broker.wal(), &view).unwrap_or(0);
-    let report = wants_report.then(|| dirt::report(broker.wal(), &view, broker.image().levels().helix()));
+    let trimmed = if extra.whole_size { trimmed_end(broker.wal(), &view) } else { 0 };
+    let bytes = bytes + view.segments().bytes_up_to(trimmed);
+    let tier = extra.tiers.get(&view.group).and_then(|report| serde_json::to_vec(report).ok());
+    let report = extra.compaction.then(|| dirt::report(broker.wal(), &view, broker.image().levels().helix()));
     let report = report.flatten().and_then(|report| serde_json::to_vec(&report).ok());
     Some(
         DescribeLogDirsPartition::default()
-            .with_unknown_tagged_fields(report.map(|json| (REPORT_TAG, json.into())).into_iter().collect())
+            .with_unknown_tagged_fields(
+                [(REPORT_TAG, report), (TIER_TAG, tier)]
+                    .into_iter()
+                    .filter_map(|(tag, json)| Some((tag, json?.into())))
+                    .collect(),
+            )
             .with_partition_index(number)
             .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))
             .with_offset_lag((view.high_watermark() - view.log_end()).max(0)),

@@ -2,6 +2,7 @@
 //! (KIP-227).
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use helix_raft::planted;
@@ -27,6 +28,7 @@ use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
 use crate::partition::reader::records::end_of_head;
+use crate::partition::reader::trimmed_end;
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
@@ -49,6 +51,12 @@ const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 const MAX_UNKNOWN_IN_SESSION: usize = 1000;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
+
+/// As in Kafka, a fetch that has nothing yet waits this long for the store, even if its client allows less.
+const MIN_REMOTE_WAIT: Duration = Duration::from_millis(500);
+
+/// A fetch loads so many partitions from the store at a time, so that other consumers get their turn.
+const MAX_LOADS: usize = 32;
 
 /// How a client wants to read.
 struct FetchOptions {
@@ -235,19 +243,30 @@ async fn wait_and_read(
     interrupted: impl Future<Output = ()>,
     idle: &mut Duration,
 ) -> (Vec<FetchedPartition>, Option<Permit>) {
-    let deadline = Instant::now() + options.max_wait;
+    let (begun, mut waited) = (Instant::now(), false);
     let mut interrupted = std::pin::pin!(interrupted);
     let notify = Arc::new(Notify::new());
     let _watches: Vec<WatchGuard> = views(planned).map(|view| view.watch(&notify)).collect();
     // Partitions that do not exist never get data. As in Kafka, they do not end the wait for the others
     // either.
-    let mut waited = options.max_wait.is_zero() || !planned.iter().any(PlannedPartition::exists);
+    let max_wait =
+        if planned.iter().any(PlannedPartition::exists) { options.max_wait } else { Duration::ZERO };
     loop {
         let baseline = Baseline::of(planned, options.read_committed);
         let (round, permit) = read_within_budget(broker, planned, options).await;
         // The response cannot hold more than its limit, so there is no point in waiting for more.
         let min_bytes = options.min_bytes.min(round.limit);
-        if round.countable_bytes >= min_bytes || round.failed || round.redirected || waited {
+        let (min_bytes, max_wait) = match round.is_loading && round.bytes == 0 {
+            true => (min_bytes.max(1), max_wait.max(MIN_REMOTE_WAIT)),
+            false => (min_bytes, max_wait),
+        };
+        let deadline = begun + max_wait;
+        if round.countable_bytes >= min_bytes
+            || round.failed
+            || round.redirected
+            || waited
+            || max_wait.is_zero()
+        {
             return (round.partitions, permit);
         }
         let missing_bytes = min_bytes - round.countable_bytes;
@@ -353,6 +372,8 @@ struct Round {
     failed: bool,
     /// A partition refers the client to another replica.
     redirected: bool,
+    /// A partition waits for the store.
+    is_loading: bool,
 }
 
 async fn read_all(
@@ -362,19 +383,31 @@ async fn read_all(
     options: &FetchOptions,
     reach: Reach,
 ) -> Round {
-    let mut reads = Vec::new();
+    let (mut reads, mut used) = (Vec::new(), Used::default());
     let decide = |one: &PlannedPartition| {
         let view = one.view.as_ref().map_err(|error| *error)?;
         let (offset, max_bytes) = (one.requested.fetch_offset, one.requested.max_bytes.max(0) as usize);
         let until = options.read_committed.then(|| view.last_stable());
         let found = without_reading(broker, view, offset, until, options)?;
+        // The first partition with records gets a batch, wherever that is. Clients take turns with it.
+        if matches!(found, Some(Found::Remote))
+            && reads.is_empty()
+            && let read @ Ok(Found::Records(..)) = from_store(broker, one, limit, reach, &mut used)
+        {
+            return read.map(Some);
+        }
         if found.is_none() {
             reads.push(PartitionRead { view: Arc::clone(view), offset, max_bytes, until });
         }
         Ok(found)
     };
     let decided: Vec<Result<Option<Found>, ResponseError>> = planned.iter().map(decide).collect();
-    let mut results = read_together(broker, reads, limit, reach).await.into_iter();
+    // The waiting ones are asked again below.
+    used.loads = 0;
+    let local_reach = if used.bytes > 0 { Reach::Log } else { reach };
+    let results = read_together(broker, reads, limit.saturating_sub(used.bytes), local_reach).await;
+    used.bytes += results.iter().flatten().map(|slice| slice.bytes).sum::<usize>();
+    let mut results = results.into_iter();
     let mut round = Round { partitions: Vec::with_capacity(planned.len()), limit, ..Round::default() };
     for (one, decided) in planned.iter().zip(decided) {
         let mut partition = FetchedPartition::new(one.requested.key.partition, options.read_committed);
@@ -385,6 +418,8 @@ async fn read_all(
                 after_reading(broker, one, results.next().unwrap_or(Err(FetchError::Stopping)), options).await
             }
         };
+        let is_remote = matches!(outcome, Ok(Found::Remote));
+        let outcome = if is_remote { from_store(broker, one, limit, reach, &mut used) } else { outcome };
         if let Ok(view) = &one.view {
             partition.last_stable_offset = view.last_stable();
             partition.high_watermark = view.high_watermark();
@@ -398,12 +433,14 @@ async fn read_all(
                 round.countable_bytes += if slice.cut { slice.bytes.max(max_bytes) } else { slice.bytes };
                 partition.records = slice;
             }
+            Ok(Found::Remote) => round.is_loading = true,
             Ok(Found::Redirect(node)) => {
                 round.redirected = true;
                 partition.preferred_replica = Some(node);
             }
             Err(error) => {
-                round.failed |= one.exists();
+                // Clients repeat at once, and the store takes longer to come back.
+                round.failed |= one.exists() && !is_remote;
                 broker.metrics().request_error(ApiKey::Fetch, error.code());
                 partition.error_code = error.code();
                 partition.current_leader = leader_hint(broker, one, error, options);
@@ -434,6 +471,8 @@ enum Found {
     Records(Slice, Vec<Aborted>),
     /// The client should read from this follower, which is in its rack.
     Redirect(NodeId),
+    /// The records have to come from the store.
+    Remote,
 }
 
 impl Found {
@@ -461,14 +500,52 @@ fn without_reading(
     if offset < view.log_start() || (leads && offset > view.log_end()) {
         return out_of_range(view).map(Some);
     }
+    let is_remote = offset < trimmed_end(broker.wal(), view);
     if leads
+        && !is_remote
         && let Some(rack) = &options.rack
         && let Some(follower) = broker.preferred_follower(view.group, rack)
     {
         return Ok(Some(Found::Redirect(follower)));
     }
     let has_nothing = options.is_throttled || offset >= until.unwrap_or_else(|| view.high_watermark());
-    Ok(has_nothing.then(Found::nothing))
+    Ok(has_nothing.then(Found::nothing).or(is_remote.then_some(Found::Remote)))
+}
+
+/// The bytes that a round has read, and its partitions that wait for the store.
+#[derive(Default)]
+struct Used {
+    bytes: usize,
+    loads: usize,
+}
+
+/// Segments have neither aborted records nor open transactions.
+fn from_store(
+    broker: &Broker,
+    one: &PlannedPartition,
+    limit: usize,
+    reach: Reach,
+    used: &mut Used,
+) -> Result<Found, ResponseError> {
+    let (view, offset) = (one.view.as_ref().map_err(|error| *error)?, one.requested.fetch_offset);
+    let max_bytes = limit.saturating_sub(used.bytes).min(one.requested.max_bytes.max(0) as usize);
+    if used.loads >= MAX_LOADS {
+        return Ok(Found::Remote);
+    }
+    if reach == Reach::Tail || (max_bytes == 0 && used.bytes > 0) {
+        return Ok(Found::Records(Slice { cut: true, ..Slice::default() }, Vec::new()));
+    }
+    match broker.tier().reader.read(view, offset, max_bytes, used.bytes == 0) {
+        Poll::Pending => {
+            used.loads += 1;
+            Ok(Found::Remote)
+        }
+        Poll::Ready(Err(_)) => Err(ResponseError::KafkaStorageError),
+        Poll::Ready(Ok(slice)) => {
+            used.bytes += slice.bytes;
+            Ok(Found::Records(slice, Vec::new()))
+        }
+    }
 }
 
 async fn after_reading(
@@ -482,6 +559,11 @@ async fn after_reading(
         warn!(group = view.group.0, offset, %error, "fetch failed");
         ResponseError::KafkaStorageError
     };
+    // A trim has overtaken the read, or the disk's copy is damaged.
+    let is_trimmed = read.as_ref().is_ok_and(|it| it.bytes == 0) && offset < trimmed_end(broker.wal(), view);
+    if (is_trimmed || read.is_err()) && offset >= view.log_start() && view.segments().at(offset).is_some() {
+        return Ok(Found::Remote);
+    }
     let slice = read.map_err(failed)?;
     let slice =
         (slice.bytes == 0 && !slice.cut).then(|| end_of_head(view, offset)).flatten().unwrap_or(slice);

@@ -1,6 +1,7 @@
 //! ListOffsets (key 2): finds the earliest offset, the latest, the first since a timestamp, or that of the
 //! largest timestamp.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,14 +22,15 @@ use crate::broker::fetch::FetchError;
 use crate::broker::{Broker, lookup};
 use crate::ops::mirror_fields::{is_tagged, tagged};
 use crate::partition::batch::TimestampedOffset;
+use crate::partition::reader::local_start;
 use crate::partition::view::PartitionView;
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-/// The earliest offset on local disk. The whole log is local.
+/// The earliest offset on local disk.
 const EARLIEST_LOCAL: i64 = -4;
-/// The latest offset in tiered storage, which does not exist.
+/// The latest offset in the store.
 const LATEST_TIERED: i64 = -5;
 
 /// The most partitions of a request whose leadership is confirmed at the same time.
@@ -38,6 +40,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request may go on searching. By then its client has given up.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The most partitions of a request that are searched in the store at a time, and the time for all of them.
+const MAX_REMOTE_SEARCHES: usize = 32;
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(20);
 const UNKNOWN_EPOCH: i32 = -1;
 const UNKNOWN: TimestampedOffset = TimestampedOffset { offset: -1, timestamp_ms: -1 };
 
@@ -52,6 +57,7 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
         all.map(|(topic, requested)| is_current(broker, &topic.name, requested, deadline)).collect();
     let current: Vec<bool> = stream::iter(confirming).buffered(MAX_CONFIRMING).collect().await;
     let mut current = current.into_iter();
+    let mut tiered = find_tiered(broker, &request, version).await;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -62,7 +68,10 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
                     partitions.push(failed(requested, ResponseError::RequestTimedOut));
                 }
                 Occurrence::Unique => {
-                    let found = find(broker, &topic.name, requested, version, read_committed).await;
+                    let found = match tiered.remove(&(topics.len(), requested.partition_index)) {
+                        Some(found) => found,
+                        None => find(broker, &topic.name, requested, version, read_committed).await,
+                    };
                     let if_current =
                         |found| is_current.then_some(found).ok_or(ResponseError::NotLeaderOrFollower);
                     partitions.push(one_partition(broker, requested, version, found.and_then(if_current)));
@@ -78,6 +87,35 @@ pub(super) async fn handle(context: &mut Context, request: ListOffsetsRequest) -
         topics.push(ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions));
     }
     ListOffsetsResponse::default().with_topics(topics)
+}
+
+/// The results for partitions with segments, by the place of their topic. In turn, they would take too long.
+async fn find_tiered(
+    broker: &Broker,
+    request: &ListOffsetsRequest,
+    version: i16,
+) -> BTreeMap<(usize, i32), Result<(TimestampedOffset, i32), ResponseError>> {
+    let (mut searches, deadline) = (BTreeMap::new(), Instant::now() + REMOTE_TIMEOUT);
+    for (place, topic) in request.topics.iter().enumerate().filter(|_| broker.tier().remote.exists()) {
+        for one in &topic.partitions {
+            if let Ok(view) = broker.leading_view(&topic.name, one.partition_index, one.current_leader_epoch)
+                && view.segments().last().is_some()
+            {
+                searches.insert(
+                    view.group,
+                    Box::pin(async move {
+                        let found = timeout_at(
+                            deadline,
+                            find(broker, &topic.name, one, version, request.isolation_level == 1),
+                        )
+                        .await;
+                        ((place, one.partition_index), found.unwrap_or(Err(ResponseError::KafkaStorageError)))
+                    }),
+                );
+            }
+        }
+    }
+    stream::iter(searches.into_values()).buffer_unordered(MAX_REMOTE_SEARCHES).collect().await
 }
 
 /// Whether this node's log is recent enough for the request. A leader that was paused or cut off may not know
@@ -172,6 +210,7 @@ async fn find(
 enum OffsetSpec {
     Latest,
     Earliest,
+    EarliestLocal,
     LatestTiered,
     MaxTimestamp,
     /// The first record with at least this timestamp.
@@ -185,7 +224,7 @@ impl OffsetSpec {
             LATEST => Some(Self::Latest),
             EARLIEST => Some(Self::Earliest),
             MAX_TIMESTAMP if version >= 7 => Some(Self::MaxTimestamp),
-            EARLIEST_LOCAL if version >= 8 => Some(Self::Earliest),
+            EARLIEST_LOCAL if version >= 8 => Some(Self::EarliestLocal),
             LATEST_TIERED if version >= 9 => Some(Self::LatestTiered),
             0.. => Some(Self::Since(timestamp)),
             _ => None,
@@ -208,7 +247,8 @@ async fn look_up(
     match spec {
         OffsetSpec::Latest => Ok(at(view.high_watermark())),
         OffsetSpec::Earliest => Ok(at(view.log_start())),
-        OffsetSpec::LatestTiered => Ok(UNKNOWN),
+        OffsetSpec::EarliestLocal => Ok(at(local_start(broker.wal(), view))),
+        OffsetSpec::LatestTiered => Ok(at(view.segments().end() - 1)),
         OffsetSpec::MaxTimestamp => searched(lookup::of_max_timestamp(broker, view).await),
         OffsetSpec::Since(timestamp) => searched(lookup::first_at_or_after(broker, view, timestamp).await),
     }
@@ -228,7 +268,7 @@ mod tests {
             |timestamp| (1..=10).find(|version| OffsetSpec::of(timestamp, *version).is_some());
         let first_versions: Vec<_> = (-6..=1).map(first_version).collect();
         assert_eq!(first_versions, [None, Some(9), Some(8), Some(7), Some(1), Some(1), Some(1), Some(1)]);
-        assert_eq!(OffsetSpec::of(EARLIEST_LOCAL, 10), Some(OffsetSpec::Earliest));
+        assert_eq!(OffsetSpec::of(EARLIEST_LOCAL, 10), Some(OffsetSpec::EarliestLocal));
         assert_eq!(OffsetSpec::of(LATEST_TIERED, 10), Some(OffsetSpec::LatestTiered));
         assert_eq!(OffsetSpec::of(i64::MIN, 10), None);
     }

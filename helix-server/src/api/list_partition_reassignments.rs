@@ -59,7 +59,9 @@ async fn warnings(context: &mut Context) -> Option<Vec<u8>> {
     let sees_configs =
         rights.is_none_or(|it| it.sees(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER));
     let warnings = context.broker().env().spawn_blocking(move || broker.warnings(sees_configs));
-    serde_json::to_vec(&warnings.await.ok()?).ok()
+    let mut all = context.broker().tier_warnings().await;
+    all.extend(warnings.await.ok()?);
+    serde_json::to_vec(&all).ok()
 }
 
 fn ongoing(image: &ClusterImage, one: &Move, partition: &PartitionImage) -> OngoingPartitionReassignment {

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use crate::client::cluster::topic_name;
 use crate::client::topics::TopicPartition;
 use crate::mirror::lookups::{Found, Lookup};
+use crate::ops::tier_report::WHOLE_SIZE_TAG;
 
 pub(super) struct Sizes;
 
@@ -22,7 +23,9 @@ impl Lookup for Sizes {
                 .with_topic(topic_name(&of_topic[0].0))
                 .with_partitions(of_topic.iter().map(|it| it.1).collect())
         });
-        DescribeLogDirsRequest::default().with_topics(Some(topics.collect()))
+        DescribeLogDirsRequest::default()
+            .with_topics(Some(topics.collect()))
+            .with_unknown_tagged_field(WHOLE_SIZE_TAG, Default::default())
     }
 
     fn read(response: &DescribeLogDirsResponse, found: &mut Found<u64>) {

@@ -1,9 +1,12 @@
 //! Requests from one node to another, for what only that node knows or can do.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::future::join_all;
+use helix_raft::planted;
 use helix_raft::{GroupId, ReplicaId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -27,6 +30,7 @@ use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
 use crate::shard::Shards;
 use crate::shard::mailbox::QuorumStatus;
+use crate::tier::Tier;
 use crate::versioned::{self, VersionedError};
 
 /// The number of election timeouts after which a leadership transfer has failed. The leader gives up after
@@ -75,9 +79,13 @@ impl LeaderRequest {
 
 /// The requests from [`Protocol::HEALING`] on. Programs match all variants of [`LeaderRequest`].
 #[derive(Serialize, Deserialize)]
-enum LaterRequest {
+pub(super) enum LaterRequest {
     /// For a [`DiskLoad`].
     Load(Detail),
+    // The others need the feature level of tiering.
+    TierReports(BTreeSet<GroupId>),
+    TierSample,
+    LogStarts(Vec<GroupId>),
 }
 
 /// Their version byte.
@@ -130,6 +138,7 @@ pub struct LeaderRequests {
 
 #[derive(Debug)]
 struct RequestContext {
+    tier: Arc<Tier>,
     env: Env,
     node: NodeId,
     shards: Shards,
@@ -144,7 +153,7 @@ struct RequestContext {
 impl LeaderRequests {
     /// Creates the client and server of this node.
     pub(crate) fn new(
-        env: Env,
+        tier: Arc<Tier>,
         node: NodeId,
         shards: Shards,
         cluster: ClusterLink,
@@ -152,8 +161,10 @@ impl LeaderRequests {
         gauge: LoadGauge,
         ready: Arc<ReadyClock>,
     ) -> Self {
+        let env = tier.env.clone();
         let (calls, partitions) = (Calls::new(&env), Arc::clone(&gauge.partitions));
-        let context = RequestContext { env, node, shards, cluster, image, partitions, ready, gauge, calls };
+        let context =
+            RequestContext { tier, env, node, shards, cluster, image, partitions, ready, gauge, calls };
         Self { shared: Arc::new(context) }
     }
 
@@ -244,9 +255,7 @@ impl LeaderRequests {
             return tokio::time::timeout_at(until, self.measure(detail)).await.ok();
         }
         if self.shared.cluster.protocol_with(node) >= Protocol::HEALING {
-            return self
-                .exchange(node, versioned::encode_as(LATER, &LaterRequest::Load(detail)), until)
-                .await;
+            return self.ask(node, LaterRequest::Load(detail), until).await;
         }
         let detail = if detail == Detail::Sums { Detail::Sizes } else { detail };
         match self.call(node, LeaderRequest::Load(detail), until).await? {
@@ -330,10 +339,52 @@ impl LeaderRequests {
 
     async fn answer(&self, request: &[u8]) -> Result<Vec<u8>, VersionedError> {
         if let (LATER, rest) = versioned::split(request)? {
-            let LaterRequest::Load(detail) = versioned::decode_rest(rest)?;
-            return Ok(versioned::encode(&self.measure(detail).await));
+            return Ok(self.answer_later(versioned::decode_rest(rest)?).await);
         }
         Ok(versioned::encode(&self.handle(versioned::decode(request)?).await))
+    }
+
+    async fn answer_later(&self, request: LaterRequest) -> Vec<u8> {
+        match request {
+            LaterRequest::Load(detail) => versioned::encode(&self.measure(detail).await),
+            LaterRequest::TierReports(groups) => versioned::encode(&self.shared.tier.reports(&groups)),
+            LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),
+            LaterRequest::LogStarts(groups) => versioned::encode(&self.log_starts(groups).await),
+        }
+    }
+
+    /// Objects are deleted on this answer. So it comes from a confirmed leader, and is on its disk.
+    async fn log_starts(&self, groups: Vec<GroupId>) -> BTreeMap<GroupId, (i32, i64)> {
+        let confirmed = async |group| {
+            let view = self.shared.partitions.get(group)?;
+            let (leadership, log_start) = (
+                view.leadership(),
+                if planted("swept-up-to-list") { view.segments().end() } else { view.log_start() },
+            );
+            (leadership.serving
+                && log_start > 0
+                && self.shared.shards.confirm_leadership(group, leadership.epoch).await)
+                .then_some((group, (leadership.epoch, log_start)))
+        };
+        let found = join_all(groups.into_iter().map(confirmed)).await;
+        let is_synced = self.shared.tier.sync_log().await.is_ok();
+        found.into_iter().flatten().filter(|_| is_synced).collect()
+    }
+
+    /// Asks a node, which may be this one; `None` without a response in time.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        request: LaterRequest,
+        until: Instant,
+    ) -> Option<T> {
+        if node == self.shared.node {
+            return versioned::decode(
+                &tokio::time::timeout_at(until, self.answer_later(request)).await.ok()?,
+            )
+            .ok();
+        }
+        self.exchange(node, versioned::encode_as(LATER, &request), until).await
     }
 
     /// Handles the response of another node.

@@ -19,6 +19,7 @@ pub mod producer_ids;
 mod quotas;
 mod rebalance;
 pub(crate) mod replica_selector;
+pub(crate) mod tiering;
 pub mod topics;
 pub(crate) mod user_calls;
 mod warnings;
@@ -64,6 +65,7 @@ use crate::security::authorizer::DenialLog;
 use crate::security::quota_meters::QuotaMeters;
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
+use crate::tier::Tier;
 use crate::watch;
 
 /// The budgets that bound the node's memory. They are separate so that one kind of work never starves
@@ -114,6 +116,7 @@ pub struct Broker {
 
 /// The parts of a [`Broker`].
 pub(crate) struct BrokerParts {
+    pub(crate) tier: Arc<Tier>,
     pub(crate) env: Env,
     pub(crate) node: NodeId,
     pub(crate) started: Instant,
@@ -229,6 +232,10 @@ impl Broker {
 
     pub(crate) fn wal(&self) -> &Wal {
         &self.parts.wal
+    }
+
+    pub(crate) fn tier(&self) -> &Arc<Tier> {
+        &self.parts.tier
     }
 
     pub(crate) fn repairs(&self) -> &Repairs {

@@ -138,6 +138,9 @@ fn reason(error: ResponseError) -> String {
         ResponseError::OffsetOutOfRange => "the partition has no such offset",
         ResponseError::LeaderNotAvailable => "the partition has no leader at the moment",
         ResponseError::MessageTooLarge => "the record is larger than max.message.bytes of the topic allows",
+        ResponseError::KafkaStorageError => {
+            "KAFKA_STORAGE_ERROR (56): a disk or the store is full, damaged or down; see `topics describe` and the leader's log"
+        }
         ResponseError::PolicyViolation => {
             "POLICY_VIOLATION (44): the settings forbid it, as they do for a mirror or a compacted topic"
         }

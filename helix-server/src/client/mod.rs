@@ -3,7 +3,6 @@
 pub(crate) mod assignment;
 pub(crate) mod cluster;
 pub(crate) mod committed;
-mod compaction;
 pub(crate) mod configs;
 pub(crate) mod connection;
 pub(crate) mod consumer;
@@ -17,6 +16,7 @@ pub(crate) mod nodes;
 pub(crate) mod offsets;
 pub(crate) mod open_transactions;
 pub(crate) mod producer;
+mod reports;
 pub(crate) mod retry;
 mod rights;
 mod scram;

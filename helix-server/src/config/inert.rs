@@ -45,8 +45,8 @@ const OTHERS: &[(&str, &str)] = &[
     ("client.quota.callback.static.", "a plugin for quotas"),
     ("kafka.", "a plugin of Kafka's"),
     ("listener.name.", "a single listener, and Helix has it only for the whole node"),
-    ("rlmm.config.", "tiered storage"),
-    ("rsm.config.", "tiered storage"),
+    ("rlmm.config.", "a plugin for tiered storage"),
+    ("rsm.config.", "a plugin for tiered storage: Helix has --remote-store"),
     ("strimzi.", "Strimzi's plugins of Kafka"),
 ];
 
@@ -280,13 +280,12 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "there is no tiered storage: the whole log is on local disks",
+        why: "tiered storage needs no plugins or thread pools, only `--remote-store`",
         properties: &[
             alterable("remote.fetch.max.wait.ms", Int),
             alterable("remote.list.offsets.request.timeout.ms", Long),
             alterable("remote.log.index.file.cache.total.size.bytes", Long),
             alterable("remote.log.manager.copier.thread.pool.size", Int),
-            alterable("remote.log.manager.copy.max.bytes.per.second", Long),
             fixed("remote.log.manager.copy.quota.window.num", Int),
             fixed("remote.log.manager.copy.quota.window.size.seconds", Int),
             alterable("remote.log.manager.expiration.thread.pool.size", Int),

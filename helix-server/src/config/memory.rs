@@ -72,7 +72,7 @@ impl BrokerConfig {
     /// The limits in force: those that are set, and parts of `helix.memory.bytes` for the others.
     pub fn memory(&self) -> MemoryLimits {
         let key_bytes = self.memory_bytes / KEY_SHARES;
-        let parts = |count| (self.memory_bytes - key_bytes) / PARTS * count;
+        let parts = |count| (self.memory_bytes - key_bytes - 2 * self.tier_memory_bytes()) / PARTS * count;
         let produce_bytes = self.produce_max_pending_bytes.unwrap_or(parts(8));
         let kept_tail_bytes = (parts(1) / 2).max(MIN_KEPT_TAIL_BYTES).min(parts(4));
         MemoryLimits {

@@ -12,9 +12,9 @@ use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::moves::{self, Balance};
 use super::registry_url::RegistryUrl;
-use super::topic;
 use super::topic_defaults::TopicDefaults;
 use super::value::{CompressionType, GzipLevel, NOT_SET, ReplicaSelector, TimestampType, Value};
+use super::{tiering, topic};
 use crate::security::principal::Principal;
 
 /// The default of `default.replication.factor` in new clusters with at least as many nodes.
@@ -150,6 +150,9 @@ macro_rules! properties {
             SCRUB_INTERVAL,
             HEAL_AFTER,
             TRANSACTIONS_MIN_ISR,
+            REMOTE_STORE,
+            SWEEP_INTERVAL,
+            UPLOAD_RATE,
         ];
     };
 }
@@ -201,6 +204,46 @@ const TRANSACTIONS_MIN_ISR: Property = Property {
         Value::read(text, range).map(|count| config.topic_defaults.transactions_min_isr = count)
     },
     show: |config| config.topic_defaults.transactions_min_isr.show(),
+};
+
+const REMOTE_STORE: Property = Property {
+    name: tiering::STORE,
+    doc: "The store of [tiered topics](tiering.md), the same for all nodes. `--remote-store` sets it too.",
+    type_name: "a URL",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    dynamic: false,
+    set: |config, text, _| tiering::read_store(text).map(|url| config.topic_defaults.remote.store = url),
+    show: |config| config.remote().store.as_deref().unwrap_or(NOT_SET).to_owned(),
+};
+
+const SWEEP_INTERVAL: Property = Property {
+    name: "helix.remote.sweep.interval.ms",
+    doc: "Objects leave the store one to two such intervals after their records were deleted.",
+    type_name: <u64 as Value>::TYPE,
+    unit: "ms",
+    range: Some(1000..=MAX_MS),
+    narrow_kind: ConfigKind::Long,
+    dynamic: false,
+    set: |config, text, range| {
+        u64::read(text, range).map(|ms| config.topic_defaults.remote.sweep_interval_ms = ms)
+    },
+    show: |config| config.remote().sweep_interval_ms.show(),
+};
+
+const UPLOAD_RATE: Property = Property {
+    name: "remote.log.manager.copy.max.bytes.per.second",
+    doc: "The most that a node uploads for tiered topics, on average. A value below 1 sets no limit.",
+    type_name: <i64 as Value>::TYPE,
+    unit: "bytes/s",
+    range: Some(i64::MIN..=i64::MAX),
+    narrow_kind: ConfigKind::Long,
+    dynamic: true,
+    set: |config, text, range| {
+        i64::read(text, range).map(|rate| config.topic_defaults.remote.upload_bytes_per_s = rate)
+    },
+    show: |config| config.remote().upload_bytes_per_s.show(),
 };
 
 const KIB: i64 = 1024;

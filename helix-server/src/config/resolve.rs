@@ -12,6 +12,7 @@ use super::note::Note;
 use super::properties::CLUSTER_REPLICAS;
 use super::properties::{self, BrokerConfig, PROPERTIES};
 use super::settings::{self, SETTINGS, ServerConfig};
+use super::tiering;
 use super::topic::TopicConfigError;
 use super::units::Quantity;
 use super::{access, environment, file, inert, suggest, topic_defaults, translate};
@@ -215,7 +216,8 @@ fn bad_value(given: &Given, expected: String) -> ConfigError {
     let units = units.map(|quantity| format!("; {}", quantity.example()));
     ConfigError::BadValue {
         place: given.place.clone(),
-        value: given.value.clone(),
+        // A wrong URL may have credentials.
+        value: if given.name == tiering::STORE { "(hidden)".to_owned() } else { given.value.clone() },
         expected: expected + &units.unwrap_or_default(),
     }
 }

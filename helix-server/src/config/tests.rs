@@ -121,8 +121,8 @@ fn defaults_for_topics_have_kafkas_names() {
     let config = resolved(&[(Set, "log.flush.interval.ms", "100")]).expect("valid");
     assert_eq!(config.broker.background_sync_ms(), 100);
     assert!(config.provenance.notes.is_empty(), "it has an effect");
-    let config = resolved(&[(Set, "log.local.retention.ms", "1d")]).expect("valid");
-    assert!(config.provenance.notes[0].text.contains("on local disks"));
+    let config = resolved(&[(Set, "unclean.leader.election.enable", "true")]).expect("valid");
+    assert!(config.provenance.notes[0].text.contains("only an operator"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::compaction::TopicCompaction;
 use super::kind::{ConfigKind, Parsed, Valid, parse};
+use super::tiering::Tiering;
 pub use super::topic_defaults::OnBrokers;
 pub use super::topic_table::TOPIC_PROPERTIES;
 use super::value::{CompressionType, GzipLevel, TimestampType};
@@ -131,6 +132,7 @@ pub enum Effect {
 #[derive(Debug)]
 pub struct Draft {
     pub(super) config: TopicConfig,
+    pub(super) tiering: Tiering,
     /// `cleanup.policy` contains `delete`.
     pub(super) deletes: bool,
     /// A mirror deletes only what its source has deleted.
@@ -199,6 +201,7 @@ impl TopicProperty {
             (Effect::Number(set), Parsed::Number(number)) => set(draft, *number),
             (Effect::Fraction(set), Parsed::Double(fraction)) => set(draft, *fraction),
             (Effect::Text(set), Parsed::Text(text)) => set(draft, text),
+            (Effect::Text(set), Parsed::Boolean(_)) => set(draft, value),
             (Effect::List(set), Parsed::List(words)) => set(draft, words),
             _ => {}
         }
@@ -240,7 +243,19 @@ impl Draft {
             difference_max_ms: None,
             synced_each: false,
             is_mirror: false,
+            tiering: Tiering::default(),
         }
+    }
+
+    pub(super) fn of(own: &BTreeMap<String, String>, broker: &BrokerConfig) -> Self {
+        let mut draft = Self::new(broker);
+        let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        for (name, value) in broker.topic_defaults.iter().chain(own) {
+            if let Err(error) = apply(&mut draft, name, value) {
+                tracing::warn!(%error, "ignoring an invalid stored topic configuration");
+            }
+        }
+        draft
     }
 
     fn finish(self, broker: &BrokerConfig) -> TopicConfig {
@@ -285,15 +300,8 @@ impl TopicConfig {
     /// Applies a topic's own configuration over the broker's defaults. Ignores values that are not valid
     /// here: they were checked when they were stored, so a newer release has stored them.
     pub fn resolve(own: &BTreeMap<String, String>, broker: &BrokerConfig) -> Self {
-        let mut draft = Draft::new(broker);
-        let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        for (name, value) in broker.topic_defaults.iter().chain(own.clone()) {
-            if let Err(error) = apply(&mut draft, name, value) {
-                tracing::warn!(%error, "ignoring an invalid stored topic configuration");
-            }
-        }
-        own.for_each(|(name, value)| log_if_ignored(name, value));
-        draft.finish(broker)
+        own.iter().for_each(|(name, value)| log_if_ignored(name, value));
+        Draft::of(own, broker).finish(broker)
     }
 
     /// The same configuration for a coordinator's log. It is compacted above `min_bytes`, and loses no other records.
@@ -439,8 +447,7 @@ mod tests {
             ("flush.ms", "1000"),
             ("leader.replication.throttled.replicas", "0:1,1:1"),
             ("leader.replication.throttled.replicas", "*"),
-            ("local.retention.ms", "1000"),
-            ("remote.storage.enable", "true"),
+            ("remote.log.delete.on.disable", "true"),
             ("unclean.leader.election.enable", "true"),
         ] {
             check(name, value).unwrap_or_else(|error| panic!("{error}"));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::tiering::Remote;
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
 use crate::ids::ClusterId;
 
@@ -40,6 +41,8 @@ pub struct TopicDefaults {
     pub(super) transactions_min_isr: Option<i32>,
     /// `--cluster-id`, for the same reason.
     pub(super) cluster_id: Option<ClusterId>,
+    /// The properties of tiering, for the same reason.
+    pub(super) remote: Remote,
 }
 
 impl TopicDefaults {

@@ -3,6 +3,7 @@
 
 use super::kind::ConfigKind;
 use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
+use super::tiering::is_true;
 use super::topic::DefaultValue::{Broker, Literal, Retired};
 use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
 use super::topic::{MIRROR, MIRROR_OWN_CONFIGS, TopicProperty};
@@ -118,20 +119,16 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(-2),
         default: Literal { value: "-2", brokers: Same("log.local.retention.bytes") },
-        doc: "How much data of a tiered topic stays on local disks.",
-        effect: NoEffect(
-            "the whole log is on local disks, for as long as `retention.bytes` and `retention.ms` say",
-        ),
+        doc: "How much of a tiered partition stays on each disk. With a negative value, only `retention.bytes` applies.",
+        effect: Number(|draft, bytes| draft.tiering.local_bytes = bytes.try_into().ok()),
     },
     TopicProperty {
         name: "local.retention.ms",
         kind: ConfigKind::Long,
         valid: AtLeast(-2),
         default: Literal { value: "-2", brokers: Same("log.local.retention.ms") },
-        doc: "How long records of a tiered topic stay on local disks.",
-        effect: NoEffect(
-            "the whole log is on local disks, for as long as `retention.bytes` and `retention.ms` say",
-        ),
+        doc: "How long records of a tiered topic stay on the disks. With a negative value, only `retention.ms` applies.",
+        effect: Number(|draft, ms| draft.tiering.local_ms = ms.try_into().ok()),
     },
     TopicProperty {
         name: "max.compaction.lag.ms",
@@ -237,8 +234,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Boolean,
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
-        doc: "Whether copying to tiered storage is off.",
-        effect: NoEffect("there is no tiered storage, so nothing is copied"),
+        doc: "Pauses the uploads and the local retention of a tiered topic.",
+        effect: Text(|draft, word| draft.tiering.is_paused = is_true(word)),
     },
     TopicProperty {
         name: "remote.log.delete.on.disable",
@@ -246,17 +243,16 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
         doc: "Whether remote data is deleted when tiered storage is switched off.",
-        effect: NoEffect("there is no tiered storage, so nothing is copied"),
+        effect: NoEffect("records stay in the store until retention or DeleteRecords removes them"),
     },
     TopicProperty {
         name: "remote.storage.enable",
         kind: ConfigKind::Boolean,
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
-        doc: "Whether the topic uses tiered storage.",
-        effect: NoEffect(
-            "there is no tiered storage: the whole log is on local disks, for as long as `retention.bytes` and `retention.ms` say",
-        ),
+        doc: "Whether old records move to the store of `--remote-store`. Without one, all stay on the disks.",
+        // `Tiering::of` reads it first.
+        effect: Text(|_, _| {}),
     },
     TopicProperty {
         name: "retention.bytes",
@@ -279,7 +275,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Int,
         valid: AtLeast(1_048_576),
         default: Literal { value: "1073741824", brokers: Same("log.segment.bytes") },
-        doc: "A record batch that is larger than this is refused, as in Kafka. It doesn't set the size of files: all partitions of a node share one log, whose files have `helix.wal.segment.bytes`.",
+        doc: "A record batch that is larger than this is refused, as in Kafka. It doesn't set the size of files: all partitions of a node share one log, whose files have `helix.wal.segment.bytes`. The objects of a tiered topic have this size, up to 32 MiB.",
         effect: Number(|draft, number| draft.config.segment_bytes = number as usize),
     },
     TopicProperty {
@@ -303,7 +299,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Long,
         valid: AtLeast(1),
         default: Literal { value: "604800000", brokers: NotSet("log.roll.ms") },
-        doc: "Records that are older than this can be compacted even if they are the newest of their partition. Retention doesn't depend on it.",
+        doc: "Records that are older than this can be compacted even if they are the newest of their partition. A tiered partition uploads at least this often.",
         effect: Number(|draft, ms| draft.config.compaction.segment_ms = ms),
     },
     TopicProperty {

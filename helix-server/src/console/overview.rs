@@ -75,11 +75,12 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
     // Counting ten thousand partitions takes milliseconds.
     let mut survey = viewer.blocking(move |_| survey(&surveyed)).await?;
     let sees_cluster = viewer.sees_cluster();
-    let (nodes, blocking, stalls, moves) = tokio::join!(
+    let (nodes, blocking, stalls, moves, of_store) = tokio::join!(
         nodes(viewer, &survey.places, sees_cluster),
         transactions::alarms(viewer, |_| true),
         stuck::stalls_in_turn(viewer, &console.stall_checks),
         moves(viewer),
+        broker.tier_warnings(),
     );
     survey.findings.consumers = [stuck::alarms(&stalls), blocking].concat();
     let down = nodes.iter().filter(|row| !row.is_alive);
@@ -90,6 +91,7 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
         survey.findings.certificates = console.security.certificates();
         survey.findings.now_s = broker.env().unix_ms().max(0).unsigned_abs() / 1000;
         survey.findings.own = console.trouble();
+        survey.findings.warnings.extend(of_store);
     }
     Ok(Overview {
         cluster: broker.cluster_id().to_string(),

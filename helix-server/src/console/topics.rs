@@ -18,6 +18,7 @@ use crate::ids::NodeId;
 use crate::monitor::reports::DiskUse;
 use crate::ops::compaction_report::CompactionReport;
 use crate::ops::journal::Rates;
+use crate::ops::tier_report::TierReport;
 use crate::partition::reader::dirt;
 use crate::security::acl::Operation;
 
@@ -148,6 +149,7 @@ struct PartitionRow {
     bytes: Option<u64>,
     /// That of this node's replica.
     compaction: Option<CompactionReport>,
+    tiering: Option<TierReport>,
 }
 
 /// One topic.
@@ -161,6 +163,8 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
     let (nodes, sees_cluster) = (Nodes::of(viewer), viewer.sees_cluster());
     let level = viewer.broker().image().levels().helix();
     let numbers = Page::of((0..topic.partitions.len()).collect(), question.page);
+    let groups = numbers.rows.iter().filter(|_| sees_cluster).map(|it| topic.partitions[*it].group).collect();
+    let tiers = viewer.broker().tier_reports(groups).await;
     let list = numbers.map(|number| {
         let partition = &topic.partitions[number];
         let health = nodes.health(partition);
@@ -181,6 +185,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             newest: best.map(|best| best.newest),
             bytes: best.filter(|_| sees_cluster).map(|best| best.bytes),
             compaction: view.and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
+            tiering: tiers.get(&partition.group).cloned(),
         }
     });
     Ok(Topic {

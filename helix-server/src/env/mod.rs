@@ -80,6 +80,12 @@ pub trait Platform: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(vec![address.to_owned()])))
     }
 
+    /// What a simulation uses in place of the store of tiered topics.
+    #[doc(hidden)]
+    fn store(&self) -> Option<Arc<dyn object_store::ObjectStore>> {
+        None
+    }
+
     /// Connects to another node's listener.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<PeerStream>>;
 }

@@ -17,6 +17,7 @@ use crate::ids::NodeId;
 use crate::partition::batch::BatchHeader;
 use crate::partition::last_record::{Batches, Search};
 use crate::partition::reader::by_time;
+use crate::partition::reader::trimmed_end;
 use crate::partition::view::PartitionView;
 
 /// A node begins no search after this time. It keeps what it has found, so the next call gets further.
@@ -97,6 +98,9 @@ async fn empty_end(broker: &Broker, view: &Arc<PartitionView>) -> Option<Range<i
     let log_start = view.log_start();
     let known = Some(view.empty_end().clone()).filter(|known| (log_start..=end).contains(&known.end));
     let known = known.unwrap_or(log_start..log_start);
+    let trimmed = trimmed_end(broker.wal(), view).min(end);
+    let remote_end = view.segments().up_to(trimmed).map(|it| it.records_end).rfind(|end| *end > 0);
+    let known = if known.end < trimmed { remote_end.unwrap_or(0).max(log_start)..trimmed } else { known };
     let mut search = Search::new(known.end..end);
     while let Some((offset, max_bytes)) = search.wanted() {
         let slice = fetch::read(broker, view, offset, max_bytes, !search.is_probing()).await.ok()?;

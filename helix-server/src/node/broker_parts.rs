@@ -104,6 +104,7 @@ pub(super) fn gather(
         metadata_applied: engine.metadata_applied.clone(),
         wal: wal.clone(),
         repairs: engine.repairs.clone(),
+        tier: Arc::clone(&engine.tier),
         leader_requests: engine.leader_requests.clone(),
         user_calls: UserCalls::new(engine.cluster.clone(), &parts.env),
         planned: Default::default(),
@@ -144,11 +145,12 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
         Box::pin(async move { surveyor.survey(services?).await })
     });
     let wal = broker.wal().clone();
-    let log = wal.clone();
+    let (log, tier) = (wal.clone(), Arc::clone(broker.tier()));
     parts.metrics.watch_history(move || HistorySample {
         index_bytes: log.index_bytes(),
         unsorted_segments: log.unsorted_segments() as u64,
         scrubbed_bytes: log.scrubbed_bytes(),
+        tier: tier.sample(),
     });
     parts.metrics.watch_wal(move || wal.stats());
     let budgets = broker.budgets().clone();

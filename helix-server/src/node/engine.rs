@@ -40,6 +40,9 @@ use crate::shard::mailbox::{Mailbox, Mailboxes};
 use crate::shard::repair::{RepairParts, Repairs};
 use crate::shard::throttle::Throttle;
 use crate::shard::{Shard, ShardContext, Shards, TICK};
+use crate::tier::Tier;
+use crate::tier::read::Reader;
+use crate::tier::remote::Remote;
 use crate::watch;
 
 /// The running shards and the tasks that support them.
@@ -64,6 +67,7 @@ pub(super) struct Engine {
     /// Runs repairs, fills and the passes of compaction.
     pub(super) repairer: JoinHandle<()>,
     pub(super) leader_requests: LeaderRequests,
+    pub(super) tier: Arc<Tier>,
 }
 
 impl Engine {
@@ -131,8 +135,7 @@ pub(super) fn start(
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
     let find_unread = FindUnread::default();
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
-    let moves_due: Arc<Notify> = Arc::default();
-    let unusable = Arc::new(disk.unusable);
+    let (moves_due, unusable) = (Arc::<Notify>::default(), Arc::new(disk.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
     let context = |number| ShardContext {
         me: me.replica,
@@ -173,9 +176,11 @@ pub(super) fn start(
     let (env, fatal) = (parts.env.clone(), parts.fatal.clone());
     let suspect_log_keeper =
         parts.env.spawn(suspect_log_keeper::run(disk.state, received_updates, marker, env, fatal));
+    let tier = tier(parts, wal, founded);
     Ok(Engine {
         me,
-        leader_requests: leader_requests(parts, &cluster, wal, &throttle, &repairs),
+        leader_requests: leader_requests(parts, &cluster, &tier, &throttle, &repairs),
+        tier,
         cluster,
         controller,
         shards,
@@ -223,23 +228,38 @@ fn reconciler(
     }
 }
 
+fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster) -> Arc<Tier> {
+    let (env, config) = (parts.env.clone(), &parts.config.broker);
+    let remote = Remote::new(env.clone(), config.remote().store.clone(), founded.cluster.to_string());
+    Arc::new(Tier {
+        reader: Reader::new(env.clone(), Arc::clone(&remote), config.tier_memory_bytes()),
+        config: Arc::clone(&parts.live),
+        image: Arc::clone(&parts.image),
+        partitions: Arc::clone(&parts.partitions),
+        wal: wal.clone(),
+        sweep_error: Default::default(),
+        env,
+        remote,
+    })
+}
+
 fn leader_requests(
     parts: &Parts,
     cluster: &ClusterLink,
-    wal: &helix_wal::Wal,
+    tier: &Arc<Tier>,
     throttle: &Arc<Throttle>,
     repairs: &Repairs,
 ) -> LeaderRequests {
-    let (env, node, shards) = (parts.env.clone(), parts.config.node_id, parts.shards.clone());
+    let (tier, node, shards) = (Arc::clone(tier), parts.config.node_id, parts.shards.clone());
     let (image, partitions) = (Arc::clone(&parts.image), Arc::clone(&parts.partitions));
     let gauge = LoadGauge {
-        wal: wal.clone(),
+        wal: tier.wal.clone(),
         partitions,
         throttle: Arc::clone(throttle),
         repairs: repairs.clone(),
         config: Arc::clone(&parts.live),
     };
-    LeaderRequests::new(env, node, shards, cluster.clone(), image, gauge, Arc::clone(&parts.ready))
+    LeaderRequests::new(tier, node, shards, cluster.clone(), image, gauge, Arc::clone(&parts.ready))
 }
 
 fn start_shards(

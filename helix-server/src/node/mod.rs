@@ -27,6 +27,7 @@ mod scrubber;
 mod steward;
 mod storage;
 mod suspect_log_keeper;
+mod sweep;
 mod takeover;
 mod upkeep;
 
@@ -216,6 +217,16 @@ fn with_bound_ports(mut config: ServerConfig, sockets: &Sockets) -> Result<Serve
 /// If the node would refuse to start with them.
 pub fn check_files(env: &Env, config: &ServerConfig) -> Result<(), SecurityError> {
     Security::open(config, unix_s(env)).map(drop)
+}
+
+/// Tries the store of tiered topics, if there is one. Blocks. A start doesn't need it.
+///
+/// # Errors
+/// If an object can't be written, read, listed or deleted.
+pub fn check_store(env: &Env, config: &ServerConfig) -> std::io::Result<()> {
+    let Some(url) = &config.broker.remote().store else { return Ok(()) };
+    crate::tier::remote::check(env, url)
+        .map_err(|why| std::io::Error::other(format!("--remote-store: {why}")))
 }
 
 fn unix_s(env: &Env) -> u64 {

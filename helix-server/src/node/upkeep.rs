@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::join5;
+use futures_util::future::{join3, join5};
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
@@ -13,15 +13,17 @@ use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
 use super::steward::Steward;
+use super::sweep;
 use super::takeover;
 use crate::api::Services;
 use crate::monitor::unread;
 use crate::node::parts::Parts;
+use crate::tier::worker;
 use crate::watch;
 
 /// Publishes how many partitions are catching up, measures for how long the node has been ready, returns
 /// leaderships, completes the node's registration, raises feature levels, asks about nodes that are out of
-/// reach, takes over partitions, and moves them. Runs until it is dropped.
+/// reach, takes over partitions, moves and tiers them. Runs until it is dropped.
 pub(super) fn run(
     parts: &Parts,
     engine: &Engine,
@@ -41,8 +43,10 @@ pub(super) fn run(
     let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
     let moving = Mover::new(engine, Arc::clone(broker)).run();
     let following_nodes = Steward::new(Arc::clone(broker)).run();
+    let tiering = worker::run(Arc::clone(&engine.tier), parts.shards.clone(), engine.repairs.clone());
+    let sweeping = sweep::run(Arc::clone(broker));
     async move {
         let own = join5(catching_up, ready.run(), returning, registration, raising);
-        join5(own, asking, taking_over, moving, following_nodes).await;
+        join3(join5(own, asking, taking_over, moving, following_nodes), tiering, sweeping).await;
     }
 }

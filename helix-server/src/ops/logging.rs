@@ -5,6 +5,7 @@ pub(crate) mod levels;
 use std::io::IsTerminal;
 
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -23,6 +24,8 @@ pub fn start(config: &ServerConfig) -> WorkerGuard {
         .thread_name("helix-log")
         .finish(std::io::stderr());
     let filtered = tracing_subscriber::registry().with(levels::start(&config.log_level));
+    // This library logs each retry, thousands in an outage. Helix reports the outcome.
+    let filtered = filtered.with(filter_fn(|it| !it.target().starts_with("object_store")));
     // In a file, colour codes would get in the way of searches.
     let ansi = std::io::stderr().is_terminal();
     let lines = fmt::layer()

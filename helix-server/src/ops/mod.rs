@@ -16,4 +16,5 @@ pub mod missing_acls;
 pub mod move_report;
 pub(crate) mod origin_check;
 pub mod readiness;
+pub(crate) mod tier_report;
 pub mod transaction_report;

@@ -6,6 +6,7 @@ use tracing::error;
 use super::compactable::Compactable;
 use super::mirrored::MirrorEntry;
 use super::producers::ProducerBatch;
+use super::segments::TIERED;
 use super::view::TailEntry;
 use super::{Partition, retention, slices};
 use crate::entry::{Command, EntryTag};
@@ -37,12 +38,11 @@ impl Partition {
                 let compactable = Compactable::decode(&command.payload.to_bytes());
                 self.view.set_compactable(compactable.map(|it| it.up_to(self.view.high_watermark())));
             }
-            EntryTag::LaterMetadata => match versioned::decode::<MirrorEntry>(&command.payload.to_bytes()) {
-                Ok(entry) => entry.apply(&mut self.view.mirrored(), index, self.view.high_watermark()),
-                Err(error) => {
-                    error!(group = %self.view.group, %index, %error, "skipping an entry of a mirror");
+            EntryTag::LaterMetadata => {
+                if let Err(error) = self.apply_extra(index, &command.payload.to_bytes()) {
+                    error!(group = %self.view.group, %index, %error, "skipping an unreadable entry");
                 }
-            },
+            }
             EntryTag::NoOp | EntryTag::Metadata | EntryTag::Membership => {
                 error!(group = %self.view.group, %index, tag = ?command.tag, "skipping an entry of a type that partitions do not have");
             }
@@ -56,6 +56,21 @@ impl Partition {
         // As in Kafka, an epoch begins when its leader does, even before its first record.
         self.record_epoch(term, self.view.high_watermark());
         self.finish(index, term);
+    }
+
+    fn apply_extra(&self, index: Index, bytes: &[u8]) -> Result<(), versioned::VersionedError> {
+        let view = &self.view;
+        if let (TIERED, segment) = versioned::split(bytes)? {
+            view.segments().add(versioned::decode_rest(segment)?, view.log_start());
+            view.note_remote_change();
+        } else {
+            versioned::decode::<MirrorEntry>(bytes)?.apply(
+                &mut view.mirrored(),
+                index,
+                view.high_watermark(),
+            );
+        }
+        Ok(())
     }
 
     fn finish(&mut self, index: Index, term: Term) {
@@ -133,6 +148,7 @@ impl Partition {
         self.epochs.truncate_from_start(log_start);
         self.view.set_epochs(self.epochs.clone());
         self.view.set_log_start(log_start);
+        self.view.segments().forget_below(log_start);
         self.view.transactions().forget_below(log_start);
         Some(log_start)
     }

@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::Partition;
 use super::compactable::Compactable;
 use super::epochs::{EpochCache, EpochCodecError};
-use super::mirrored::{self, Mirrored};
+use super::extras::Extras;
 use super::producers::{ProducerCodecError, ProducerTable};
 use super::transactions::{TransactionTable, Transactions};
 use crate::versioned::{self, VersionedError};
@@ -119,11 +119,8 @@ impl PartitionCheckpoint {
     }
 
     /// Decodes the whole stored state of a partition.
-    pub(crate) fn decode_state(
-        state: &[u8],
-        now_ms: i64,
-    ) -> Result<(Self, Option<Mirrored>), CheckpointError> {
-        let (mirrored, bytes) = mirrored::split(state)?;
+    pub(crate) fn decode_state(state: &[u8], now_ms: i64) -> Result<(Self, Extras), CheckpointError> {
+        let (extras, bytes) = Extras::split(state)?;
         let (stored, compactable, transactions): (Stored, _, TransactionTable) =
             match versioned::split(bytes)? {
                 (WITH_TRANSACTIONS, rest) => versioned::decode_rest(rest)?,
@@ -145,7 +142,7 @@ impl PartitionCheckpoint {
             producers: ProducerTable::decode(&stored.producers, now_ms)?,
             epochs: EpochCache::decode(&stored.epochs)?,
         };
-        Ok((checkpoint, mirrored))
+        Ok((checkpoint, extras))
     }
 }
 

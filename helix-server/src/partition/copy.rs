@@ -89,6 +89,9 @@ impl Copying {
         if in_sync < required {
             return Err(AppendError::NotEnoughReplicas { in_sync, required });
         }
+        if view.tier_status().refuses_writes && !copy.batches.is_empty() {
+            return Err(AppendError::Overloaded);
+        }
         let is_expected = match &*view.mirrored() {
             None => header.expected_note.is_none() && header.expected_end == 0,
             Some(state) => {

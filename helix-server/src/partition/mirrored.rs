@@ -8,10 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::entry::{Command, EntryTag};
 use crate::ids::{Index, Offset};
 use crate::ops::mirror_fields::Note;
-use crate::versioned::{self, VersionedError};
-
-/// The version of a partition's stored state that begins with a [`Mirrored`]. Any other version follows it.
-const MIRRORED: u8 = 5;
+use crate::versioned;
 
 /// An entry of a mirror. New variants are appended.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,23 +45,5 @@ impl Mirrored {
         self.note.compactable_end = self.note.compactable_end.min(next_offset);
         self.seal = self.seal.filter(|(sealed_at, _)| *sealed_at <= index);
         self
-    }
-}
-
-/// The whole stored state of a partition.
-pub(crate) fn join(mirrored: Option<Mirrored>, checkpoint: Vec<u8>) -> Vec<u8> {
-    match mirrored {
-        Some(mirrored) => [versioned::encode_as(MIRRORED, &mirrored), checkpoint].concat(),
-        None => checkpoint,
-    }
-}
-
-/// Undoes [`join`].
-pub(super) fn split(state: &[u8]) -> Result<(Option<Mirrored>, &[u8]), VersionedError> {
-    match versioned::split(state)? {
-        (MIRRORED, rest) => {
-            Ok(postcard::take_from_bytes(rest).map(|(mirrored, rest)| (Some(mirrored), rest))?)
-        }
-        _ => Ok((None, state)),
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod compaction_status;
 pub(crate) mod consumers;
 pub(crate) mod copy;
 pub mod epochs;
+pub(crate) mod extras;
 pub(crate) mod head;
 pub(crate) mod last_record;
 pub mod log_start_request;
@@ -24,8 +25,10 @@ pub(crate) mod positions;
 pub mod producers;
 pub(crate) mod reader;
 pub mod retention;
+pub(crate) mod segments;
 pub mod slices;
 pub mod table;
+pub(crate) mod tier_status;
 pub mod transactions;
 pub mod view;
 
@@ -64,9 +67,18 @@ pub struct Partition {
     pending_log_starts: VecDeque<PendingLogStart>,
     /// What this replica has proposed as the leader of a mirror.
     copying: Copying,
+    /// What this leader has last proposed for old records, and the index of that entry.
+    proposed_fate: Option<(Fate, Index)>,
     /// The term in which this replica leads and may answer clients.
     serving: Option<Term>,
     applied: Index,
+}
+
+/// What becomes of the records before the log. A replica would take tiered ones for a lost head.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Compacted,
+    Tiered,
 }
 
 /// A proposed entry, and the requests that wait for it.
@@ -105,6 +117,7 @@ impl Partition {
             pending: VecDeque::new(),
             pending_log_starts: VecDeque::new(),
             copying: Copying::default(),
+            proposed_fate: None,
             serving: None,
             applied: checkpoint.applied,
         }
@@ -165,6 +178,7 @@ impl Partition {
         self.pending.clear();
         self.pending_log_starts.clear();
         self.copying = Copying::default();
+        self.proposed_fate = None;
         drop(self.batcher.drain());
     }
 
@@ -215,6 +229,20 @@ impl Partition {
     pub(crate) fn take_seal(&mut self, next_offset: Offset) -> Option<Command> {
         self.serving?;
         self.copying.take_seal(&self.view, next_offset)
+    }
+
+    /// Whether the next entry may give records this fate. Settings can race, so only the log decides.
+    pub(crate) fn may_become(&self, fate: Fate) -> bool {
+        let has_other = match fate {
+            Fate::Compacted => self.view.segments().last().is_some(),
+            Fate::Tiered => self.view.compactable().is_some(),
+        };
+        let awaits_other = self.proposed_fate.is_some_and(|(other, at)| other != fate && at > self.applied);
+        self.serving.is_some() && !has_other && !awaits_other
+    }
+
+    pub(crate) fn fate_proposed(&mut self, fate: Fate, index: Index) {
+        self.proposed_fate = Some((fate, index));
     }
 
     /// The number of batches gathered but not appended.

@@ -21,7 +21,9 @@ use super::marker_windows::MarkerWindows;
 use super::mirrored::Mirrored;
 use super::positions::Positions;
 use super::producers::Refusals;
+use super::segments::Segments;
 use super::slices::{self, Slice};
+use super::tier_status::TierStatus;
 use super::transactions::Transactions;
 use crate::config::topic::TopicConfig;
 use crate::entry::PAYLOAD_OVERHEAD_BYTES;
@@ -51,6 +53,7 @@ pub struct ReadState {
     leadership: Leadership,
     following: bool,
     log_start: i64,
+    remote_changes: u64,
 }
 
 /// The published state of one partition replica.
@@ -80,6 +83,9 @@ pub struct PartitionView {
     compactable: Mutex<Option<Compactable>>,
     compaction_status: Mutex<CompactionStatus>,
     mirrored: Mutex<Option<Mirrored>>,
+    segments: Mutex<Segments>,
+    tier_status: Mutex<TierStatus>,
+    remote_changes: AtomicU64,
     /// Producers that must repeat batches that this replica has refused.
     refusals: Mutex<Refusals>,
     consumers: Mutex<Consumers>,
@@ -140,6 +146,9 @@ impl PartitionView {
             compactable: Mutex::default(),
             compaction_status: Mutex::default(),
             mirrored: Mutex::default(),
+            segments: Mutex::default(),
+            tier_status: Mutex::default(),
+            remote_changes: AtomicU64::new(0),
             refusals: Mutex::default(),
             consumers: Mutex::default(),
             positions: Mutex::default(),
@@ -248,6 +257,7 @@ impl PartitionView {
             leadership: self.leadership(),
             following: self.is_following(),
             log_start: self.log_start(),
+            remote_changes: self.remote_changes.load(Ordering::Acquire),
         }
     }
 
@@ -276,6 +286,21 @@ impl PartitionView {
     /// The state of a mirror, promoted or not. Only the shard changes it.
     pub(crate) fn mirrored(&self) -> MutexGuard<'_, Option<Mirrored>> {
         self.mirrored.lock()
+    }
+
+    /// What is in the store. Only the shard changes it.
+    pub(crate) fn segments(&self) -> MutexGuard<'_, Segments> {
+        self.segments.lock()
+    }
+
+    pub(crate) fn tier_status(&self) -> MutexGuard<'_, TierStatus> {
+        self.tier_status.lock()
+    }
+
+    /// Wakes those who wait for a segment, or for a read from the store.
+    pub(crate) fn note_remote_change(&self) {
+        self.remote_changes.fetch_add(1, Ordering::AcqRel);
+        self.waiters.notify_all();
     }
 
     /// Whether the committed log has a note, and no seal.

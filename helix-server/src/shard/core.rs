@@ -236,10 +236,7 @@ impl Shard {
             ShardMessage::Append(request) => self.on_append(request),
             ShardMessage::Copy(group, copy, reply) => self.guarded(group, |it| it.copy(group, *copy, reply)),
             ShardMessage::ProposeMetadata { command, reply } => self.on_propose_metadata(command, reply),
-            ShardMessage::CreatePartition(wanted) => {
-                let group = wanted.group;
-                self.guarded(group, |shard| shard.create_partition(wanted));
-            }
+            ShardMessage::CreatePartition(new) => self.guarded(new.group, |it| it.create_partition(new)),
             ShardMessage::SetTargetReplicas { group, replicas } => self.set_target_replicas(group, replicas),
             ShardMessage::Configure { group, config } => {
                 self.guarded(group, |shard| shard.configure(group, &config));
@@ -294,6 +291,7 @@ impl Shard {
                 self.guarded(group, |shard| shard.on_log_start_recorded(group, index, term, &obsolete));
             }
             ShardMessage::Head(group, message) => self.on_head_message(group, message),
+            ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
             ShardMessage::Sealed { groups } => self.checkpoint_after_segment(groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
@@ -444,6 +442,9 @@ impl Shard {
             if partition.gathered() == 0 || lacks_space(SpaceClass::Critical) {
                 return partition.refuse_gathered(&AppendError::DiskFull, now);
             }
+        }
+        if partition.view().tier_status().refuses_writes {
+            partition.refuse_uncritical(&AppendError::Overloaded, now);
         }
         let Some(term) = partition.serving_term() else {
             partition.refuse_gathered(&AppendError::NotLeader, now);

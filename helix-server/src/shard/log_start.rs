@@ -1,4 +1,4 @@
-//! Moves the start of a replica's log, for retention and for compaction.
+//! Moves the start of a replica's log, for retention, compaction and tiering.
 
 use helix_raft::{GroupId, Index, Term, planted};
 use helix_wal::{Durability, Offset};
@@ -13,7 +13,7 @@ use crate::shard::mailbox::{HeadMessage, ShardMessage};
 use crate::shard::replica::Replica;
 
 impl Shard {
-    /// A committed entry has moved the log start. Finds the first entry to keep, on a blocking thread. That
+    /// No record below `log_start` is needed here. Finds the first entry to keep, on a blocking thread. That
     /// is at most the one after the last applied entry, because later entries may still be replaced.
     pub(super) fn move_log_start(&self, group: GroupId, replica: &Replica, log_start: i64) {
         let (generation, applied, next_offset) =
@@ -57,7 +57,7 @@ impl Shard {
         }
     }
 
-    /// Writes again the snapshots with heads that the WAL has refused, usually on a full disk.
+    /// Writes again the snapshots with heads or segments that the WAL has refused, usually on a full disk.
     pub(super) fn write_refused_starts(&mut self) {
         for group in std::mem::take(&mut self.refused_starts) {
             if let Some(view) = self.context.partitions.get(group) {
@@ -74,9 +74,12 @@ impl Shard {
         };
         let (index, offset) = start.max((replica.starts_after, replica.start_offset));
         let head = head.starting_at(view.log_start());
-        // No record that clients may read must be left between the head and the log.
-        let is_seamless =
-            if head.exists() { head.end == offset.0 as i64 } else { offset.0 as i64 <= view.log_start() };
+        // No record that clients may read must be left between the head or the segments, and the log.
+        let is_seamless = if head.exists() {
+            head.end == offset.0 as i64
+        } else {
+            view.segments().bridges(view.log_start(), offset.0 as i64)
+        };
         if !is_seamless || index == Index::ZERO || index > replica.applied() {
             debug!(%group, %index, starts_after = %replica.starts_after, "ignoring an outdated start of the log");
             return false;
@@ -96,6 +99,7 @@ impl Shard {
             records.remove(0);
         }
         let has_pieces = head.exists() || !obsolete.is_empty();
+        let is_repeated = has_pieces || view.segments().last().is_some();
         view.set_head(head);
         if !obsolete.is_empty() && planted("pieces-go-first") {
             self.delete_obsolete(group, &obsolete);
@@ -108,7 +112,7 @@ impl Shard {
             Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete }),
             Err(error) => {
                 warn!(%group, %error, "the new start of a log was not recorded");
-                if has_pieces {
+                if is_repeated {
                     shards.send(group, ShardMessage::Head(group, HeadMessage::StartRefused));
                 }
             }

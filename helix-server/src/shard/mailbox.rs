@@ -32,7 +32,8 @@ use crate::partition::epochs::EpochNumbering;
 use crate::partition::head::{Head, HeadChange, PieceId};
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
-use crate::partition::view::PartitionView;
+use crate::partition::segments::Segment;
+use crate::partition::view::{Leadership, PartitionView};
 use crate::peers::Inbound;
 use crate::shard::stage::Changing;
 
@@ -112,6 +113,8 @@ pub(crate) enum ShardMessage {
     LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<PieceId> },
     /// Concerns the head of a compacted partition.
     Head(GroupId, HeadMessage),
+    /// Concerns this replica of a tiered partition.
+    Tier(Arc<PartitionView>, TierMessage),
     /// Damaged entries of a group have been repaired.
     Repaired { group: GroupId },
     /// No reachable node has the damaged entry of a group at this index.
@@ -182,6 +185,14 @@ pub(crate) enum HeadMessage {
     Allow { end: i64 },
     /// A pass or a fill has new pieces. `reply` tells whether they were taken.
     Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TierMessage {
+    /// The store has this segment, which was read from the log during this leadership.
+    Uploaded { segment: Segment, leadership: Leadership },
+    /// The log may begin at the end of a segment.
+    Trim { end: i64 },
 }
 
 /// A change for the head of a replica.

@@ -11,6 +11,8 @@ use tracing::debug;
 use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{Command, ToWal};
 use crate::env::Event;
+use crate::ids::Offset;
+use crate::partition::Fate;
 use crate::partition::Partition;
 use crate::partition::head::Head;
 use crate::partition::log_start_request::LogStartRequest;
@@ -239,6 +241,23 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
                 }
             }
             Err(refused) => debug!(%group, %refused, "lost leadership before records were deleted"),
+        }
+    }
+
+    /// Proposes an entry that compacts or tiers records, unless the log has decided for the other.
+    pub(super) fn propose_fate(
+        &mut self,
+        group: GroupId,
+        fate: Fate,
+        command: impl FnOnce(Offset) -> Command,
+    ) {
+        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let next_offset = replica.track.next_offset();
+        if replica.partition().is_some_and(|it| it.may_become(fate))
+            && let Ok((index, _)) = self.propose(group, command(next_offset))
+            && let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition)
+        {
+            partition.fate_proposed(fate, index);
         }
     }
 

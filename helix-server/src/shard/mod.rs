@@ -33,6 +33,7 @@ mod slots;
 pub mod stage;
 mod takeover;
 pub(crate) mod throttle;
+mod tier;
 
 pub(crate) use self::core::{Shard, ShardContext, TICK};
 pub use self::mailbox::Shards;

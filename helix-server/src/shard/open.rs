@@ -19,7 +19,7 @@ use crate::env::Event;
 use crate::partition::Partition;
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::mirrored::Mirrored;
+use crate::partition::extras::Extras;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
@@ -147,12 +147,11 @@ impl Shard {
                 None => self.reset_at_start(group, target_replicas, machine),
             };
         }
-        let (resume, checkpoint, mirrored) =
-            resume_partition(recovered.as_ref(), self.context.env.unix_ms())?;
+        let (resume, checkpoint, extras) = resume_partition(recovered.as_ref(), self.context.env.unix_ms())?;
         let head = recovered.as_ref().map(|recovered| opened_head(recovered, &checkpoint));
         let partition = self.partition_from(group, config, checkpoint).with_numbering(numbering);
         partition.view().set_head(head.unwrap_or_default());
-        *partition.view().mirrored() = mirrored;
+        extras.publish(partition.view());
         let machine = Machine::Partition(Box::new(partition));
         let members = Members { founders, target_replicas, is_new };
         if let Some(damaged) = self.open(group, members, recovered.as_ref(), &resume, machine, at_damage)? {
@@ -485,15 +484,15 @@ fn initial_checkpoint(bounds: &Bounds) -> PartitionCheckpoint {
 fn resume_partition(
     recovered: Option<&RecoveredGroup>,
     now_ms: i64,
-) -> Result<(Resume, PartitionCheckpoint, Option<Mirrored>), String> {
+) -> Result<(Resume, PartitionCheckpoint, Extras), String> {
     let Some(recovered) = recovered else {
         let next_offset = helix_wal::Offset(0);
         let resume = Resume { applied: Index::ZERO, next_offset, state: None, membership: None };
-        return Ok((resume, PartitionCheckpoint::default(), None));
+        return Ok((resume, PartitionCheckpoint::default(), Extras::default()));
     };
-    let (checkpoint, mirrored, membership) = match newest_checkpoint(recovered)? {
+    let (checkpoint, extras, membership) = match newest_checkpoint(recovered)? {
         Some((index, GroupCheckpoint { membership, state })) => {
-            let (checkpoint, mirrored) =
+            let (checkpoint, extras) =
                 PartitionCheckpoint::decode_state(&state, now_ms).map_err(|error| error.to_string())?;
             if checkpoint.applied != index {
                 return Err(format!(
@@ -501,9 +500,9 @@ fn resume_partition(
                     checkpoint.applied
                 ));
             }
-            (checkpoint, mirrored, Some(membership))
+            (checkpoint, extras, Some(membership))
         }
-        None => (initial_checkpoint(&recovered.bounds), None, None),
+        None => (initial_checkpoint(&recovered.bounds), Extras::default(), None),
     };
     let resume = Resume {
         applied: checkpoint.applied,
@@ -511,5 +510,5 @@ fn resume_partition(
         state: None,
         membership,
     };
-    Ok((resume, checkpoint, mirrored))
+    Ok((resume, checkpoint, extras))
 }

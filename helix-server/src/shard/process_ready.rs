@@ -459,9 +459,9 @@ impl Shard {
         let restored = match &mut replica.machine {
             Machine::Partition(partition) => {
                 PartitionCheckpoint::decode_state(&bytes, self.context.env.unix_ms())
-                    .map(|(checkpoint, mirrored)| {
+                    .map(|(checkpoint, extras)| {
                         partition.install(checkpoint, snapshot.term);
-                        *partition.view().mirrored() = mirrored;
+                        extras.publish(partition.view());
                         partition.view().set_head(head);
                     })
                     .map_err(|error| error.to_string())

@@ -10,8 +10,9 @@ use crate::config::HostPort;
 use crate::controller::machine::MetadataMachine;
 use crate::controller::proposed::Proposed;
 use crate::entry::OffsetTrack;
+use crate::partition::Partition;
+use crate::partition::extras::Extras;
 use crate::partition::head::Head;
-use crate::partition::{Partition, mirrored};
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
@@ -140,10 +141,7 @@ impl Machine {
     /// The encoded state as of the last applied entry.
     pub(super) fn state(&self) -> Vec<u8> {
         match self {
-            Self::Partition(partition) => {
-                let mirrored = partition.view().mirrored().clone();
-                mirrored::join(mirrored, partition.checkpoint().encode())
-            }
+            Self::Partition(partition) => Extras::of(partition.view()).join(partition.checkpoint().encode()),
             Self::Metadata(metadata) => metadata.machine.checkpoint(),
         }
     }
@@ -155,9 +153,11 @@ impl Machine {
             Self::Partition(partition) => {
                 let leader_epoch = partition.numbering().epoch_of(term);
                 let checkpoint = partition.checkpoint().as_of(index, leader_epoch, next_offset.0 as i64);
-                let mirrored =
-                    partition.view().mirrored().clone().map(|it| it.up_to(index, checkpoint.next_offset));
-                Some(mirrored::join(mirrored, checkpoint.encode()))
+                Some(
+                    Extras::of(partition.view())
+                        .up_to(index, checkpoint.next_offset)
+                        .join(checkpoint.encode()),
+                )
             }
             Self::Metadata(metadata) => (metadata.applied == index).then(|| metadata.machine.checkpoint()),
         }

@@ -15,7 +15,9 @@ use object_store::{Error, GetOptions, ObjectStore, PutMode};
 
 pub(crate) use open::CREDENTIALS_VARIABLE;
 
-#[derive(Debug, thiserror::Error)]
+use crate::env::Env;
+
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum StoreError {
     /// One object is missing or damaged.
     #[error("{name} is {how}")]
@@ -53,17 +55,19 @@ impl Store {
 
     /// A range may reach beyond the end.
     pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
-        let (path, has_range) = (Path::from(name), range.is_some());
+        let (path, start) = (Path::from(name), range.as_ref().map(|it| it.start));
         let get = async |options| self.objects.get_opts(&path, options).await;
         match async { get(GetOptions::new().with_range(range)).await?.bytes().await }.await {
             Ok(bytes) => Ok(bytes),
             Err(Error::NotFound { .. }) => {
                 self.check_folder().and(Err(StoreError::Lost { name: name.to_owned(), how: "missing" }))
             }
-            // No range of an empty object is valid.
+            // No range may begin after the last byte.
             Err(_)
-                if has_range
-                    && get(GetOptions::new().with_head(true)).await.is_ok_and(|it| it.meta.size == 0) =>
+                if start.is_some()
+                    && get(GetOptions::new().with_head(true))
+                        .await
+                        .is_ok_and(|it| Some(it.meta.size) <= start) =>
             {
                 Ok(Bytes::new())
             }
@@ -77,11 +81,22 @@ impl Store {
         folder: &str,
         after: Option<&str>,
     ) -> Result<Vec<(String, i64)>, StoreError> {
+        self.list_where(folder, after, |_| true).await
+    }
+
+    /// The same, and only the wanted names take memory.
+    pub(crate) async fn list_where(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Vec<(String, i64)>, StoreError> {
         self.check_folder()?;
         let listed = match after {
             Some(after) => self.objects.list_with_offset(Some(&folder.into()), &after.into()),
             None => self.objects.list(Some(&folder.into())),
         };
+        let listed = listed.try_filter(|it| std::future::ready(is_wanted(it.location.as_ref())));
         let listed = listed.map_ok(|it| (it.location.into(), it.last_modified.timestamp_millis()));
         let mut listed: Vec<_> = listed.try_collect().await.map_err(|error| self.failed(&error))?;
         listed.sort();
@@ -107,7 +122,11 @@ impl Store {
     pub(crate) async fn delete_folder(&self, name: &str) -> Result<(), StoreError> {
         match &self.folder {
             // Listings hide the files of interrupted uploads.
-            Some(root) => std::fs::remove_dir_all(root.join(name)).map_err(|error| self.failed(&error)),
+            Some(root) => {
+                let path = root.join(name);
+                let removed = Env::real().spawn_blocking(|| std::fs::remove_dir_all(path)).await;
+                removed.map_err(|error| self.failed(&error))?.map_err(|error| self.failed(&error))
+            }
             None => {
                 self.delete(self.list(name, None).await?.into_iter().map(|(name, _)| name).collect()).await
             }

@@ -10,12 +10,16 @@ use object_store::{ObjectStore, RetryConfig};
 
 use super::Store;
 use super::http::Connector;
+use crate::config::tiering::STORE_FORMS;
 
 /// With the value `instance`, the cloud's services may be asked for credentials.
 pub(crate) const CREDENTIALS_VARIABLE: &str = "HELIX_REMOTE_CREDENTIALS";
-const FORMS: &str = "write the store as s3://BUCKET/PREFIX or file:///FOLDER, without credentials";
 
 impl Store {
+    pub(crate) fn simulated(url: &str, objects: Arc<dyn ObjectStore>) -> Self {
+        Self { url: url.to_owned(), objects, folder: None }
+    }
+
     /// Sends no request.
     pub(crate) fn open(url: &str) -> Result<Self, String> {
         let (objects, folder): (Arc<dyn ObjectStore>, _) = match url.split_once("://") {
@@ -28,7 +32,7 @@ impl Store {
                 let asks_cloud = std::env::var(CREDENTIALS_VARIABLE).is_ok_and(|it| it == "instance");
                 (bucket(path, AmazonS3Builder::from_env(), asks_cloud)?, None)
             }
-            _ => return Err(FORMS.to_owned()),
+            _ => return Err(STORE_FORMS.to_owned()),
         };
         Ok(Self { url: url.to_owned(), objects, folder })
     }
@@ -69,7 +73,7 @@ fn check_variables(builder: &AmazonS3Builder) -> Result<(), String> {
 
 fn bucket(path: &str, builder: AmazonS3Builder, asks_cloud: bool) -> Result<Arc<dyn ObjectStore>, String> {
     let (name, prefix) = path.split_once('/').unwrap_or((path, ""));
-    let prefix = object_store::path::Path::parse(prefix).ok().filter(|_| is_name(name)).ok_or(FORMS)?;
+    let prefix = object_store::path::Path::parse(prefix).ok().filter(|_| is_name(name)).ok_or(STORE_FORMS)?;
     let has = |key| builder.get_config_value(key).is_some_and(|value| !value.is_empty());
     if !asks_cloud && ![Key::AccessKeyId, Key::SecretAccessKey].iter().all(has) {
         return Err(format!(
@@ -105,7 +109,7 @@ mod tests {
             assert!(error.starts_with("AWS_") && !error.contains("secret"), "{error}");
         }
         for url in ["s3://key:secret@logs", "file://relative", "/folder", "s3://", "s3://logs/../x"] {
-            assert_eq!(Store::open(url).err().as_deref(), Some(FORMS));
+            assert_eq!(Store::open(url).err().as_deref(), Some(STORE_FORMS));
         }
     }
 }

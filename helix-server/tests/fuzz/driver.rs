@@ -30,6 +30,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::searches::TARGET,
         targets::copies::TARGET,
         targets::backups::TARGET,
+        targets::segments::TARGET,
     ])
 });
 

@@ -84,6 +84,11 @@ fn backups() {
 }
 
 #[test]
+fn segments() {
+    replay(&targets::segments::TARGET);
+}
+
+#[test]
 fn copies() {
     replay(&targets::copies::TARGET);
 }

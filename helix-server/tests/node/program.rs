@@ -82,3 +82,15 @@ impl Cluster {
         run(&mut program(&arguments), input)
     }
 }
+
+#[track_caller]
+pub(crate) fn assert_has(text: impl AsRef<str>, part: &str) {
+    assert!(text.as_ref().contains(part), "no {part:?} in {}", text.as_ref());
+}
+
+/// The URL of an empty store: this folder, or a prefix in the bucket of `scripts/with-s3`.
+pub(crate) fn store() -> (String, tempfile::TempDir) {
+    let (root, folder) =
+        (std::env::var("TEST_BUCKET").unwrap_or("file://".to_owned()), tempfile::tempdir().unwrap());
+    (format!("{root}{}", folder.path().display()), folder)
+}

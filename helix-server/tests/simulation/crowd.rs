@@ -25,15 +25,17 @@ pub(crate) struct Clients {
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     readers: Vec<(Partition, watch::Receiver<i64>)>,
+    /// These read all history once more after the last fault.
+    late_readers: Vec<(Partition, Reader)>,
     /// Dropped with the simulation.
-    _reading: JoinSet<()>,
+    reading: JoinSet<()>,
 }
 
 impl Clients {
     pub(crate) fn start(nodes: &Nodes, plan: &Plan, ledger: &Arc<Ledger>) -> Self {
         let stop = watch::Sender::new(false);
         let (mut tasks, mut reading) = (JoinSet::new(), JoinSet::new());
-        let mut readers = Vec::new();
+        let (mut readers, mut late_readers) = (Vec::new(), Vec::new());
         let mut lane = 0;
         let small = plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS);
         let small = small.map(|(topic, _)| (topic, SMALL_PARTITIONS, &plan.producers[..1]));
@@ -57,6 +59,10 @@ impl Clients {
                 |habits| Reader::new(nodes.clone(), Arc::clone(ledger), partition.clone(), habits);
             if plan.extras.lagging_reader {
                 reading.spawn(new_reader(reader::Habits { lags: true, ..habits }).run());
+            }
+            if plan.extras.store.is_some() {
+                reading.spawn(new_reader(habits).run_in_circles());
+                late_readers.push((partition.clone(), new_reader(habits)));
             }
             let reader = new_reader(habits);
             readers.push((partition, reader.position()));
@@ -99,7 +105,7 @@ impl Clients {
         for topic in TOPICS.into_iter().filter(|_| !plan.transactors.is_empty()) {
             reading.spawn(Arc::clone(&outputs).read(topic, plan.machines()));
         }
-        let mut clients = Self { tasks, stop, readers, _reading: reading };
+        let mut clients = Self { tasks, stop, readers, late_readers, reading };
         clients.start_others(nodes, plan, ledger);
         clients
     }
@@ -139,6 +145,10 @@ impl Clients {
         self.stop.send_replace(true);
         for (lane, (partition, _)) in (NEW_LANES..).zip(&self.readers) {
             self.tasks.spawn(newcomers::write(nodes.clone(), Arc::clone(ledger), partition.clone(), lane));
+        }
+        for (partition, reader) in self.late_readers.drain(..) {
+            self.readers.push((partition, reader.position()));
+            self.reading.spawn(reader.run());
         }
     }
 

@@ -11,6 +11,7 @@ mod plan;
 mod process;
 mod replay;
 mod sizes;
+mod store;
 mod witness;
 mod world;
 

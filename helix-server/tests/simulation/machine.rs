@@ -34,6 +34,7 @@ use super::network::{Network, Place};
 use super::process::{Delays, Process};
 use super::sizes::Sizes;
 use super::witness::{self, Witness, WitnessOf};
+use crate::store::Store;
 
 /// This many bytes at the end of the newest segment may not be synced, or not be known to be: they were
 /// written during one sync, which is slow at times. No frame among them proves that the sync is done.
@@ -47,6 +48,7 @@ const MAX_CLOCK_LAG_MS: i64 = 3_000_000;
 
 /// The parts of the machine that outlive the process. The node sees them through [`Env`].
 struct Hardware {
+    store: Mutex<Option<Store>>,
     place: Place,
     network: Network,
     random: Mutex<SmallRng>,
@@ -93,6 +95,10 @@ impl Hardware {
 }
 
 impl Platform for Hardware {
+    fn store(&self) -> Option<Arc<dyn object_store::ObjectStore>> {
+        Some(Arc::new(self.store.lock().clone().expect("each machine gets a store")))
+    }
+
     fn unix_ms(&self) -> i64 {
         let passed = self.begun.elapsed().as_millis() as i64;
         EPOCH_MS + passed + self.clock_off_ms.load(Ordering::Relaxed)
@@ -233,6 +239,7 @@ impl Machine {
         let boot = BootId(random.random());
         let volume = Mutex::new(Volume::blank(&mut random));
         let hardware = Hardware {
+            store: Mutex::default(),
             place,
             network,
             begun: Instant::now(),
@@ -265,6 +272,11 @@ impl Machine {
 
     pub(crate) fn place(&self) -> Place {
         self.hardware.place
+    }
+
+    /// For its next process.
+    pub(crate) fn set_store(&self, store: &Store) {
+        *self.hardware.store.lock() = Some(store.clone());
     }
 
     pub(crate) fn runs(&self) -> bool {

@@ -17,6 +17,7 @@ mod process;
 mod promise;
 mod scripted;
 mod sizes;
+mod store;
 mod witness;
 mod world;
 

@@ -140,6 +140,8 @@ pub(crate) struct Extras {
     pub(crate) quotas: bool,
     pub(crate) acls: bool,
     pub(crate) mirror: bool,
+    /// The seed of the store, if the nodes have one. Topics without compaction are tiered then.
+    pub(crate) store: Option<u64>,
 }
 
 impl Plan {
@@ -186,6 +188,7 @@ impl Plan {
                 deletes_records: random.random_bool(0.3),
                 quotas: random.random_bool(0.25),
                 mirror: seed % 11 < 4,
+                store: (seed % 13 < 6).then_some(seed),
                 acls,
             },
             releases,

@@ -20,6 +20,7 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::network::{Network, Place};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
+use crate::store::Store;
 use crate::witness::{Promises, Seen, Witness};
 
 /// The cluster must recover within this time after the last fault.
@@ -31,6 +32,7 @@ const FORCE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) network: Network,
+    pub(crate) store: Store,
     pub(crate) witness: Arc<Witness>,
     pub(crate) nodes: Nodes,
     /// The addresses of all machines.
@@ -76,7 +78,9 @@ impl World {
             has_streams,
             Arc::clone(&witness),
         );
-        Self { machines, network, witness, nodes, peers, is_closed: plan.extras.acls, stranger: None }
+        let store = Store::new(plan.extras.store.unwrap_or(0), Arc::clone(&witness));
+        machines.iter().for_each(|machine| machine.set_store(&store));
+        Self { machines, network, store, witness, nodes, peers, is_closed: plan.extras.acls, stranger: None }
     }
 
     /// A further node founds a cluster by mistake, and then gets the addresses of this one.
@@ -85,6 +89,7 @@ impl World {
         let alone =
             ServerConfig { peers: Vec::new(), only_joins: false, ..config(self.machines.len(), plan) };
         let mut machine = Machine::new(0, self.network.clone(), alone, plan.sizes, witness);
+        machine.set_store(&self.store);
         machine.start();
         let level =
             |machine: &Machine| Some(machine.endpoint().get()?.services.broker.image().levels().helix());
@@ -226,6 +231,9 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
     words.extend(["--set", &raise_after]);
     let tombstones = format!("log.cleaner.delete.retention.ms={}", plan.compaction.delete_retention_ms);
     words.extend(["--set", &tombstones]);
+    if plan.extras.store.is_some() {
+        words.extend(["--remote-store", "file:///simulated", "--set", "helix.remote.sweep.interval.ms=1000"]);
+    }
     let own = plan.fleet.settings(place, place >= plan.nodes);
     words.extend(own.iter().flat_map(|setting| ["--set", setting]));
     match cli::parse(words.into_iter().map(Into::into)) {
@@ -277,15 +285,36 @@ async fn run_phases(
     }
     // Moves need a node more than there are replicas.
     world.join();
+    world.store.mood.lock().is_faulty = true;
     let mut clients = Clients::start(&world.nodes, plan, ledger);
     while world.steps() < plan.steps && world.witness.verdict().is_none() {
         faults.next(world).await;
     }
+    world.store.mood.lock().is_faulty = false;
     faults.heal(world).await;
     clients.finish(&world.nodes, ledger);
     settle(world, faults, ledger, &mut clients).await?;
     ledger.judge();
-    world.has_asked_replicas()
+    world.has_asked_replicas()?;
+    drop(clients);
+    tokio::time::timeout(RECOVERY_TIMEOUT, empty_store(world, faults))
+        .await
+        .map_err(|_| "objects remain after their topics were deleted".to_owned())
+}
+
+async fn empty_store(world: &mut World, faults: &mut Faults) {
+    if world.witness.verdict().is_some() || world.store.segments().await.is_empty() {
+        return;
+    }
+    world.witness.allow_deletions();
+    for topic in world.topics_with_up_to(usize::MAX).iter().filter(|it| !it.starts_with("__")) {
+        admin::delete(&world.nodes, topic).await;
+    }
+    while !world.store.segments().await.is_empty() {
+        faults.reap(world).await;
+        world.machines.iter_mut().for_each(Machine::start);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Waits until the cluster is founded and has its topic. Until then, the quality of the links is the only

@@ -53,6 +53,9 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
             "the node does not start with this directory",
         ));
     }
+    if let Err(error) = node::check_store(&Env::real(), config) {
+        findings.push(Finding::problem("store", error.to_string(), "tiered topics can't use it until then"));
+    }
     findings.extend(cluster::check(config));
     findings.push(machine::open_files(config.broker.max_connections as u64));
     findings.push(machine::memory(config));

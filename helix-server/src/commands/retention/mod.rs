@@ -98,7 +98,7 @@ async fn losses(
             }
             Removal::BeyondBytes(max_bytes) => {
                 if known.is_none() {
-                    *known = sizes(cluster).await.map_err(|error| errors.push(error)).ok();
+                    *known = sizes(cluster, true).await.map_err(|error| errors.push(error)).ok();
                 }
                 known.as_ref().and_then(|sizes| excess(sizes.get(&topic.name)?, max_bytes))
             }

@@ -14,8 +14,10 @@ use crate::commands::output::{Output, warn};
 use crate::commands::position::limits_now;
 use crate::commands::table::Table;
 use crate::commands::time;
+use crate::config::tiering::ENABLE;
 use crate::config::units::with_unit;
-use crate::ops::compaction_report::CompactionReport;
+use crate::ops::compaction_report::{CompactionReport, REPORT_TAG};
+use crate::ops::tier_report::{TIER_TAG, TierReport};
 use crate::security::acl::Operation;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -56,17 +58,27 @@ impl DescribeArgs {
             configured.push((topic, configs));
         }
         let compacted = configured.iter().filter(|(_, configs)| configs.as_deref().is_some_and(is_compacted));
-        let reports = cluster.compaction(&compacted.map(|(topic, _)| *topic).collect::<Vec<_>>()).await;
+        let reports =
+            cluster.reports(REPORT_TAG, &compacted.map(|(topic, _)| *topic).collect::<Vec<_>>()).await;
+        // A topic keeps its segments when tiering is switched off.
+        let is_of_tiering =
+            |it: &Config| it.is_own && (it.name == ENABLE || it.name.starts_with("local.retention."));
+        let tiered = configured.iter().filter(|(_, configs)| configs.iter().flatten().any(is_of_tiering));
+        let tiers = cluster.reports(TIER_TAG, &Vec::from_iter(tiered.map(|(topic, _)| *topic))).await;
         let mut described = Vec::new();
         for (topic, mut configs) in configured {
             let compaction =
                 configs.as_deref().is_some_and(is_compacted).then(|| compaction(topic, &reports));
             configs.iter_mut().for_each(|configs| configs.retain(|config| config.is_own));
             let partitions = partitions(topic, &first, &next);
+            let tiering = tiering(topic, configs.as_deref().unwrap_or_default(), &tiers);
+            let sections = [("Compaction", compaction), ("Tiering", tiering)];
+            let sections =
+                Vec::from_iter(sections.into_iter().filter_map(|(name, table)| Some((name, table?))));
             if output.is_json() {
-                described.push(as_json(topic, &partitions, configs, compaction.as_ref()));
+                described.push(as_json(topic, &partitions, configs, &sections));
             } else {
-                output.text(&as_text(topic, &partitions, configs.as_deref(), compaction.as_ref()))?;
+                output.text(&as_text(topic, &partitions, configs.as_deref(), &sections))?;
             }
         }
         for error in errors {
@@ -122,11 +134,35 @@ fn compaction(topic: &Topic, reports: &BTreeMap<TopicPartition, CompactionReport
     table
 }
 
+/// `None` if the topic is not tiered, and has nothing in the store.
+fn tiering(
+    topic: &Topic,
+    configs: &[Config],
+    reports: &BTreeMap<TopicPartition, TierReport>,
+) -> Option<Table> {
+    let mut is_tiered = configs.iter().any(|it| it.name == ENABLE && it.value.as_deref() == Some("true"));
+    let mut table =
+        Table::new(&["partition", "local_start", "tiered_end", "remote_bytes", "state", "tier_error"]);
+    for partition in &topic.partitions {
+        let report = reports.get(&(topic.name.clone(), partition.index));
+        is_tiered |= report.is_some();
+        table.row([
+            partition.index.into(),
+            report.map(|it| it.local_start).into(),
+            report.and_then(|it| it.tiered_end).into(),
+            report.map(|it| it.remote_bytes).into(),
+            report.map_or("unknown", |it| it.idle.as_deref().unwrap_or("on")).into(),
+            report.and_then(|it| it.tier_error.clone()).into(),
+        ]);
+    }
+    is_tiered.then_some(table)
+}
+
 fn as_json(
     topic: &Topic,
     partitions: &Table,
     configs: Option<Vec<Config>>,
-    compaction: Option<&Table>,
+    sections: &[(&str, Table)],
 ) -> Value {
     let configs: Option<BTreeMap<String, Option<String>>> =
         configs.map(|configs| configs.into_iter().map(|config| (config.name, config.value)).collect());
@@ -136,8 +172,8 @@ fn as_json(
         "partitions": partitions.to_json(),
         "configs": configs,
     });
-    if let Some(compaction) = compaction {
-        described["compaction"] = compaction.to_json();
+    for (name, table) in sections {
+        described[name.to_lowercase()] = table.to_json();
     }
     described
 }
@@ -155,14 +191,15 @@ fn as_text(
     topic: &Topic,
     partitions: &Table,
     configs: Option<&[Config]>,
-    compaction: Option<&Table>,
+    sections: &[(&str, Table)],
 ) -> String {
     let configs = match configs {
         None => " configuration unknown, because you lack the right DescribeConfigs".to_owned(),
         Some([]) => " default configuration".to_owned(),
         Some(configs) => configs.iter().map(assignment).collect(),
     };
-    let compaction =
-        compaction.map(|table| format!("Compaction on the leaders:\n{table}\n")).unwrap_or_default();
-    format!("{}:{configs}\n{partitions}\n{compaction}", topic.name)
+    let sections =
+        Vec::from_iter(sections.iter().map(|(name, table)| format!("{name} on the leaders:\n{table}\n")))
+            .concat();
+    format!("{}:{configs}\n{partitions}\n{sections}", topic.name)
 }

@@ -10,6 +10,7 @@ use crate::client::error::{ClientError, check};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
+use crate::ops::tier_report::WHOLE_SIZE_TAG;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct ListArgs {
@@ -26,7 +27,7 @@ impl ListArgs {
         });
         let mut topics = cluster.all_topics().await?;
         cluster.without_new_replicas(&mut topics).await;
-        let sizes = if self.sizes { sizes(cluster).await? } else { BTreeMap::new() };
+        let sizes = if self.sizes { sizes(cluster, false).await? } else { BTreeMap::new() };
         for topic in topics {
             let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
             let lagging = topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count();
@@ -45,13 +46,17 @@ impl ListArgs {
 /// By topic, the partition and the bytes of each replica on the running nodes.
 pub(in crate::commands) type Sizes = BTreeMap<String, Vec<(i32, i64)>>;
 
-pub(in crate::commands) async fn sizes(cluster: &mut Cluster) -> Result<Sizes, ClientError> {
+pub(in crate::commands) async fn sizes(
+    cluster: &mut Cluster,
+    with_store: bool,
+) -> Result<Sizes, ClientError> {
     let mut sizes = Sizes::new();
     let down: Vec<i32> = cluster.fenced().await.iter().map(|broker| broker.broker_id.0).collect();
     for node in &down {
         warn(&format!("the sizes leave out the replicas of node {node}, which is down"));
     }
-    let request = DescribeLogDirsRequest::default().with_topics(None);
+    let tags = with_store.then_some((WHOLE_SIZE_TAG, Default::default())).into_iter().collect();
+    let request = DescribeLogDirsRequest::default().with_topics(None).with_unknown_tagged_fields(tags);
     let nodes: Vec<i32> = cluster.nodes().keys().copied().filter(|node| !down.contains(node)).collect();
     for node in nodes {
         let response = cluster.node(node, &request, 1..=4).await?;

@@ -33,6 +33,9 @@ const BYTES_PER_OFFSET: i64 = 256;
 /// The longest pause for a user who has used up a quota.
 const MAX_THROTTLE: Duration = Duration::from_millis(500);
 
+/// Without `min_bytes`, a fetch waits only for the store of a tiered topic.
+const STORE_WAIT_MS: i32 = 3000;
+
 /// What all cursors of a question have in common.
 pub(super) struct Source<'a> {
     pub(super) viewer: &'a Viewer,
@@ -135,6 +138,7 @@ impl PartitionCursor {
             .with_partitions(vec![partition]);
         let request = FetchRequest::default()
             .with_max_bytes(bytes)
+            .with_max_wait_ms(STORE_WAIT_MS)
             .with_isolation_level(source.is_committed_only.into())
             .with_session_epoch(-1)
             .with_rack_id(StrBytes::from_static_str(if node == viewer.node() { RACK } else { "" }))

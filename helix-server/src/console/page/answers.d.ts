@@ -124,6 +124,14 @@ export interface PartitionRow {
   newest: number | null;
   bytes: number | null;
   compaction: Compaction | null;
+  tiering: Tiering | null;
+}
+export interface Tiering {
+  local_start: number;
+  tiered_end: number | null;
+  remote_bytes: number;
+  idle: string | null;
+  tier_error: string | null;
 }
 export interface Config {
   name: string;

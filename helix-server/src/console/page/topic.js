@@ -67,6 +67,23 @@ function compaction(all) {
   return rows.length > 0 && [h("h2", null, "Compaction on this node"), h("div", { class: "card" }, list)];
 }
 
+/** @param {PartitionRow[]} all */
+function tiering(all) {
+  const rows = all.flatMap(({ partition, tiering }) => (tiering ? [{ partition, ...tiering }] : []));
+  /** @type {Column<(typeof rows)[number]>[]} */
+  const columns = [
+    { title: "Partition", kind: "head", cell: (row) => row.partition },
+    { title: "On disk from", kind: "number minor", cell: (row) => count(row.local_start) },
+    { title: "In the store", kind: "number", cell: (row) => bytes(row.remote_bytes) },
+    {
+      title: "State",
+      cell: (row) => marked(row.tier_error ? "error" : "", row.tier_error ?? row.idle ?? "on"),
+    },
+  ];
+  const list = table("Tiering", columns, rows, { key: (row) => row.partition });
+  return rows.length > 0 && [h("h2", null, "Tiering"), h("div", { class: "card" }, list)];
+}
+
 /**
  * @param {Topic} topic
  * @param {boolean} isAll
@@ -158,7 +175,7 @@ export function topic(main, page, name) {
         table("Partitions", PARTITIONS, now.list.rows, { key }),
         pager(now.list, turn("partitions", refresh)),
       );
-      show(compacted, compaction(now.list.rows));
+      show(compacted, compaction(now.list.rows), tiering(now.list.rows));
       show(configs, configuration(now, only.value === "all", mayChange ? change : null));
     },
   );

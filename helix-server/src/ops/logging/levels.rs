@@ -33,6 +33,7 @@ const MODULES: &[&str] = &[
     "helix_server::peers",
     "helix_server::security",
     "helix_server::shard",
+    "helix_server::tier",
     "helix_wal",
 ];
 

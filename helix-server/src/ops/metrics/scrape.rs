@@ -12,6 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
 use super::histogram::encode_histogram;
+use crate::ops::tier_report::TierSample;
 use crate::security::listener::CertificateInUse;
 
 /// State of the node at one moment.
@@ -140,6 +141,7 @@ pub(crate) struct HistorySample {
     pub(crate) index_bytes: u64,
     pub(crate) unsorted_segments: u64,
     pub(crate) scrubbed_bytes: u64,
+    pub(crate) tier: TierSample,
 }
 
 #[derive(Debug)]
@@ -151,10 +153,29 @@ impl Collector for HistoryCollector {
         let gauges = [
             ("wal_index", "Memory that the index of the log takes", bytes, sample.index_bytes),
             ("wal_unsorted_segments", "Segments that wait for sorting", None, sample.unsorted_segments),
+            (
+                "tier_remote",
+                "What the partitions that this node leads have in the store",
+                bytes,
+                sample.tier.remote_bytes,
+            ),
+            (
+                "tier_errors",
+                "Replicas with a problem with the store, plus one if the sweep fails",
+                None,
+                sample.tier.errors,
+            ),
         ];
         for (name, help, unit, value) in gauges {
             gauge(value).encode(encoder.encode_descriptor(name, help, unit, MetricType::Gauge)?)?;
         }
+        let help = "Operations sent to the store of tiered topics";
+        ConstCounter::new(sample.tier.requests).encode(encoder.encode_descriptor(
+            "tier_requests",
+            help,
+            None,
+            MetricType::Counter,
+        )?)?;
         let help = "Bytes of the log checked for damage in the background";
         ConstCounter::new(sample.scrubbed_bytes).encode(encoder.encode_descriptor(
             "wal_scrubbed",

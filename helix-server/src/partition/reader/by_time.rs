@@ -3,6 +3,7 @@
 use helix_wal::{GroupId, LogIndex, Offset, Payload, ReadError, ReadLimit, Wal};
 
 use super::head::{in_piece, with_head};
+use super::{local_start, trimmed_end};
 use crate::entry::ToWal;
 use crate::partition::batch::{Lookup, TimestampedOffset};
 use crate::partition::slices;
@@ -15,7 +16,8 @@ pub(crate) fn first_at_or_after(
     lookup: &Lookup,
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, ReadError> {
-    let (group, log_start, high_watermark) = (view.group.to_wal(), view.log_start(), view.high_watermark());
+    let (group, log_start, high_watermark) =
+        (view.group.to_wal(), local_start(wal, view), view.high_watermark());
     let since = Since { wal, lookup, group, target_ms, log_start, high_watermark };
     with_head(view, |head| {
         for piece in head.pieces_from(log_start) {
@@ -30,6 +32,9 @@ pub(crate) fn first_at_or_after(
 
 /// When the first record at or after `offset` was written, in milliseconds since 1970, if that is known.
 pub(crate) fn written_ms(wal: &Wal, view: &PartitionView, offset: i64) -> Option<i64> {
+    if offset < trimmed_end(wal, view) {
+        return view.segments().at(offset).map(|it| it.written_ms);
+    }
     let at = Offset(u64::try_from(offset).ok()?);
     let head = view.head();
     let groups = head.pieces_from(offset).iter().map(|piece| piece.id.group()).chain([view.group.to_wal()]);

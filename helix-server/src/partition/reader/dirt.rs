@@ -91,6 +91,8 @@ fn state(
             "level_too_low",
             "needs feature level 6, which comes helix.levels.raise.after.ms after the last upgrade",
         )
+    } else if view.segments().last().is_some() {
+        ("tiered", "compaction begins once the records in the store are deleted")
     } else if status.is_filling {
         ("filling", "copying the compacted records from another replica")
     } else if !rules.is_enabled {

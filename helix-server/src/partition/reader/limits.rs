@@ -4,6 +4,7 @@ use helix_raft::{GroupId, Index};
 use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
 use super::head::{in_piece, page_at, with_head};
+use super::trimmed_end;
 use crate::entry::ToWal;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use crate::partition::head::Head;
@@ -26,18 +27,36 @@ pub(crate) struct Limits {
 /// # Errors
 /// If the WAL's index cannot be read.
 pub(crate) fn log_start(wal: &Wal, view: &PartitionView, limits: Limits) -> Result<Option<i64>, ReadError> {
+    loop {
+        let trimmed = trimmed_end(wal, view);
+        let found = log_start_with(wal, view, limits, trimmed);
+        // A trim may have taken records from the log before they were looked at.
+        if trimmed == trimmed_end(wal, view) {
+            return found;
+        }
+    }
+}
+
+fn log_start_with(
+    wal: &Wal,
+    view: &PartitionView,
+    limits: Limits,
+    trimmed: i64,
+) -> Result<Option<i64>, ReadError> {
     let (current, end) = (view.log_start(), view.high_watermark());
     with_head(view, |head| {
         // Right after a pass, the log still has what the head has too.
         let overlaps =
             wal.bounds(view.group.to_wal()).is_some_and(|log| (log.start_offset.0 as i64) < head.end);
-        if current >= end || overlaps {
+        if current >= end || overlaps || !view.segments().bridges(current, trimmed) {
             return Ok(None);
         }
         let mut start = current;
         if limits.retention_ms >= 0 {
             let oldest_ms = limits.now_ms.saturating_sub(limits.retention_ms);
-            start = start.max(match first_young_in_head(wal, view, head, oldest_ms)? {
+            let remote =
+                view.segments().up_to(trimmed).find(|it| it.written_ms >= oldest_ms).map(|it| it.start);
+            start = start.max(match first_young_in_head(wal, view, head, oldest_ms)?.or(remote) {
                 Some(offset) => offset,
                 None => first_young(wal, view.group, 0, oldest_ms)?.unwrap_or(end),
             });
@@ -45,6 +64,10 @@ pub(crate) fn log_start(wal: &Wal, view: &PartitionView, limits: Limits) -> Resu
         if let Ok(bytes) = u64::try_from(limits.retention_bytes) {
             start = start.max(match first_of_newest(wal, view.group, bytes)? {
                 Some(offset) => offset,
+                None if trimmed > 0 => {
+                    let left_bytes = bytes.saturating_sub(wal.log_bytes(view.group.to_wal())?);
+                    view.segments().first_of_newest(trimmed, left_bytes)
+                }
                 None => first_of_newest_in_head(wal, view, head, bytes)?,
             });
         }
@@ -76,7 +99,7 @@ pub(crate) fn first_young(
 }
 
 /// Where the entries begin that hold the newest `bytes` of the log. `None` if it has fewer.
-fn first_of_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<Option<i64>, ReadError> {
+pub(crate) fn first_of_newest(wal: &Wal, group: GroupId, bytes: u64) -> Result<Option<i64>, ReadError> {
     let group = group.to_wal();
     wal.index_keeping(group, bytes)?.map(|index| base_offset(wal, group, index)).transpose()
 }

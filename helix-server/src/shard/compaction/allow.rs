@@ -4,6 +4,7 @@ use helix_raft::GroupId;
 use tracing::warn;
 
 use crate::levels::Level;
+use crate::partition::Fate;
 use crate::partition::compactable::Compactable;
 use crate::shard::core::Shard;
 use crate::shard::mailbox::{HeadMessage, ShardMessage};
@@ -44,7 +45,6 @@ impl Shard {
 
     /// An idle partition gets no entry, unless its settings have changed. They may withdraw what was allowed.
     pub(in crate::shard) fn allow_up_to(&mut self, group: GroupId, end: i64) {
-        let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else { return };
         let Some(view) = self.context.partitions.get(group) else { return };
         let compactable = match view.config() {
             config if config.is_compacted() => {
@@ -53,7 +53,7 @@ impl Shard {
             _ => Compactable { end: 0, delete_retention_ms: i64::MAX },
         };
         if view.compactable().map_or(compactable.end > 0, |before| before != compactable) {
-            self.propose_maintenance(group, compactable.command(replica.track.next_offset()));
+            self.propose_fate(group, Fate::Compacted, |next_offset| compactable.command(next_offset));
         }
     }
 }

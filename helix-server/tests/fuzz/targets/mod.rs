@@ -16,3 +16,4 @@ pub(crate) mod record_batches;
 pub(crate) mod responses;
 pub(crate) mod schemas;
 pub(crate) mod searches;
+pub(crate) mod segments;

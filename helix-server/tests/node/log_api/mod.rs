@@ -3,6 +3,7 @@
 
 mod compaction;
 mod produce;
+mod tiering;
 mod transactions;
 
 use std::ops::Range;

@@ -2,24 +2,11 @@
 
 use std::process::Command;
 
-use tempfile::TempDir;
-
 use super::*;
 use crate::access_control::server::{LOGINS, RIGHTS, Server};
+use crate::program::store;
 use crate::support::node::metric_of;
 use crate::support::writer::Writer;
-
-fn store() -> (String, TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    (
-        format!(
-            "{}{}",
-            std::env::var("TEST_BUCKET").unwrap_or("file://".to_owned()),
-            folder.path().display()
-        ),
-        folder,
-    )
-}
 
 /// Returns the time of the round.
 fn save(cluster: &Cluster, url: &str) -> String {

@@ -11,7 +11,7 @@ use std::path::Path;
 use helix_server::levels::Level;
 use serde_json::Value;
 
-use crate::program::{Cluster, Ran};
+use crate::program::{Cluster, Ran, assert_has};
 use crate::support::node::{Node, assignments, free_address, until};
 use crate::support::process::{Process, program};
 use crate::support::writer::FEW_COORDINATORS;
@@ -101,9 +101,4 @@ fn records(cluster: &Cluster, topic: &str) -> String {
     let records = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     Vec::from_iter(records.map(|it| format!("{}:{}", it["offset"], it["value"].as_str().unwrap_or("null"))))
         .join(" ")
-}
-
-#[track_caller]
-fn assert_has(text: impl AsRef<str>, part: &str) {
-    assert!(text.as_ref().contains(part), "no {part:?} in {}", text.as_ref());
 }

@@ -28,6 +28,13 @@ const DELETE_VERSION: i16 = 6;
 const ELECT_VERSION: i16 = 2;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+/// These have an effect only in schedules with a store.
+const TIERED: [(&str, &str); 4] = [
+    ("remote.storage.enable", "true"),
+    ("segment.ms", "300"),
+    ("local.retention.ms", "1000"),
+    ("local.retention.bytes", "2000"),
+];
 
 /// Creates a topic, and returns once it certainly exists.
 pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, topic: &str, partitions: i32, replicas: i16) {
@@ -45,8 +52,9 @@ pub(crate) async fn create_with(
     let config = |&(name, value): &(&'static str, &'static str)| {
         CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
     };
+    let tiered = TIERED.iter().filter(|_| configs.iter().all(|it| it.0 != "cleanup.policy"));
     let creatable = CreatableTopic::default()
-        .with_configs(configs.iter().map(config).collect())
+        .with_configs(configs.iter().chain(tiered).map(config).collect())
         .with_name(topic_name(topic))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas);

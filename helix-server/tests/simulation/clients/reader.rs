@@ -84,6 +84,18 @@ impl Reader {
         }
     }
 
+    /// Begins again from time to time, and so reads what has left the disks.
+    pub(crate) async fn run_in_circles(mut self) {
+        loop {
+            for _ in 0..6 {
+                self.round().await;
+                tokio::time::sleep(Duration::from_millis(150)).await;
+            }
+            self.position.send_replace(0);
+            (self.epoch, self.connection) = (0, None);
+        }
+    }
+
     /// Fetches once, and returns whether the response was useful.
     async fn round(&mut self) -> bool {
         if self.connection.is_none() {
@@ -248,7 +260,7 @@ pub(crate) async fn log_start(leader: &Connection, of: &Partition) -> Option<i64
     list_offset(leader, of, EARLIEST).await
 }
 
-async fn list_offset(connection: &Connection, of: &Partition, timestamp: i64) -> Option<i64> {
+pub(crate) async fn list_offset(connection: &Connection, of: &Partition, timestamp: i64) -> Option<i64> {
     let partition = ListOffsetsPartition::default().with_partition_index(of.number).with_timestamp(timestamp);
     let topic = ListOffsetsTopic::default().with_name(topic_name(&of.topic)).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);

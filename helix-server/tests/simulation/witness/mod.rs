@@ -231,6 +231,11 @@ impl Witness {
         self.inner.lock().lasting.insert(group);
     }
 
+    /// The schedule is over, and any topic may go.
+    pub(crate) fn allow_deletions(&self) {
+        self.inner.lock().lasting.clear();
+    }
+
     /// From now on, keeps the batches that a group commits.
     pub(crate) fn keep_payloads(&self, group: GroupId) {
         self.inner.lock().payloads.entry(group).or_default();

@@ -62,6 +62,9 @@ MetadataInstalled,
     CopyOvertaken,
     WrittenAfterPromotion,
     OffsetCopied,
+    ReadFromStore,
+    StoreResponseLost,
+    SweptUnderFaults,
 }
 
 /// How often each path was reached.

@@ -13,6 +13,7 @@ mod contents;
 mod ledger;
 mod mirrored;
 mod moved;
+mod tiered;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -41,7 +42,7 @@ fn data_of_every_earlier_version_can_be_opened() {
     let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
     let stored: Vec<String> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(stored.len() >= 24, "only {stored:?} in {:?}", archives());
+    assert!(stored.len() >= 26, "only {stored:?} in {:?}", archives());
     // Most of the time passes in waiting.
     std::thread::scope(|scope| {
         for some in stored.chunks(stored.len().div_ceil(3)) {
@@ -76,6 +77,9 @@ fn open(stored: &str) {
     if version >= mirrored::FROM {
         mirrored::check(&cluster);
     }
+    if version >= tiered::FROM {
+        tiered::check(&cluster);
+    }
     if version >= moved::FROM {
         moved::check(&cluster);
     }
@@ -93,6 +97,7 @@ fn data_of_this_version_can_be_opened() {
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
         mirrored::write(&cluster);
+        tiered::write(&cluster);
         moved::write(&cluster);
         assigned::write(&cluster);
         ledger::write(&cluster);
@@ -105,6 +110,7 @@ fn data_of_this_version_can_be_opened() {
         ledger::continue_and_check(&cluster);
         assigned::check(&cluster);
         moved::check(&cluster);
+        tiered::check(&cluster);
         mirrored::check(&cluster);
         write_and_open_again(&mut cluster);
     }
@@ -141,7 +147,16 @@ fn tables_of_earlier_releases_are_compacted_only_once_the_level_is_raised() {
 }
 
 fn prepare(name: &str, nodes: u32) -> Cluster {
-    prepare_cluster(name, nodes, &[&SETTINGS[..], &[("log.cleaner.backoff.ms", "100")]].concat())
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name).join(tiered::FOLDER);
+    let url = format!("file://{}", folder.display());
+    let more = [
+        ("log.cleaner.backoff.ms", "100"),
+        ("log.retention.check.interval.ms", "1000"),
+        ("helix.remote.store", &url),
+    ];
+    let cluster = prepare_cluster(name, nodes, &[&SETTINGS[..], &more].concat());
+    fs::create_dir(folder).or_panic();
+    cluster
 }
 
 fn write_and_open_again(cluster: &mut Cluster) {
@@ -169,7 +184,8 @@ fn keep(cluster: &Cluster, archive: &Path) {
         .arg(archive)
         .arg("-C")
         .arg(cluster.directory())
-        .args(data));
+        .args(data)
+        .args(cluster.directory().join(tiered::FOLDER).exists().then_some(tiered::FOLDER)));
 }
 
 fn run(command: &mut Command) {

@@ -1,0 +1,104 @@
+//! What nodes ask each other about tiered partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::GroupId;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use super::Broker;
+use super::leader_request::LaterRequest;
+use crate::config::tiering::ENABLE;
+use crate::ids::NodeId;
+use crate::ops::move_report::Warning;
+use crate::ops::tier_report::{TierReport, TierSample};
+
+/// Pages and commands show the rest without a slow node.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// By partition, the leader's epoch and its log start.
+pub(crate) type LogStarts = BTreeMap<GroupId, (i32, i64)>;
+
+impl Broker {
+    /// The answers of the running nodes. Without any sign of tiering, only this one is asked.
+    async fn ask_about_tiers<T: DeserializeOwned>(
+        &self,
+        timeout: Duration,
+        request: impl Fn(NodeId) -> LaterRequest,
+    ) -> Vec<(NodeId, T)> {
+        let (image, until) = (self.image(), Instant::now() + timeout);
+        let is_used = self.tier().remote.exists() || image.topics().any(|it| it.configs.contains_key(ENABLE));
+        let is_asked = |node: &NodeId| {
+            *node == self.node() || (is_used && self.tier().has_level() && self.is_alive(*node))
+        };
+        let ask =
+            async |node| Some((node, self.parts.leader_requests.ask(node, request(node), until).await?));
+        let nodes = Vec::from_iter(image.brokers().map(|it| it.node).filter(is_asked));
+        join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    /// The reports of the leaders, each with the first error of any replica.
+    pub(crate) async fn tier_reports(&self, groups: BTreeSet<GroupId>) -> BTreeMap<GroupId, TierReport> {
+        let request = |_| LaterRequest::TierReports(groups.clone());
+        let (mut reports, mut errors) = (BTreeMap::new(), BTreeMap::new());
+        for (node, all) in self.ask_about_tiers::<Vec<(GroupId, TierReport)>>(REPORT_TIMEOUT, request).await {
+            for (group, report) in all {
+                let leads = self.leader_node(group) == Some(node);
+                if let Some(error) =
+                    report.tier_error.as_ref().filter(|_| leads || !errors.contains_key(&group))
+                {
+                    errors.insert(group, format!("node {node}: {error}"));
+                }
+                reports.extend(leads.then_some((group, report)));
+            }
+        }
+        reports
+            .into_iter()
+            .map(|(group, it)| (group, TierReport { tier_error: errors.remove(&group), ..it }))
+            .collect()
+    }
+
+    pub(crate) async fn tier_warnings(&self) -> Vec<Warning> {
+        let samples = self.ask_about_tiers::<TierSample>(REPORT_TIMEOUT, |_| LaterRequest::TierSample).await;
+        let any_has_store = samples.iter().any(|(_, it)| it.has_store);
+        let warning = |(node, sample): (NodeId, TierSample)| {
+            if any_has_store && !sample.has_store {
+                let advice =
+                    "As a leader, it can't upload, read or delete history. Restart it with --remote-store."
+                        .to_owned();
+                return Some(Warning {
+                    title: format!("Node {node} lacks the store of tiered topics"),
+                    advice,
+                });
+            }
+            Some(Warning {
+                title: format!(
+                    "Node {node} has {} problem(s) with the store of tiered topics",
+                    sample.errors
+                ),
+                advice: format!(
+                    "The first: {}. `helix-server topics describe` shows each partition.",
+                    sample.first_error?
+                ),
+            })
+        };
+        samples.into_iter().filter_map(warning).collect()
+    }
+
+    /// Partitions are missing if their log starts at 0, or if no confirmed leader answers.
+    pub(crate) async fn log_starts(&self, groups: &BTreeSet<GroupId>) -> LogStarts {
+        let led = |node| {
+            LaterRequest::LogStarts(
+                groups.iter().copied().filter(|it| self.leader_node(*it) == Some(node)).collect(),
+            )
+        };
+        self.ask_about_tiers::<LogStarts>(SWEEP_TIMEOUT, led)
+            .await
+            .into_iter()
+            .flat_map(|(_, found)| found)
+            .collect()
+    }
+}

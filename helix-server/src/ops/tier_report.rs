@@ -1,0 +1,31 @@
+//! What operators are told about tiering.
+
+use serde::{Deserialize, Serialize};
+
+/// The tagged field of DescribeLogDirs in which Helix's commands request a [`TierReport`] for each partition.
+pub(crate) const TIER_TAG: i32 = 0x4859;
+/// With this one, sizes include the records that only the store has.
+pub(crate) const WHOLE_SIZE_TAG: i32 = 0x485a;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct TierReport {
+    /// The first offset on the disk.
+    pub(crate) local_start: i64,
+    /// The offset after those in the store, if it has any.
+    pub(crate) tiered_end: Option<i64>,
+    pub(crate) remote_bytes: u64,
+    /// Why nothing is uploaded, if that is so.
+    pub(crate) idle: Option<String>,
+    pub(crate) tier_error: Option<String>,
+}
+
+/// The sums of a node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TierSample {
+    /// Of the partitions that it leads.
+    pub(crate) remote_bytes: u64,
+    pub(crate) requests: u64,
+    pub(crate) has_store: bool,
+    pub(crate) errors: u64,
+    pub(crate) first_error: Option<String>,
+}

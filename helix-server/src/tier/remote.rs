@@ -1,0 +1,163 @@
+//! A node's requests to the store. They run on threads of their own, so that neither signing 32 MiB nor a
+//! folder that hangs delays a client.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use helix_raft::GroupId;
+use helix_wal::Payload;
+use object_store::PutMode;
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use super::object::{self, MAX_FOOTER_BYTES, Page};
+use crate::budget::Budget;
+use crate::env::Env;
+use crate::partition::segments::Segment;
+use crate::store::{Store, StoreError};
+
+pub(super) const NO_STORE: &str = "this node has no store: start it with --remote-store";
+/// A request that takes longer is reported, and continues.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const SLOW: &str = "the store takes over 10 s to answer: check it, and the network";
+pub(super) const HOLE: &str = "this replica lacks a segment in its list: move it to another node";
+const MAX_REQUESTS: usize = 64;
+
+/// Never dropped, because that would wait for a thread that hangs.
+static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4));
+    Builder::new_multi_thread()
+        .worker_threads(threads)
+        .max_blocking_threads(16)
+        .thread_name("helix-store")
+        .enable_all()
+        .build()
+});
+
+pub(crate) struct Remote {
+    env: Env,
+    url: Option<String>,
+    /// The folder with this cluster's objects.
+    pub(crate) cluster: String,
+    /// Opened on demand: a start doesn't need it.
+    store: OnceLock<Arc<Store>>,
+    turns: Budget,
+    pub(super) requests: AtomicU64,
+}
+
+/// What to do about a missing or damaged object.
+pub(super) fn advice(lost: &StoreError, segment: &Segment) -> String {
+    format!(
+        "{lost}: check that all nodes have the same store, and that it is mounted. If the object is lost, put it back, \
+         or give up ALL records before offset {} with `topics delete-records`",
+        segment.end
+    )
+}
+
+/// Waits for work, and calls `report` if that is slow.
+pub(crate) async fn watched<T>(work: impl Future<Output = T>, report: impl FnOnce(String)) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Ok(done) = tokio::time::timeout(PATIENCE, &mut work).await {
+        return done;
+    }
+    report(SLOW.to_owned());
+    work.await
+}
+
+impl Remote {
+    pub(crate) fn new(env: Env, url: Option<String>, cluster: String) -> Arc<Self> {
+        Arc::new(Self {
+            env,
+            url,
+            cluster,
+            store: OnceLock::new(),
+            turns: Budget::new(MAX_REQUESTS),
+            requests: 0.into(),
+        })
+    }
+
+    pub(crate) const fn exists(&self) -> bool {
+        self.url.is_some()
+    }
+
+    fn open(&self) -> Result<Arc<Store>, String> {
+        if let Some(store) = self.store.get() {
+            return Ok(Arc::clone(store));
+        }
+        let url = self.url.as_deref().ok_or(NO_STORE)?;
+        let store = self
+            .env
+            .platform()
+            .store()
+            .map_or_else(|| Store::open(url), |it| Ok(Store::simulated(url, it)))?;
+        Ok(Arc::clone(self.store.get_or_init(|| Arc::new(store))))
+    }
+
+    pub(crate) async fn call<T, F>(
+        self: &Arc<Self>,
+        request: impl FnOnce(Arc<Store>) -> F + Send + 'static,
+    ) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, StoreError>> + Send,
+    {
+        let runtime = match self.env.is_simulated() {
+            true => Handle::current(),
+            false => {
+                RUNTIME.as_ref().map_err(|error| StoreError::Failed(error.to_string()))?.handle().clone()
+            }
+        };
+        let (remote, turn) = (Arc::clone(self), self.turns.acquire(1).await);
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        let task = self.env.spawn_on(&runtime, async move {
+            let _turn = turn;
+            request(remote.open().map_err(StoreError::Failed)?).await
+        });
+        task.await.map_err(|error| StoreError::Failed(error.to_string()))?
+    }
+
+    pub(super) fn name(&self, group: GroupId, segment: &Segment) -> String {
+        object::name(&self.cluster, group, segment)
+    }
+
+    pub(crate) async fn put(self: &Arc<Self>, name: String, chunks: Vec<Bytes>) -> Result<(), StoreError> {
+        self.call(|store| async move { store.put(&name, chunks, PutMode::Overwrite).await }).await
+    }
+
+    pub(super) async fn footer(
+        self: Arc<Self>,
+        group: GroupId,
+        segment: Segment,
+    ) -> Result<Arc<[Page]>, StoreError> {
+        let (name, range) = (self.name(group, &segment), segment.bytes..segment.bytes + MAX_FOOTER_BYTES);
+        self.call(move |store| async move {
+            Ok(object::pages(&name, &segment, &store.get(&name, Some(range)).await?)?.into())
+        })
+        .await
+    }
+
+    pub(super) async fn page(
+        self: Arc<Self>,
+        group: GroupId,
+        segment: Segment,
+        page: Page,
+    ) -> Result<Payload, StoreError> {
+        let name = self.name(group, &segment);
+        self.call(|store| async move { page.check(&name, store.get(&name, Some(page.bytes.clone())).await?) })
+            .await
+    }
+}
+
+/// Writes, reads, lists and deletes an object. Blocks.
+pub(crate) fn check(env: &Env, url: &str) -> Result<(), String> {
+    let (store, folder) = (Store::open(url)?, format!("check-{:016x}", env.random_u64()));
+    let name = format!("{folder}/probe");
+    RUNTIME.as_ref().map_err(ToString::to_string)?.block_on(async {
+        // Some servers create a missing bucket on the first write.
+        store.list(&folder, None).await?;
+        store.put(&name, vec![Bytes::from_static(b"helix")], PutMode::Overwrite).await?;
+        store.get(&name, None).await?;
+        Ok(store.delete_folder(&folder).await?)
+    })
+}

@@ -1,0 +1,125 @@
+//! A tiered replica, as its uploads and trims see it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use helix_wal::{ReadError, Wal};
+use tokio::time::Instant;
+
+use super::Tier;
+use crate::budget::Budget;
+use crate::config::tiering::Tiering;
+use crate::log_limit::LogLimit;
+use crate::partition::reader::limits;
+use crate::partition::tier_status::TierStatus;
+use crate::partition::view::PartitionView;
+use crate::shard::Shards;
+use crate::shard::mailbox::{ShardMessage, TierMessage};
+use crate::shard::repair::Repairs;
+
+/// From this use of the disk on, local retention keeps nothing that the store has.
+const CROWDED_PERCENT: u64 = 80;
+/// From this on, a partition whose uploads lag must leave the rest to other topics.
+const FULL_PERCENT: u64 = 90;
+/// A failure is followed by a pause of this many rounds.
+pub(super) const RETRY_ROUNDS: u32 = 5;
+
+/// What all tiered replicas of a node share.
+pub(super) struct Shared {
+    pub(super) tier: Arc<Tier>,
+    pub(super) shards: Shards,
+    pub(super) repairs: Repairs,
+    pub(super) round: Duration,
+    pub(super) disk_percent: AtomicU64,
+    pub(super) upload_bytes: Budget,
+    /// When the throttle let the last upload pass, and its bytes.
+    pub(super) throttle: tokio::sync::Mutex<(Instant, u64)>,
+    /// Leave most requests and blocking threads to clients.
+    pub(super) checks: Budget,
+    pub(super) threads: Budget,
+    pub(super) log: LogLimit,
+}
+
+pub(super) struct Replica {
+    pub(super) shared: Arc<Shared>,
+    pub(super) tier: Arc<Tier>,
+    pub(super) view: Arc<PartitionView>,
+    pub(super) config: Tiering,
+}
+
+impl Replica {
+    pub(super) fn is_disk_crowded(&self) -> bool {
+        self.shared.disk_percent.load(Ordering::Relaxed) >= CROWDED_PERCENT
+    }
+
+    /// The first offset that the store lacks.
+    pub(super) fn tiered_end(&self) -> i64 {
+        self.view.segments().end().max(self.view.log_start())
+    }
+
+    pub(super) fn tell_shard(&self, message: TierMessage) {
+        self.shared.shards.send(self.view.group, ShardMessage::Tier(Arc::clone(&self.view), message));
+    }
+
+    pub(super) fn note(&self, place: fn(&mut TierStatus) -> &mut Option<String>, error: Option<String>) {
+        let (mut status, has_failed) = (self.view.tier_status(), error.is_some());
+        if std::mem::replace(place(&mut status), error).is_none()
+            && has_failed
+            && self.shared.log.admit().is_some()
+        {
+            tracing::warn!(group = %self.view.group, "{}", status.error().unwrap_or_default());
+        }
+    }
+
+    pub(super) async fn read_log<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Wal, &PartitionView) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, String> {
+        let (wal, view, _thread) =
+            (self.tier.wal.clone(), Arc::clone(&self.view), self.shared.threads.acquire(1).await);
+        let result = self
+            .tier
+            .env
+            .spawn_blocking(move || read(&wal, &view))
+            .await
+            .map_err(|error| error.to_string())?;
+        result
+            .inspect_err(|error| self.shared.repairs.report_failed_read(error))
+            .map_err(|error| error.to_string())
+    }
+
+    /// The last offset after which the log has these bytes; -1 if it has fewer.
+    pub(super) async fn first_of_newest(&self, bytes: u64) -> Result<i64, String> {
+        Ok(self
+            .read_log(move |wal, view| limits::first_of_newest(wal, view.group, bytes))
+            .await?
+            .unwrap_or(-1))
+    }
+
+    pub(super) async fn guard_disk(&self) {
+        loop {
+            let is_full = self.shared.disk_percent.load(Ordering::Relaxed) >= FULL_PERCENT;
+            let is_stuck = self.config.is_paused || self.view.tier_status().upload_error.is_some();
+            let lags = async || {
+                self.first_of_newest(2 * self.config.segment_bytes)
+                    .await
+                    .is_ok_and(|it| it >= self.tiered_end())
+            };
+            // Records that wait for the end of their transaction must not keep it from ending.
+            let refuses = is_full
+                && self.view.leadership().serving
+                && self.tiered_end() < self.view.stable_end()
+                && (is_stuck || lags().await);
+            self.view.tier_status().refuses_writes = refuses;
+            tokio::time::sleep(self.shared.round).await;
+        }
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        let mut status = self.view.tier_status();
+        (status.upload_error, status.trim_error, status.refuses_writes) = (None, None, false);
+    }
+}

@@ -1,0 +1,172 @@
+//! A leader uploads the stable part of its log, one segment at a time.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_wal::{ReadError, Wal};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::object::Builder;
+use super::remote::{PATIENCE, watched};
+use super::replica::{RETRY_ROUNDS, Replica};
+use crate::partition::batch::BatchHeader;
+use crate::partition::batch::codec::FetchedBatch;
+use crate::partition::head::Head;
+use crate::partition::reader::aborted;
+use crate::partition::reader::records::{self, Wanted};
+use crate::partition::segments::Segment;
+use crate::partition::slices;
+use crate::partition::view::{Leadership, PartitionView};
+use crate::shard::mailbox::TierMessage;
+
+/// After this time, or on a crowded disk, an eighth of a segment is enough.
+const SMALL_AFTER_MS: u64 = 3_600_000;
+const STEP_BYTES: usize = 1 << 20;
+const MAX_UPLOADS: usize = 16;
+
+struct Uploader<'a> {
+    replica: &'a Replica,
+    began_ms: i64,
+    /// The committed bytes, and the size of a segment, for which the log had too little.
+    too_little: Option<(u64, u64)>,
+    /// The last upload's leadership, start and id. A repeated one has the same name, and leaves no orphan.
+    attempt: Option<(Leadership, i64, u64)>,
+}
+
+pub(super) async fn run(replica: &Replica) {
+    let mut uploader =
+        Uploader { replica, began_ms: replica.tier.env.unix_ms(), too_little: None, attempt: None };
+    loop {
+        let outcome = uploader.step().await;
+        let rounds = outcome.as_ref().map_or(RETRY_ROUNDS, |has_more| u32::from(!has_more));
+        replica.note(|it| &mut it.upload_error, outcome.err());
+        sleep(rounds * replica.shared.round).await;
+    }
+}
+
+impl Uploader<'_> {
+    /// Returns whether another segment may be due at once.
+    async fn step(&mut self) -> Result<bool, String> {
+        let (replica, view) = (self.replica, &self.replica.view);
+        let (leadership, start) = (view.leadership(), replica.tiered_end());
+        if replica.config.is_paused
+            || !leadership.serving
+            || start >= view.stable_end()
+            || !self.is_due(start).await?
+        {
+            return Ok(false);
+        }
+        let repeated = self.attempt.filter(|it| (it.0, it.1) == (leadership, start));
+        let id = repeated.map_or_else(|| replica.tier.env.random_u64(), |it| it.2);
+        self.attempt = Some((leadership, start, id));
+        let wanted = Segment { id, start, end: i64::MAX, ..Segment::default() };
+        let Some(segment) = Box::pin(put(replica, leadership, wanted)).await? else { return Ok(false) };
+        self.attempt = None;
+        let (changed, deadline) = (Arc::new(Notify::new()), Instant::now() + PATIENCE);
+        let _watch = view.watch(&changed);
+        replica.tell_shard(TierMessage::Uploaded { segment, leadership });
+        while replica.tiered_end() < segment.end
+            && view.leadership() == leadership
+            && Instant::now() < deadline
+        {
+            let _is_late = timeout_at(deadline, changed.notified()).await;
+        }
+        Ok(segment.bytes >= replica.config.segment_bytes / 2)
+    }
+
+    async fn is_due(&mut self, start: i64) -> Result<bool, String> {
+        let Replica { view, config, tier, .. } = self.replica;
+        let age_ms =
+            tier.env.unix_ms().abs_diff(view.segments().last().map_or(self.began_ms, |it| it.uploaded_ms));
+        if age_ms >= config.segment_ms {
+            return Ok(true);
+        }
+        let is_small = age_ms >= SMALL_AFTER_MS || self.replica.is_disk_crowded();
+        let state = (view.committed_bytes(), config.segment_bytes / if is_small { 8 } else { 1 });
+        let is_due = self.too_little != Some(state) && self.replica.first_of_newest(state.1).await? >= start;
+        self.too_little = (!is_due).then_some(state);
+        Ok(is_due)
+    }
+}
+
+/// Uploads a new segment, or again one that has `bytes`. `None` if the log or its leader has changed meanwhile.
+pub(super) async fn put(
+    replica: &Replica,
+    leadership: Leadership,
+    wanted: Segment,
+) -> Result<Option<Segment>, String> {
+    let Replica { shared, tier, view, config } = replica;
+    let least_bytes = shared.upload_bytes.limit() / MAX_UPLOADS;
+    let _memory =
+        shared.upload_bytes.acquire(least_bytes.max(config.segment_bytes.max(wanted.bytes) as usize)).await;
+    let send = async |name, chunks| {
+        let sent = watched(tier.remote.put(name, chunks), |slow| {
+            replica.note(|it| &mut it.upload_error, Some(slow));
+        })
+        .await;
+        if sent.is_err() {
+            // Still with the memory, so that thousands of partitions don't fail as fast as they can.
+            replica.note(|it| &mut it.upload_error, sent.clone().err().map(Into::into));
+            sleep(shared.round).await;
+        }
+        sent
+    };
+    if view.tier_status().upload_error.is_some() {
+        send(format!("{}/probe", tier.remote.cluster), vec!["helix".into()]).await?;
+    }
+    let builder = Builder::new(wanted.id, wanted.start, 4 * tier.config.started().head_sizes.page_bytes);
+    let offsets = wanted.start..wanted.end.min(view.stable_end());
+    let max_bytes = if wanted.bytes == 0 { config.segment_bytes } else { u64::MAX };
+    let built = replica.read_log(move |wal, view| build(wal, view, builder, offsets, max_bytes)).await?;
+    let Some(built) = built.filter(|_| view.leadership() == leadership) else { return Ok(None) };
+    let name = tier.remote.name(view.group, &built.segment);
+    let (segment, chunks) = built.finish(&name);
+    throttle(replica, segment.bytes).await;
+    send(name, chunks).await?;
+    Ok(Some(Segment { uploaded_ms: tier.env.unix_ms(), ..segment }))
+}
+
+/// Waits for the time that the previous upload takes at the current limit.
+async fn throttle(replica: &Replica, bytes: u64) {
+    let mut last = replica.shared.throttle.lock().await;
+    while let Ok(rate @ 1..) = u64::try_from(replica.tier.config.get().remote().upload_bytes_per_s)
+        && let left = Duration::from_millis(last.1 * 1000 / rate).saturating_sub(last.0.elapsed())
+        && !left.is_zero()
+    {
+        sleep(left.min(replica.shared.round)).await;
+    }
+    *last = (Instant::now(), bytes);
+}
+
+/// Takes whole entries until they have `max_bytes`. `None` if retention has overtaken it.
+fn build(
+    wal: &Wal,
+    view: &PartitionView,
+    mut builder: Builder,
+    offsets: Range<i64>,
+    max_bytes: u64,
+) -> Result<Option<Builder>, ReadError> {
+    let mut wanted =
+        Wanted { group: view.group, offset: offsets.start, end: offsets.end, max_bytes: STEP_BYTES };
+    while wanted.offset < wanted.end {
+        let Some((entries, next)) = records::scan(wal, view, &Head::default(), wanted)? else {
+            return Ok(None);
+        };
+        for entry in entries {
+            for bytes in slices::batches(&entry.payload) {
+                let header = BatchHeader::parse(&bytes).map_err(std::io::Error::other)?;
+                if header.next_offset() > offsets.start {
+                    let Some(is_aborted) = aborted::is_aborted(wal, view, &header)? else { return Ok(None) };
+                    builder.add(FetchedBatch { header, bytes, is_aborted }, entry.written_ms());
+                }
+            }
+            if builder.read_bytes >= max_bytes {
+                return Ok(Some(builder));
+            }
+        }
+        wanted.offset = next;
+    }
+    Ok(Some(builder).filter(|it| it.read_bytes > 0))
+}

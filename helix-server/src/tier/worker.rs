@@ -1,0 +1,93 @@
+//! Runs a task for each tiered replica on this node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join3;
+use helix_raft::GroupId;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::replica::{RETRY_ROUNDS, Replica, Shared};
+use super::{Tier, trim, upload};
+use crate::budget::Budget;
+use crate::config::tiering::Tiering;
+use crate::shard::Shards;
+use crate::shard::repair::Repairs;
+
+struct Running(Arc<Replica>, JoinHandle<()>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.1.abort();
+    }
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(tier: Arc<Tier>, shards: Shards, repairs: Repairs) {
+    if !tier.remote.exists() {
+        return;
+    }
+    let config = tier.config.get();
+    let shared = Arc::new(Shared {
+        tier: Arc::clone(&tier),
+        round: (config.trim_interval() / 4).min(Duration::from_secs(1)),
+        disk_percent: 0.into(),
+        upload_bytes: Budget::new(config.tier_memory_bytes()),
+        throttle: (Instant::now(), 0).into(),
+        checks: Budget::new(8),
+        threads: Budget::new(shards.count().max(2)),
+        log: Default::default(),
+        shards,
+        repairs,
+    });
+    let mut running = BTreeMap::new();
+    for round in (0..2 * RETRY_ROUNDS).cycle() {
+        let wal = tier.wal.clone();
+        if let Ok(Ok(space)) = tier.env.spawn_blocking(move || wal.disk_space()).await {
+            let used = u128::from(space.total_bytes.saturating_sub(space.free_bytes));
+            shared
+                .disk_percent
+                .store((100 * used / u128::from(space.total_bytes.max(1))) as u64, Ordering::Relaxed);
+        }
+        running = follow_topics(&shared, running);
+        if round == 0 {
+            tier.partitions.all().iter().for_each(|view| tier.reader.retry_failed(view));
+        }
+        tier.reader.forget_unused();
+        tokio::time::sleep(shared.round).await;
+    }
+}
+
+/// A task ends with its replica, or with the settings that it began with.
+fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -> BTreeMap<GroupId, Running> {
+    let (tier, mut running) = (&shared.tier, BTreeMap::new());
+    for topic in tier.image.load().topics() {
+        let Some(config) = Tiering::of(&topic.configs, &tier.config.get()) else { continue };
+        let views = topic.partitions.iter().filter_map(|it| tier.partitions.get(it.group));
+        for view in views.filter(|view| tier.why_idle(Some(config), view).is_none()) {
+            let same = before
+                .remove(&view.group)
+                .filter(|it| Arc::ptr_eq(&it.0.view, &view) && it.0.config == config);
+            running.insert(
+                view.group,
+                same.unwrap_or_else(|| {
+                    start(Replica { shared: Arc::clone(shared), tier: Arc::clone(tier), view, config })
+                }),
+            );
+        }
+    }
+    running
+}
+
+fn start(replica: Replica) -> Running {
+    let (env, replica) = (replica.tier.env.clone(), Arc::new(replica));
+    Running(
+        Arc::clone(&replica),
+        env.spawn(async move {
+            join3(upload::run(&replica), trim::run(&replica), replica.guard_disk()).await;
+        }),
+    )
+}

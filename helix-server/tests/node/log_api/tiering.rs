@@ -1,0 +1,206 @@
+//! Tiered topics. Under `scripts/with-s3`, most of them use a bucket.
+
+use std::path::PathBuf;
+
+use helix_server::levels::Level;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::*;
+use crate::program::{Cluster, assert_has, run, store};
+use crate::support::http::ask_console;
+use crate::support::node::{assignments, free_address};
+use crate::support::process::program;
+use crate::support::writer::{FEW_COORDINATORS, Writer};
+
+const TIERED: &str = "configs set --topic topic remote.storage.enable=true segment.ms=1 local.retention.ms=0";
+
+async fn start(level: Level, data: &TempDir, url: &str) -> (Cluster, TcpStream) {
+    let store = format!("helix.remote.store={url}");
+    let settings = [
+        ANY_TIME,
+        FEW_COORDINATORS,
+        &store,
+        "offsets.topic.num.partitions=1",
+        "log.retention.ms=-1",
+        "log.retention.check.interval.ms=100",
+        "log.cleaner.backoff.ms=100",
+        "helix.remote.sweep.interval.ms=1000",
+        "helix.levels.raise.after.ms=0",
+    ];
+    let node =
+        Node::of_release(level, data.path(), [&free_address(), &free_address()], &assignments(&settings));
+    let connection = node.connect_to(TOPIC).await;
+    (Cluster { node }, connection)
+}
+
+async fn tiered(url: &str) -> (Cluster, TcpStream, TempDir) {
+    let data = tempfile::tempdir().unwrap();
+    let (cluster, connection) = start(Level::NEWEST, &data, url).await;
+    cluster.run(TIERED).ok();
+    (cluster, connection, data)
+}
+
+async fn until_offset(connection: &mut TcpStream, timestamp: i64, offset: i64) {
+    until("the offset", async || (list_offset(connection, timestamp).await.offset == offset).then_some(()))
+        .await;
+}
+
+async fn until_trimmed(connection: &mut TcpStream, end: i64) {
+    until_offset(connection, -4, end).await;
+    assert_eq!(list_offset(connection, -5).await.offset, end - 1);
+}
+
+async fn until_described(cluster: &Cluster, section: &str, text: &str) {
+    until(text, async || {
+        cluster.run("topics describe topic --json").json()[0][section]
+            .to_string()
+            .contains(text)
+            .then_some(())
+    })
+    .await;
+}
+
+fn objects(folder: &TempDir) -> Vec<PathBuf> {
+    let found = run(
+        std::process::Command::new("find").arg(folder.path()).args(["-type", "f", "-path", "*/segments/*"]),
+        "",
+    );
+    let mut paths = Vec::from_iter(found.out.lines().map(PathBuf::from));
+    paths.sort();
+    paths
+}
+
+#[tokio::test]
+async fn a_topic_keeps_its_records_when_it_gets_a_store_later() {
+    let (data, (url, _folder)) = (tempfile::tempdir().unwrap(), store());
+    let lines = Vec::from_iter((0..3000).map(|it| format!("{it:01000}\n"))).concat();
+    for (round, (level, url, state)) in [
+        (Level::MIRRORS, "", "no store"),
+        (Level::MIRRORS, &url, "level 13"),
+        (Level::NEWEST, &url, "\"local_start\":3000"),
+        (Level::NEWEST, &url, "\"tiered_end\":3000"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let (cluster, _) = start(level, &data, url).await;
+        if round == 0 {
+            cluster.run(TIERED).ok();
+            cluster.run_with("produce topic", &lines).ok();
+        }
+        until_described(&cluster, "tiering", state).await;
+        assert!(cluster.run("consume topic").ok() == lines);
+        cluster.node.end().await;
+    }
+    let (cluster, _) = start(Level::NEWEST, &data, "").await;
+    until_described(&cluster, "tiering", "node 1: this node has no store").await;
+}
+
+#[tokio::test]
+async fn times_are_found_in_the_store_and_retention_takes_only_old_segments() {
+    let (url, _folder) = store();
+    let (cluster, mut connection, _data) = tiered(&url).await;
+    let future_ms = 1 << 42;
+    for (end, times) in [(2, [10, 30]), (4, [20, future_ms]), (6, [50, 40])] {
+        produce_at(&mut connection, &times).await;
+        until_trimmed(&mut connection, end).await;
+    }
+    for (time, offset) in [(0, 0), (11, 1), (31, 3), (future_ms + 1, -1), (MAX_TIMESTAMP, 3), (EARLIEST, 0)] {
+        assert_eq!(list_offset(&mut connection, time).await.offset, offset, "{time}");
+    }
+    assert_eq!(delete_records(&mut connection, 1).await, (0, 1));
+    assert_eq!(list_offset(&mut connection, 0).await.offset, 1);
+    cluster.run("configs set --topic topic retention.ms=1d --yes").ok();
+    until_offset(&mut connection, EARLIEST, 2).await;
+    assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 4);
+}
+
+#[tokio::test]
+async fn the_store_gets_only_committed_transactions() {
+    let (url, _folder) = store();
+    let (cluster, mut connection, _data) = tiered(&url).await;
+    let mut writer = Writer::new(&cluster.node, TOPIC, "shop", 600_000).await;
+    for (start, value) in [(0, "kept"), (3, "aborted"), (6, "aborted")] {
+        writer.write(value, 2).await.unwrap();
+        until_trimmed(&mut connection, start).await;
+        writer.end(value == "kept").await.unwrap();
+    }
+    until_trimmed(&mut connection, 9).await;
+    assert_eq!(cluster.run("consume topic").ok(), "kept\nkept\n");
+}
+
+#[tokio::test]
+async fn a_damaged_object_stops_consumers_until_it_is_back_or_its_records_are_deleted() {
+    let folder = tempfile::tempdir().unwrap();
+    let (cluster, mut connection, _data) = tiered(&format!("file://{}", folder.path().display())).await;
+    for end in 1..=4 {
+        produce(&mut connection, 1).await;
+        until_trimmed(&mut connection, end).await;
+    }
+    let paths = objects(&folder);
+    let sound = std::fs::read(&paths[2]).unwrap();
+    std::fs::remove_file(&paths[0]).unwrap();
+    std::fs::write(&paths[1], "short").unwrap();
+    std::fs::write(&paths[2], [&[1], &sound[1..]].concat()).unwrap();
+    for (offset, how) in (0..).zip(["missing", "damaged", "damaged"]) {
+        assert_eq!(delete_records(&mut connection, offset).await.0, 0);
+        assert_eq!(list_offset(&mut connection, 0).await.error_code, 56);
+        until_described(&cluster, "tiering", &format!("before offset {}", offset + 1)).await;
+        until_described(&cluster, "tiering", &format!("is {how}")).await;
+    }
+    assert_eq!(cluster.node.metric("helix_tier_errors").await, Some(1.0));
+    for (call, question) in [("overview", json!({})), ("topic", json!({"topic": TOPIC}))] {
+        assert_has(
+            ask_console(&cluster.node.http, call, &question, &[]).await.json().to_string(),
+            "can't read offset 2",
+        );
+    }
+    std::fs::write(&paths[2], sound).unwrap();
+    until_described(&cluster, "tiering", "\"tier_error\":null").await;
+    let read = cluster.run("consume topic --json").ok();
+    assert_eq!(
+        Vec::from_iter(read.lines().map(|it| serde_json::from_str::<Value>(it).unwrap()["offset"].clone())),
+        [2, 3]
+    );
+    until("the sweep", async || (objects(&folder) == paths[2..]).then_some(())).await;
+    cluster.run("topics delete topic").ok();
+    until("the sweep", async || objects(&folder).is_empty().then_some(())).await;
+}
+
+#[tokio::test]
+async fn records_are_either_tiered_or_compacted() {
+    let (url, _folder) = store();
+    let (cluster, mut connection, _data) = tiered(&url).await;
+    produce_at(&mut connection, &[1, 2]).await;
+    until_trimmed(&mut connection, 2).await;
+    let compact = "configs set --topic topic --yes cleanup.policy=compact,delete";
+    assert_has(cluster.run(compact).error(), "can't be tiered");
+    cluster.run(&format!("{compact} remote.storage.enable=false")).ok();
+    produce_at(&mut connection, &[3, 4]).await;
+    until_described(&cluster, "compaction", "tiered").await;
+    assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 4);
+    delete_records(&mut connection, 2).await;
+    until_described(&cluster, "compaction", "everything is compacted").await;
+    cluster.run(&format!("{TIERED} cleanup.policy=delete")).ok();
+    until_described(&cluster, "tiering", "was compacted").await;
+}
+
+#[test]
+fn check_tries_the_store() {
+    let (url, data) = store();
+    let check = |url: &str, secret: Option<&str>| {
+        let mut command =
+            program(&["check", "--remote-store", url, "--data-dir", data.path().to_str().unwrap()]);
+        let ran = run(command.envs(secret.map(|it| ("AWS_SECRET_ACCESS_KEY", it))), "");
+        assert!(!format!("{ran:?}").contains("-secret"), "{ran:?}");
+        ran
+    };
+    check(&url, None).ok();
+    assert_has(check("file:///no/such/folder", None).failure(), "create or mount it");
+    assert_has(check("s3://key:my-secret@bucket", None).failure(), "without credentials");
+    if url.starts_with("s3:") {
+        assert_has(check(&url, Some("wrong-secret")).failure(), "AWS_SECRET_ACCESS_KEY");
+        assert_has(check("s3://missing", None).failure(), "create the bucket");
+    }
+}
