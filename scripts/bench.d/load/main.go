@@ -10,6 +10,10 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -23,9 +27,11 @@ const recordBytes = 1024
 
 var (
 	write    = flag.String("write", "", "HOST:PORT/TOPIC of the producer")
-	read     = flag.String("read", "", "the same for the consumer, if there is one; the topic must be empty")
+	read     = flag.String("read", "", "the same for the consumer, if there is one; it reads from the start")
 	records  = flag.Int("records", 0, "the number of records")
 	rate     = flag.Int("rate", 0, "records per second; 0 is as fast as possible")
+	plain    = flag.Bool("plain", false, "don't compress, and send one value again and again")
+	delay    = flag.Duration("delay", 0, "only serve AWS_ENDPOINT on 127.0.0.1:8334, with this delay for each request")
 	password = flag.String("password", "", "use TLS, and log in as bench by SCRAM-SHA-512; SSL_CERT_FILE names the authority")
 )
 
@@ -47,16 +53,23 @@ func connect(address string, options ...kgo.Opt) *kgo.Client {
 
 func produce() {
 	address, topic, _ := strings.Cut(*write, "/")
+	codec := kgo.ZstdCompression().WithLevel(1)
+	if *plain {
+		codec = kgo.NoCompression()
+	}
 	client := connect(address, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(5*time.Millisecond),
-		kgo.ProducerBatchCompression(kgo.ZstdCompression().WithLevel(1)), kgo.UnknownTopicRetries(100))
+		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(100))
 	random, start := rand.NewChaCha8([32]byte{}), time.Now()
+	var value []byte
 	for number := range *records {
 		if *rate > 0 {
 			time.Sleep(time.Until(start.Add(time.Duration(number) * time.Second / time.Duration(*rate))))
 		}
-		value := make([]byte, recordBytes)
-		_, _ = random.Read(value[:recordBytes/2])
-		binary.BigEndian.PutUint64(value, uint64(time.Now().UnixNano()))
+		if value == nil || !*plain {
+			value = make([]byte, recordBytes)
+			_, _ = random.Read(value[:recordBytes/2])
+			binary.BigEndian.PutUint64(value, uint64(time.Now().UnixNano()))
+		}
 		client.Produce(context.Background(), &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { must(err) })
 	}
 	must(client.Flush(context.Background()))
@@ -85,13 +98,29 @@ func consume() {
 	fmt.Printf("%.1f %.1f\n", float64(len(measured))*recordBytes/1e6/seconds, measured[len(measured)*99/100].Seconds()*1000)
 }
 
+func serveSlowly() {
+	store, err := url.Parse(os.Getenv("AWS_ENDPOINT"))
+	must(err)
+	proxy := httputil.NewSingleHostReverseProxy(store)
+	proxy.Transport = &http.Transport{MaxIdleConnsPerHost: 100}
+	must(http.ListenAndServe("127.0.0.1:8334", http.HandlerFunc(func(out http.ResponseWriter, request *http.Request) {
+		time.Sleep(*delay)
+		proxy.ServeHTTP(out, request)
+	})))
+}
+
 func main() {
 	flag.Parse()
 	debug.SetGCPercent(400)
+	if *delay > 0 {
+		serveSlowly()
+	}
 	if *read == "" {
 		produce()
 		return
 	}
-	go produce()
+	if *write != "" {
+		go produce()
+	}
 	consume()
 }
