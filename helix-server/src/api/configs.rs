@@ -16,7 +16,7 @@ use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::config::kind::{ConfigKind, list};
 use crate::config::live::{Altered, BrokerConfigError, Overrides};
-use crate::config::tiering;
+use crate::config::tier_rules;
 use crate::config::{describe, topic};
 use crate::controller::commands::{
     CommandOutcome, ConfigChange, ConfigOperation, ConfigSubject, ListChange, MetadataCommand,
@@ -379,7 +379,7 @@ fn check_topic(broker: &Broker, change: &ConfigChange, before: &Overrides) -> Re
     }
     let is_changed = |name: &str| after.get(name) != before.get(name);
     topic::check_lags(&after, &broker.config(), is_changed)
-        .and_then(|()| tiering::check(&after, &broker.config(), is_changed))
+        .and_then(|()| tier_rules::check(&after, &broker.config(), is_changed))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))
 }
 

@@ -21,7 +21,7 @@ use super::response_budget::{ResponseBudget, part_bytes};
 use super::submit_valid::submit_valid;
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
-use crate::config::tiering;
+use crate::config::tier_rules;
 use crate::config::{describe, topic};
 use crate::controller::commands::{CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::ClusterImage;
@@ -137,7 +137,7 @@ fn resolve(
         configs.insert(config.name.to_string(), value.trim().to_owned());
     }
     topic::check_lags(&configs, &broker.config(), |name| configs.contains_key(name))
-        .and_then(|()| tiering::check(&configs, &broker.config(), |_| true))
+        .and_then(|()| tier_rules::check(&configs, &broker.config(), |_| true))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     Ok(NewTopic {
         name: topic.name.to_string(),

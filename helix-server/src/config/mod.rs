@@ -39,6 +39,7 @@ mod settings;
 pub(crate) mod shared;
 pub(crate) mod state_limits;
 mod suggest;
+pub(crate) mod tier_rules;
 pub(crate) mod tiering;
 pub mod topic;
 mod topic_defaults;
