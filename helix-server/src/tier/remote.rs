@@ -26,14 +26,18 @@ const MAX_REQUESTS: usize = 64;
 
 /// Never dropped, because that would wait for a thread that hangs.
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
-    let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4));
     Builder::new_multi_thread()
-        .worker_threads(threads)
+        .worker_threads(threads())
         .max_blocking_threads(16)
         .thread_name("helix-store")
         .enable_all()
         .build()
 });
+
+/// A quarter of the cores.
+pub(super) fn threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4))
+}
 
 pub(crate) struct Remote {
     env: Env,

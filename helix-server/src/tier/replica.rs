@@ -1,13 +1,15 @@
 //! A tiered replica, as its uploads and trims see it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use helix_wal::{ReadError, Wal};
+use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
 use super::Tier;
+use super::remote::threads;
 use crate::budget::Budget;
 use crate::config::tiering::Tiering;
 use crate::log_limit::LogLimit;
@@ -24,6 +26,11 @@ const CROWDED_PERCENT: u64 = 80;
 const FULL_PERCENT: u64 = 90;
 /// A failure is followed by a pause of this many rounds.
 pub(super) const RETRY_ROUNDS: u32 = 5;
+
+/// A thread keeps the memory of the last segment that it has built, and the node's pool can have 512 of them.
+static LOG_READERS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_current_thread().max_blocking_threads(threads()).thread_name("helix-upload").build()
+});
 
 /// What all tiered replicas of a node share.
 pub(super) struct Shared {
@@ -78,12 +85,11 @@ impl Replica {
     ) -> Result<T, String> {
         let (wal, view, _thread) =
             (self.tier.wal.clone(), Arc::clone(&self.view), self.shared.threads.acquire(1).await);
-        let result = self
-            .tier
-            .env
-            .spawn_blocking(move || read(&wal, &view))
-            .await
-            .map_err(|error| error.to_string())?;
+        let reading = {
+            let _entered = (!self.tier.env.is_simulated()).then(|| LOG_READERS.as_ref().map(Runtime::enter));
+            self.tier.env.spawn_blocking(move || read(&wal, &view))
+        };
+        let result = reading.await.map_err(|error| error.to_string())?;
         result
             .inspect_err(|error| self.shared.repairs.report_failed_read(error))
             .map_err(|error| error.to_string())
