@@ -99,7 +99,11 @@ async fn messages_and_groups_of_an_open_node_are_shown() {
         (ask(&node, "reset-offsets", reset.clone()).await.status == 200).then_some(())
     })
     .await;
-    let groups = answered(&node, "groups", json!({})).await;
+    // The list needs the other coordinators too.
+    let groups = until("the list", async || {
+        Some(answered(&node, "groups", json!({})).await).filter(|it| !it["rows"][0].is_null())
+    })
+    .await;
     assert_eq!((&groups["rows"][0]["group"], &groups["rows"][0]["lag"]), (&json!("shop"), &json!(3)));
     let group = answered(&node, "group", json!({ "group": "shop" })).await;
     assert_eq!((group["offsets"]["total"].as_u64(), group["lag"].as_u64()), (Some(3), Some(3)));
