@@ -1,7 +1,7 @@
 //! What has been read from the store, or is being read. Pure.
 //!
-//! A new part is not evicted before its reader could take it. Otherwise many readers would displace each other's
-//! parts, and none would get any. No reader can extend that time, so a slow one starves nobody.
+//! The cache keeps a new part for a moment, so that its reader can take it before others displace it.
+//! Readers can't extend that time, so a slow reader doesn't block the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Poll;
@@ -45,8 +45,8 @@ impl<T: Clone> Cache<T> {
         Self { slots: BTreeMap::new(), loaded: BTreeSet::new(), bytes: 0, limit_bytes }
     }
 
-    /// Whether the caller must load the part, once it [has room](Self::make_room). Reading ahead doesn't wait, and
-    /// leaves half of the room to others.
+    /// Whether the caller must load the part, once it [has room](Self::make_room). Reading ahead
+    /// doesn't wait, and leaves half of the room to others.
     pub(super) fn begin(&mut self, key: Key, bytes: usize, is_ahead: bool, now: Instant) -> bool {
         if let Some(slot) = self.slots.get(&key) {
             // Readers get the last error until a load succeeds.
@@ -113,7 +113,7 @@ impl<T: Clone> Cache<T> {
         }
     }
 
-    /// Evicts what is due, until fewer than these bytes are left. Returns whether that is so.
+    /// Evicts what is due, until fewer than these bytes are left. Returns true if it gets there.
     pub(super) fn evict(&mut self, kept_bytes: usize, now: Instant) -> bool {
         while self.bytes >= kept_bytes && self.loaded.first().is_some_and(|(due, _)| *due <= now) {
             self.bytes -=

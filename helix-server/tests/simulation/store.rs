@@ -1,4 +1,4 @@
-//! The store of tiered topics. It is slow, fails, loses responses, and finishes requests whose senders have died.
+//! The store of tiered topics. It is slow, fails, loses responses, and finishes requests of dead nodes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! Tiered topics with a store that is late, down, private to a node, or shared with a copy of the cluster.
+//!
+//! Sleeps pass in simulated time, which advances only while all tasks wait.
 
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use object_store::ObjectStoreExt;
