@@ -13,6 +13,7 @@ use thiserror::Error;
 use crate::commands::arguments::scram_hash;
 use crate::commands::connection::{ConnectionArgs, VARIABLES};
 use crate::commands::{ClusterCommand, Request, Tool, acls};
+use crate::config::REGISTRY_LISTEN;
 use crate::config::tiering;
 use crate::config::{
     ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
@@ -131,6 +132,9 @@ struct RunArgs {
     /// Where tiered topics keep their history: `s3://BUCKET/PREFIX` or `file:///FOLDER`
     #[arg(long, value_name = "URL")]
     remote_store: Option<String>,
+    /// Serve the REST API of the schema registry here, usually on port 8081
+    #[arg(long, value_name = "HOST:PORT")]
+    registry_listen: Option<String>,
     /// The nodes that found the cluster, with the same list on each. A node with a new id joins through them
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
@@ -454,9 +458,13 @@ impl RunArgs {
             ("log-level", self.log_level),
             ("log-format", self.log_format),
         ];
-        if let Some(url) = self.remote_store {
-            gathered
-                .add(Ok(Given { name: tiering::STORE.to_owned(), ..Given::by_flag("remote-store", url) }));
+        for (flag, property, value) in [
+            ("remote-store", tiering::STORE, self.remote_store),
+            ("registry-listen", REGISTRY_LISTEN.name, self.registry_listen),
+        ] {
+            if let Some(value) = value {
+                gathered.add(Ok(Given { name: property.to_owned(), ..Given::by_flag(flag, value) }));
+            }
         }
         for (name, value) in flags {
             if let Some(value) = value {

@@ -43,8 +43,10 @@ impl Level {
     pub const MIRRORS: Self = Self(12);
     /// Adds tiered topics.
     pub const TIERING: Self = Self(13);
+    /// Adds the schema registry.
+    pub const SCHEMAS: Self = Self(14);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::TIERING;
+    pub const NEWEST: Self = Self::SCHEMAS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

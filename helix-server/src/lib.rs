@@ -52,6 +52,8 @@ pub use backup::fuzzed::read_backup;
 #[doc(hidden)]
 pub use console::{prepare_search, search_record};
 #[doc(hidden)]
+pub use coordinator::subjects::fuzzed::LocalRegistry;
+#[doc(hidden)]
 pub use coordinator::{groups::fuzzed::read_group_bytes, transactions::records::reencode_transaction};
 #[doc(hidden)]
 pub use mirror::fuzzed::copy_fetched;

@@ -44,6 +44,7 @@ WITH_CONSUMERS: list[Callable[[User], None]] = [
     cluster_pages.sort_topics_by_size_and_traffic,
     cluster_pages.watch_a_move,
     cluster_pages.keep_selection_scrolling_and_focus,
+    cluster_pages.task_see_what_changed_in_a_schema,
     cluster_pages.use_a_phone,
     consumers.abort_a_transaction,
     consumers.task_find_the_stuck_consumer_and_its_record,

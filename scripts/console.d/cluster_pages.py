@@ -1,5 +1,6 @@
 """The pages about the whole cluster, and what all pages say while nodes are down."""
 
+import json
 import random
 import re
 
@@ -15,6 +16,8 @@ PAGES = [
     "#/topics/invoices/messages/0/5",
     "#/groups",
     "#/groups/billing",
+    "#/schemas",
+    "#/schemas/shop%2Forders-value",
     "#/disks",
     "#/events",
     "#/access",
@@ -29,6 +32,21 @@ def task_see_what_fills_the_disk(user: User) -> None:
     parts = re.compile(r"Free\d.*Topics[\d.]+\sMiB.*Deleted data\d.*Spare files\d")
     expect(user.page.locator(".disk")).to_have_text([parts] * 3)
     user.keep("disks", 720)
+
+
+def task_see_what_changed_in_a_schema(user: User) -> None:
+    file = user.cluster.directory / "order.avsc"
+    for count, note in ("int", "old"), ("long", "old"), ("long", "<b>new</b>"):
+        fields = [{"name": "count", "type": count}, {"name": "item", "type": "string", "doc": note}]
+        file.write_text(json.dumps({"type": "record", "name": "Order", "fields": fields}))
+        user.cluster.command("schemas", "register", "shop/orders-value", str(file))
+    user.begin_task()
+    user.click(user.link("Schemas"))
+    user.click(user.link("shop/orders-value"))
+    expect(user.page.locator("ins")).to_have_text(['+ "doc": "<b>new</b>"'])
+    user.field("Compare with").select_option("1")
+    expect(user.page.locator("del")).to_have_text(['- "type": "int"', '- "doc": "old"'])
+    user.keep("schemas", 620)
 
 
 def sort_topics_by_size_and_traffic(user: User) -> None:

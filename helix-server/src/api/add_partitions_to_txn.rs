@@ -11,7 +11,7 @@ use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResp
 use super::context::Context;
 use super::errors;
 use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::is_internal;
+use crate::controller::internal_topics::is_coordinated;
 use crate::coordinator::transactions::call::{Join, Request};
 use crate::coordinator::transactions::state::Member;
 use crate::partition::batch::Producer;
@@ -61,7 +61,7 @@ fn members(image: &ClusterImage, request: &AddPartitionsToTxnRequest) -> Option<
 
 fn member(image: &ClusterImage, topic: &str, partition: i32) -> Result<Member, ResponseError> {
     match image.topic_named(topic) {
-        Some(topic) if is_internal(topic) => Err(ResponseError::TopicAuthorizationFailed),
+        Some(topic) if is_coordinated(topic) => Err(ResponseError::TopicAuthorizationFailed),
         // Even an empty transaction writes a marker. Clients retry on this code.
         Some(topic) if topic.is_mirror() => Err(ResponseError::UnknownTopicOrPartition),
         found => {

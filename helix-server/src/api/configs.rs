@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::context::Context;
 use super::duplicates::{Occurrence, occurrences};
 use super::errors::ApiError;
+use super::schema_rules;
 use super::submit_valid::submit_valid;
 use super::{group_configs, logger_configs, mirrors, names};
 use crate::broker::Broker;
@@ -380,6 +381,9 @@ fn check_topic(broker: &Broker, change: &ConfigChange, before: &Overrides) -> Re
     let is_changed = |name: &str| after.get(name) != before.get(name);
     topic::check_lags(&after, &broker.config(), is_changed)
         .and_then(|()| tier_rules::check(&after, &broker.config(), is_changed))
+        .and_then(|()| {
+            schema_rules::check_configs(broker, before, &after, |name| change.values.contains_key(name))
+        })
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))
 }
 

@@ -13,6 +13,7 @@ use crate::budget::Permit;
 use crate::config::listeners::SecurityProtocol;
 use crate::coordinator::connections::Sender;
 use crate::coordinator::matcher::Matcher;
+use crate::coordinator::schema_registry::SchemaRegistry;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
 use crate::security::principal::Principal;
@@ -25,6 +26,7 @@ pub struct Services {
     pub broker: Arc<Broker>,
     pub(crate) groups: Arc<GroupCoordinators>,
     pub(crate) transactions: Arc<TransactionCoordinators>,
+    pub(crate) schemas: SchemaRegistry,
     pub(crate) matcher: Arc<Matcher>,
     /// The users of the users file.
     pub(crate) users: Arc<UserDirectory>,

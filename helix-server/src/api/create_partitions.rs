@@ -87,7 +87,7 @@ fn resolve(
     let found = image.topic_named(&topic.name).ok_or_else(|| {
         ApiError::new(ResponseError::UnknownTopicOrPartition, "this server does not host this topic")
     })?;
-    if internal_topics::is_internal(found) {
+    if internal_topics::is_coordinated(found) {
         let message =
             "an internal topic cannot grow: its number of partitions decides which partition holds which key";
         return Err(ApiError::new(ResponseError::InvalidTopicException, message));

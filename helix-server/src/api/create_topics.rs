@@ -18,6 +18,7 @@ use super::mirrors::{self, ByCopier};
 use super::mutation_quota::{MutationQuota, limit_new_partitions};
 use super::names;
 use super::response_budget::{ResponseBudget, part_bytes};
+use super::schema_rules;
 use super::submit_valid::submit_valid;
 use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
@@ -138,6 +139,7 @@ fn resolve(
     }
     topic::check_lags(&configs, &broker.config(), |name| configs.contains_key(name))
         .and_then(|()| tier_rules::check(&configs, &broker.config(), |_| true))
+        .and_then(|()| schema_rules::check_configs(broker, &BTreeMap::new(), &configs, |_| false))
         .map_err(|reason| ApiError::new(ResponseError::InvalidConfig, reason))?;
     Ok(NewTopic {
         name: topic.name.to_string(),

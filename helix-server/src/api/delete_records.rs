@@ -117,7 +117,7 @@ fn start(
     partition: i32,
     offset: i64,
 ) -> Result<LogStartMove, DeleteRecordsError> {
-    if broker.image().topic_named(topic).is_some_and(|topic| internal_topics::is_internal(topic)) {
+    if broker.image().topic_named(topic).is_some_and(|topic| internal_topics::is_coordinated(topic)) {
         return Err(DeleteRecordsError::InternalTopic);
     }
     let view = broker.leading_view(topic, partition, -1).map_err(|error| match error {

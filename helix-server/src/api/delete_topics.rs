@@ -107,6 +107,10 @@ fn find(image: &ClusterImage, topic: TopicRef) -> (TopicRef, Result<Uuid, ApiErr
                 "without this topic, open transactions would never end",
             )),
         ),
+        Some(found) if found.is_registry() => {
+            let reason = "the schema registry keeps all schemas in this topic: first run `helix-server schemas release`";
+            (topic, Err(ApiError::new(ResponseError::PolicyViolation, reason)))
+        }
         Some(topic) => ((Some(TopicName(topic.name.clone().into())), topic.topic_id), Ok(topic.topic_id)),
         None => (topic, Err(ApiError::new(missing, NOT_HOSTED))),
     }

@@ -7,6 +7,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::operations;
+use crate::coordinator::schema_registry::Sender;
+use crate::schemas::rest::{REGISTRY_TAG, RestRequest};
+use crate::versioned;
 
 /// The endpoint type for brokers; the other one means KRaft controllers.
 const ENDPOINT_BROKERS: i8 = 1;
@@ -15,6 +18,11 @@ pub(super) async fn handle(
     context: &mut Context,
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
+    if let Some(call) =
+        request.unknown_tagged_fields.get(&REGISTRY_TAG).and_then(|it| versioned::decode(it).ok())
+    {
+        return ask_registry(context, call).await;
+    }
     let (broker, version) = (context.broker(), context.version);
     if version >= 1 && request.endpoint_type != ENDPOINT_BROKERS {
         let (code, message) = if request.endpoint_type == 2 {
@@ -49,4 +57,11 @@ pub(super) async fn handle(
             request.include_cluster_authorized_operations,
         ))
         .with_brokers(brokers)
+}
+
+/// Helix's commands reach the schema registry this way, with their usual address and login.
+async fn ask_registry(context: &mut Context, request: RestRequest) -> DescribeClusterResponse {
+    let sender = Sender::user(&context.session.principal, &context.session.host);
+    let response = versioned::encode(&context.services.schemas.ask(sender, request).await);
+    DescribeClusterResponse::default().with_unknown_tagged_field(REGISTRY_TAG, response.into())
 }

@@ -82,6 +82,7 @@ mod request;
 mod rights;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
+mod schema_rules;
 mod submit_valid;
 mod sync_group;
 pub(crate) mod throttle_time;

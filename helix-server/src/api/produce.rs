@@ -25,6 +25,7 @@ use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
+use super::schema_rules;
 use super::{mirrors, produce_copy};
 use crate::broker::Broker;
 use crate::budget::Permit;
@@ -165,7 +166,7 @@ async fn append(
         request_error(&broker, &session, &acks, transactional_id.as_ref().map(|id| id.as_str()));
     let mut admission = admission;
     let (mut shape, ready) =
-        validate(&broker, &session, request, version, request_error.as_ref(), &mut admission).await;
+        validate(&services, &session, request, version, request_error.as_ref(), &mut admission).await;
     grow(&mut backlog, ITEM_BYTES * shape.invalid_records);
     let acks = acks.unwrap_or(Acks::All);
     let role = match wait_for_shares(&broker, &ready, admission.hold_until).await {
@@ -177,7 +178,12 @@ async fn append(
     let (replies, outcome) = append_replies(if role.is_ok() { ready.len() } else { 0 }, admission.permits);
     match role {
         Ok(role) => {
-            for (Ready { view, batch, .. }, reply) in ready.into_iter().zip(replies) {
+            for (Ready { topic, view, batch, .. }, reply) in ready.into_iter().zip(replies) {
+                // It may have been adopted while the request waited.
+                if topic.name == internal_topics::SCHEMAS_TOPIC && services.schemas.owns_topic() {
+                    reply.send(Err(AppendError::InternalTopic));
+                    continue;
+                }
                 let (group, pending) = (view.group, view.add_pending(batch.total_bytes()));
                 broker.append(AppendRequest { group, batch, role, acks, leader_epoch: None, reply, pending });
             }
@@ -256,13 +262,14 @@ enum Answer {
 }
 
 async fn validate(
-    broker: &Arc<Broker>,
+    services: &Services,
     session: &Arc<Session>,
     request: ProduceRequest,
     version: i16,
     request_error: Option<&AppendError>,
     admission: &mut Admission,
 ) -> (Shape, Vec<Ready>) {
+    let broker = &services.broker;
     let (image, rights) = (broker.image(), Rights::of(broker, session));
     let now_ms = broker.env().unix_ms();
     let all_data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -285,7 +292,7 @@ async fn validate(
                 _ if is_denied => Err(AppendError::NotAuthorized),
                 (Some(error), _) => Err(error.clone()),
                 (None, None) => Err(missing.clone()),
-                (None, Some(topic)) => check_one(broker, topic, &data, now_ms, version, admission).await,
+                (None, Some(topic)) => check_one(services, topic, &data, now_ms, version, admission).await,
             };
             let place = match checked {
                 Err(mut error) => {
@@ -320,14 +327,15 @@ fn detach(data: &mut PartitionProduceData, request_bytes: usize) {
 }
 
 async fn check_one(
-    broker: &Broker,
+    services: &Services,
     topic: &Arc<TopicImage>,
     data: &PartitionProduceData,
     now_ms: i64,
     version: i16,
     admission: &mut Admission,
 ) -> Result<Ready, AppendError> {
-    if internal_topics::is_internal(topic) {
+    let broker = &services.broker;
+    if internal_topics::is_coordinated(topic) {
         return Err(AppendError::InternalTopic);
     }
     let view = broker.leading_view_of(topic, data.index, -1).map_err(|error| match error {
@@ -349,7 +357,15 @@ async fn check_one(
         now_ms,
         produce_version: version,
     };
-    let checked = admission.check(broker, records, rules).await;
+    let sides = schema_rules::validated_sides(topic);
+    let checked = match admission.check(broker, records, rules, sides).await {
+        Ok((batch, ids)) if sides != [false; 2] => {
+            Box::pin(schema_rules::check_ids(services, &topic.name, &ids, &mut admission.registry_until))
+                .await
+                .map(|()| batch)
+        }
+        checked => checked.map(|(batch, _)| batch),
+    };
     let batch = checked.inspect_err(|_| note_refusal(&view, SentBatch::in_bytes(records)))?;
     Ok(Ready { topic: Arc::clone(topic), partition: data.index, view, batch })
 }
@@ -496,6 +512,11 @@ fn partition_response(
             let is_abortable = version >= ABORTABLE_FROM && error == TransactionRefusal::NotJoined.into();
             let error = if error == READ_ONLY {
                 mirrors::read_only(ResponseError::NotEnoughReplicas)
+            } else if error == schema_rules::UNCHECKED {
+                ApiError::new(
+                    ResponseError::NotEnoughReplicas,
+                    "the schema registry can't check the ids: `helix-server schemas list` tells why",
+                )
             } else {
                 ApiError::from(&error)
             };

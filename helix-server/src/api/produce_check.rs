@@ -10,8 +10,7 @@ use crate::broker::lookup::{MAX_INSPECTIONS, inspections};
 use crate::budget::{Budget, Permit};
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::{
-    BatchHeader, Compression, Effort, ProduceRules, ValidBatch, validate_if_quick, validate_produce,
-    validate_with,
+    BatchHeader, Checked, Compression, Effort, ProduceRules, validate_fully, validate_quickly, validate_with,
 };
 
 /// After this many compressed batches, a request lets other clients use the thread.
@@ -26,11 +25,13 @@ pub(super) struct Admission {
     /// Until when the request may block the connection.
     pub(super) hold_until: Instant,
     compressed_batches: usize,
+    /// Until when it may wait for the schema registry, once it has begun to.
+    pub(super) registry_until: Option<Instant>,
 }
 
 impl Admission {
     pub(super) const fn new(permits: Vec<Permit>, hold_until: Instant) -> Self {
-        Self { permits, hold_until, compressed_batches: 0 }
+        Self { permits, hold_until, compressed_batches: 0, registry_until: None }
     }
 
     /// Validates a batch. If it grows, reserves the additional memory before the next one is validated.
@@ -39,11 +40,12 @@ impl Admission {
         broker: &Broker,
         records: &Bytes,
         rules: ProduceRules,
-    ) -> Result<ValidBatch, AppendError> {
+        sides: [bool; 2],
+    ) -> Result<Checked, AppendError> {
         if BatchHeader::parse(records).is_ok_and(|header| header.compression() != Ok(Compression::None)) {
             self.take_turn().await?;
         }
-        if let Some(checked) = validate_if_quick(records, &rules) {
+        if let Some(checked) = validate_quickly(records, &rules, sides) {
             return Ok(checked?);
         }
         let (budgets, all_bytes) = (broker.budgets(), broker.config().memory_bytes);
@@ -51,9 +53,9 @@ impl Admission {
             memory_bytes: all_bytes / inspections(broker.parts.shards.count(), all_bytes) * MAX_INSPECTIONS,
         };
         let (first, second) = (records.clone(), records.clone());
-        let usual = move || validate_with(&first, &rules, effort);
-        let costly = move || validate_produce(&second, &rules);
-        let batch = match self.in_background(broker, &budgets.inspections, usual).await? {
+        let usual = move || validate_with(&first, &rules, sides, effort);
+        let costly = move || validate_fully(&second, &rules, sides);
+        let (batch, ids) = match self.in_background(broker, &budgets.inspections, usual).await? {
             Some(checked) => checked?,
             None => self.in_background(broker, &budgets.costly_inspection, costly).await??,
         };
@@ -61,7 +63,7 @@ impl Admission {
         if growth > 0 {
             self.permits.push(self.acquire(&budgets.produce_bytes, growth).await?);
         }
-        Ok(batch)
+        Ok((batch, ids))
     }
 
     async fn take_turn(&mut self) -> Result<(), AppendError> {

@@ -33,7 +33,7 @@ impl Rights {
 
     fn request<'a>(&'a self, operation: Operation, kind: ResourceKind, name: &'a str) -> AccessRequest<'a> {
         let host = self.session.host.trim_start_matches('/');
-        AccessRequest { principal: &self.session.principal, host, operation, kind, name }
+        self.image.needed(AccessRequest { principal: &self.session.principal, host, operation, kind, name })
     }
 
     fn decided(&self, request: &AccessRequest<'_>, decision: Decision) -> bool {

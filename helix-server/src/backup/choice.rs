@@ -3,6 +3,8 @@
 use uuid::Uuid;
 
 use super::manifest::{Manifest, Topic};
+use crate::config::topic::REGISTRY;
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 
 pub(crate) struct Choice {
     /// In the destination.
@@ -12,6 +14,13 @@ pub(crate) struct Choice {
     pub(crate) pin: String,
     /// The same for the notes of the mirror, which stay after its promotion.
     pub(super) source_id: Uuid,
+}
+
+impl Choice {
+    /// Whether Helix's registry has owned it, and will again.
+    pub(crate) fn is_registry(&self) -> bool {
+        self.name == SCHEMAS_TOPIC && self.topic.configs.contains_key(REGISTRY)
+    }
 }
 
 impl Manifest {

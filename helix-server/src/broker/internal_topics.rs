@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::Broker;
+use crate::config::topic::REGISTRY;
 use crate::controller::commands::NewTopic;
 use crate::controller::image::TopicImage;
-use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC, TRANSACTIONS_TOPIC_ID};
-use crate::controller::internal_topics::{config_of, is_internal};
+use crate::controller::internal_topics::{
+    GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, TRANSACTIONS_TOPIC_ID,
+};
+use crate::controller::internal_topics::{config_of, is_coordinated};
 
 /// The number of replicas, as in Kafka, if the cluster has enough nodes.
 const REPLICAS: usize = 3;
@@ -20,6 +23,13 @@ impl Broker {
             config.offsets_topic_num_partitions,
             config.offsets_topic_replication_factor,
         )
+    }
+
+    /// The topic of the registry.
+    pub(crate) fn schemas_topic(&self) -> NewTopic {
+        let mut topic = self.internal_topic(SCHEMAS_TOPIC, 1, self.config().offsets_topic_replication_factor);
+        topic.configs.insert(REGISTRY.to_owned(), "0".to_owned());
+        topic
     }
 
     /// The topic that holds the transactions.
@@ -36,8 +46,8 @@ impl Broker {
     /// The number of replicas that an internal topic should have at least; `None` for other topics.
     pub(crate) fn internal_replicas(&self, topic: &TopicImage) -> Option<usize> {
         let configured = match topic.name.as_str() {
-            _ if !is_internal(topic) => return None,
-            GROUPS_TOPIC => self.config().offsets_topic_replication_factor,
+            _ if !is_coordinated(topic) => return None,
+            GROUPS_TOPIC | SCHEMAS_TOPIC => self.config().offsets_topic_replication_factor,
             _ => self.config().transaction_state_log_replication_factor,
         };
         Some(configured.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(REPLICAS))
@@ -47,7 +57,7 @@ impl Broker {
     pub(crate) fn internal_obstacle(&self, name: &str) -> Option<String> {
         let (image, config) = (self.image(), self.config());
         let (prefix, replicas, minimum) = match name {
-            GROUPS_TOPIC => {
+            GROUPS_TOPIC | SCHEMAS_TOPIC => {
                 ("offsets.topic", config.offsets_topic_replication_factor, "its min.insync.replicas")
             }
             _ => (
@@ -61,7 +71,7 @@ impl Broker {
             return (replicas > nodes).then(|| format!("It can't be created: {prefix}.replication.factor is {replicas}, and the cluster has {nodes} node(s). \
                      Lower it, or add nodes."));
         };
-        if !is_internal(topic) {
+        if !is_coordinated(topic) {
             return Some("A client has created a topic of this name: delete it.".to_owned());
         }
         let required = config_of(topic, &config).min_insync_replicas as usize;

@@ -10,7 +10,7 @@ use crate::config::topic::TopicConfig;
 use crate::controller::commands::BrokerRegistration;
 use crate::controller::healing;
 use crate::controller::image::{ClusterImage, PartitionImage};
-use crate::controller::internal_topics::is_internal;
+use crate::controller::internal_topics::is_coordinated;
 use crate::controller::moves::{Move, Reason, ReplicaAssignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
@@ -174,7 +174,7 @@ impl Reporter<'_> {
         if damaged.contains(&None) {
             return Some(format!("damaged records on node {node}: no other replica has supplied them yet"));
         }
-        let advice = match (self.silent(holders()), end.filter(|_| !is_internal(topic))) {
+        let advice = match (self.silent(holders()), end.filter(|_| !is_coordinated(topic))) {
             (Some(silent), _) => format!("start node {silent}, which may have them"),
             (None, None) => {
                 "only deleting the topic or replacing the disk gets past them; see Recovery in the manual"

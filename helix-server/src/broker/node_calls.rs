@@ -15,8 +15,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 impl Broker {
     /// Calls another node; across a cut link, through a third one. `None` if there is no response.
     pub(crate) async fn call_node(&self, to: NodeId, body: Bytes) -> Option<Bytes> {
+        self.call_node_within(to, body, RESPONSE_TIMEOUT).await
+    }
+
+    /// The same with another time for a direct call.
+    pub(crate) async fn call_node_within(&self, to: NodeId, body: Bytes, limit: Duration) -> Option<Bytes> {
         if self.is_alive(to) {
-            return self.call_node_via(to, to, body).await;
+            return self.send_via(to, to, body, limit).await;
         }
         let mut others = self.parts.cluster.nodes();
         others.retain(|node| self.is_alive(*node));
@@ -26,9 +31,13 @@ impl Broker {
 
     /// Gives up as soon as `via` counts as lost, because another node takes over its partitions then.
     pub(crate) async fn call_node_via(&self, via: NodeId, to: NodeId, body: Bytes) -> Option<Bytes> {
+        self.send_via(via, to, body, RESPONSE_TIMEOUT).await
+    }
+
+    async fn send_via(&self, via: NodeId, to: NodeId, body: Bytes, limit: Duration) -> Option<Bytes> {
         let mut nodes = self.liveness().watch();
         let lost = async { while self.is_alive(via) && nodes.changed().await.is_ok() {} };
-        let (part, until) = (UserCallPart::NodeRequest(to), Instant::now() + RESPONSE_TIMEOUT);
+        let (part, until) = (UserCallPart::NodeRequest(to), Instant::now() + limit);
         tokio::select! {
             biased;
             response = self.parts.user_calls.send(via, part, body, until) => response.ok(),

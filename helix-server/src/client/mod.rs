@@ -19,6 +19,7 @@ pub(crate) mod producer;
 mod reports;
 pub(crate) mod retry;
 mod rights;
+pub(crate) mod schemas;
 mod scram;
 pub(crate) mod settings;
 mod tls;

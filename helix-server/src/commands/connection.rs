@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
+use crate::client::schemas::built_in_registry;
 use crate::client::settings::{PASSWORD_VARIABLE, Secrets, Settings};
 use crate::client::token::TOKEN_VARIABLE;
 use crate::config::RegistryUrl;
@@ -31,11 +32,6 @@ pub(crate) const VARIABLES: [&str; 8] = [
     SOURCE_TOKEN_VARIABLE,
 ];
 
-/// The registry at this address, with the login from the environment.
-pub(super) fn registry(url: &RegistryUrl) -> Registry {
-    Registry::new(url.clone(), std::env::var(REGISTRY_LOGIN_VARIABLE).ok().filter(|text| !text.is_empty()))
-}
-
 /// The cluster that a command is for, and the form of its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct ConnectionArgs {
@@ -56,6 +52,14 @@ impl ConnectionArgs {
     /// Connects to the cluster. Flags override the environment.
     pub(super) async fn connect(&self) -> Result<Cluster, ClientError> {
         Cluster::connect(self.settings()?).await
+    }
+
+    /// The registry at this address with the login from the environment, or else the cluster's own.
+    pub(super) fn registry(&self, url: Option<&RegistryUrl>) -> Result<Registry, ClientError> {
+        match url {
+            Some(url) => Ok(Registry::new(url.clone(), variable(REGISTRY_LOGIN_VARIABLE))),
+            None => self.settings().map(built_in_registry),
+        }
     }
 
     pub(super) fn settings(&self) -> Result<Settings, ClientError> {

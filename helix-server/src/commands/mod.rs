@@ -28,6 +28,7 @@ mod progress;
 mod quotas;
 mod record_format;
 mod retention;
+mod schemas;
 mod selection;
 mod table;
 mod time;
@@ -98,6 +99,8 @@ pub enum Tool {
     Mirror(mirror::MirrorArgs),
     /// Save a running cluster to S3 or a folder, and restore it
     Backup(backup::BackupArgs),
+    /// List, get, register, check and delete schemas; adopt those of another registry
+    Schemas(schemas::SchemasArgs),
 }
 
 impl Tool {
@@ -108,6 +111,7 @@ impl Tool {
     pub fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Mirror(args) => block_on(args.run()),
+            Self::Schemas(args) => block_on(args.run()),
             Self::Backup(args) => block_on(args.run()),
         }
     }

@@ -5,7 +5,7 @@ use super::BrokerConfig;
 use super::group::{GROUP_PROPERTIES, GroupProperty};
 use super::kind::ConfigKind;
 use super::live::{Altered, LiveConfig, Overrides, Shown, find, shown};
-use super::topic::{DefaultValue, OF_MIRRORS, TOPIC_PROPERTIES, TopicConfig, TopicProperty};
+use super::topic::{DefaultValue, OF_MIRRORS, REGISTRY, TOPIC_PROPERTIES, TopicConfig, TopicProperty};
 
 /// The source of a value, with its number in DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,7 +117,7 @@ fn topic_entry(
         value: own.map(|value| property.shown(value)).or(default),
         kind: property.kind,
         source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
-        read_only: OF_MIRRORS.contains(&property.name),
+        read_only: OF_MIRRORS.contains(&property.name) || property.name == REGISTRY,
         doc: property.doc,
         synonyms,
     }

@@ -66,3 +66,4 @@ pub use value::{
 
 #[cfg(test)]
 mod tests;
+pub(crate) use properties::REGISTRY_LISTEN;

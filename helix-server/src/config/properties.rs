@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::address::HostPort;
 use super::assignment::{Assignors, MigrationPolicy};
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
 use super::compaction::ByteRate;
@@ -153,6 +154,7 @@ macro_rules! properties {
             REMOTE_STORE,
             SWEEP_INTERVAL,
             UPLOAD_RATE,
+            REGISTRY_LISTEN,
         ];
     };
 }
@@ -245,6 +247,30 @@ const UPLOAD_RATE: Property = Property {
     },
     show: |config| config.remote().upload_bytes_per_s.show(),
 };
+
+pub(crate) const REGISTRY_LISTEN: Property = Property {
+    name: "helix.registry.listen",
+    doc: "Where the [schema registry](schemas.md) serves its REST API. `--registry-listen` sets it too.",
+    type_name: "HOST:PORT",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    dynamic: false,
+    set: |config, text, _| {
+        let address = Some(text.trim())
+            .filter(|it| !["", NOT_SET].contains(it))
+            .map(str::parse::<HostPort>)
+            .transpose();
+        address.map(|it| config.topic_defaults.registry_listen = it).map_err(|error| error.to_string())
+    },
+    show: |config| config.registry_listen().map_or(NOT_SET.to_owned(), HostPort::to_string),
+};
+
+impl BrokerConfig {
+    pub(crate) const fn registry_listen(&self) -> Option<&HostPort> {
+        self.topic_defaults.registry_listen.as_ref()
+    }
+}
 
 const KIB: i64 = 1024;
 const MIB: i64 = 1024 * KIB;
@@ -551,6 +577,8 @@ properties! {
         /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
         /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
         "helix.transactions.open.max.bytes";
+        /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default 64 MiB.
+        "helix.registry.max.bytes";
     }
 }
 

@@ -18,6 +18,10 @@ impl BrokerConfig {
         self.limit("helix.groups.total.max.bytes", self.memory_bytes)
     }
 
+    pub(crate) fn registry_limit(&self) -> Limit {
+        self.limit("helix.registry.max.bytes", 64 << 20)
+    }
+
     pub(crate) fn group_limit(&self) -> Limit {
         self.limit("helix.group.max.bytes", self.all_groups_limit().bytes / 2)
     }
@@ -36,6 +40,7 @@ fn each_limit_follows_the_property_that_it_names() {
     for limit in [
         BrokerConfig::all_groups_limit,
         BrokerConfig::group_limit,
+        BrokerConfig::registry_limit,
         BrokerConfig::transactional_ids_limit,
         BrokerConfig::open_transactions_limit,
     ] {

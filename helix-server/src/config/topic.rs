@@ -22,6 +22,12 @@ pub(crate) const MIRROR_OWN_CONFIGS: &str = "helix.mirror.own.configs";
 /// Only the commands for mirrors change these.
 pub(crate) const OF_MIRRORS: [&str; 2] = [MIRROR, MIRROR_OWN_CONFIGS];
 
+/// Says that Helix's registry owns a topic, and how often its ids must have skipped possible losses.
+pub(crate) const REGISTRY: &str = "helix.registry";
+/// Whether keys, and whether values, need a schema id.
+pub(crate) const SCHEMA_VALIDATION: [&str; 2] =
+    ["confluent.key.schema.validation", "confluent.value.schema.validation"];
+
 /// The default of `segment.bytes`.
 const DEFAULT_SEGMENT_BYTES: usize = 1 << 30;
 
@@ -106,7 +112,7 @@ pub enum DefaultValue {
         /// The name of that default on brokers.
         brokers: OnBrokers,
     },
-    /// No default: only mirrors have this configuration, or only releases of Kafka before 4.0 had it. It is
+    /// No default: Kafka lacks this configuration, or only its releases before 4.0 had it. It is
     /// shown only if a topic has it.
     Retired,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::address::HostPort;
 use super::tiering::Remote;
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
 use crate::ids::ClusterId;
@@ -43,6 +44,8 @@ pub struct TopicDefaults {
     pub(super) cluster_id: Option<ClusterId>,
     /// The properties of tiering, for the same reason.
     pub(super) remote: Remote,
+    /// `--registry-listen`, for the same reason.
+    pub(super) registry_listen: Option<HostPort>,
 }
 
 impl TopicDefaults {

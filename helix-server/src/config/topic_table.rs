@@ -6,7 +6,7 @@ use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::tiering::is_true;
 use super::topic::DefaultValue::{Broker, Literal, Retired};
 use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
-use super::topic::{MIRROR, MIRROR_OWN_CONFIGS, TopicProperty};
+use super::topic::{MIRROR, MIRROR_OWN_CONFIGS, REGISTRY, SCHEMA_VALIDATION, TopicProperty};
 use super::topic_defaults::OnBrokers::{NotSet, Nothing, Same};
 use super::value::{CompressionType, GzipLevel, TimestampType};
 use crate::config::value::WriteDurability;
@@ -311,6 +311,22 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         effect: NoEffect("only an operator can allow that, with `helix-server recover --force`"),
     },
     TopicProperty {
+        name: SCHEMA_VALIDATION[0],
+        kind: ConfigKind::Boolean,
+        valid: Any,
+        default: Retired,
+        doc: "Whether each key must begin with an id of the [subject](schemas.md) `TOPIC-key`.",
+        effect: Text(|_, _| ()),
+    },
+    TopicProperty {
+        name: SCHEMA_VALIDATION[1],
+        kind: ConfigKind::Boolean,
+        valid: Any,
+        default: Retired,
+        doc: "Whether each value must begin with an id of the [subject](schemas.md) `TOPIC-value`.",
+        effect: Text(|_, _| ()),
+    },
+    TopicProperty {
         name: MIRROR,
         kind: ConfigKind::String,
         valid: Any,
@@ -325,6 +341,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         default: Retired,
         doc: "The configurations that `mirror run --config` has set. They don't follow the source.",
         effect: List(|_, _| ()),
+    },
+    TopicProperty {
+        name: REGISTRY,
+        kind: ConfigKind::String,
+        valid: Any,
+        default: Retired,
+        doc: "Marks the `_schemas` of the built-in registry. `schemas adopt` sets it, and `schemas release` removes it.",
+        effect: Text(|_, _| ()),
     },
     TopicProperty {
         name: "helix.write.durability",

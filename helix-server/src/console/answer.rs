@@ -14,7 +14,7 @@ use super::refusal::Refusal;
 use super::turns::Turn;
 use crate::env::Env;
 
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// An answer that takes longer to send is broken off if another question needs its memory.
 const SEND_TIME: Duration = Duration::from_secs(5);
 
@@ -41,6 +41,10 @@ impl Answer {
         let mut chunks = Self(Vec::new());
         serde_json::to_writer(&mut chunks, answer).map_err(failed)?;
         Ok(chunks)
+    }
+
+    pub(super) fn of_text(text: &str) -> Self {
+        Self(text.as_bytes().chunks(CHUNK_BYTES).map(Vec::from).collect())
     }
 
     pub(super) fn send_in(self, mut turn: Turn, env: &Env) -> Response {

@@ -150,7 +150,7 @@ pub(super) async fn add_partitions(viewer: &Viewer, new: &NewPartitions) -> Resu
 fn check_topic(viewer: &Viewer, topic: &str) -> Result<(), Refusal> {
     viewer.check_changes()?;
     let is_internal = match viewer.sees_topic(topic) {
-        true => viewer.image.topic_named(topic).is_some_and(|topic| internal_topics::is_internal(topic)),
+        true => viewer.image.topic_named(topic).is_some_and(|topic| internal_topics::is_coordinated(topic)),
         false => [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic),
     };
     if is_internal {

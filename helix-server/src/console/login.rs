@@ -36,7 +36,7 @@ pub(super) struct Credentials {
 
 impl Credentials {
     /// Those of a request with HTTP Basic.
-    fn of_basic(headers: &HeaderMap) -> Option<Self> {
+    pub(super) fn of_basic(headers: &HeaderMap) -> Option<Self> {
         let given = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
         let (scheme, encoded) = given.split_once(' ')?;
         let decoded =
@@ -129,7 +129,7 @@ impl Console {
     }
 
     /// Everyone who may log in with a password at the moment.
-    fn users(&self) -> Users {
+    pub(super) fn users(&self) -> Users {
         let in_file = Users::clone(&self.security.users().users());
         match self.services.get().and_then(Weak::upgrade) {
             Some(services) => in_file.and(&services.broker.image().access().users),
@@ -137,7 +137,11 @@ impl Console {
         }
     }
 
-    async fn check_password(&self, given: Credentials, from: SocketAddr) -> Result<ProvenUser, Refusal> {
+    pub(super) async fn check_password(
+        &self,
+        given: Credentials,
+        from: SocketAddr,
+    ) -> Result<ProvenUser, Refusal> {
         let Credentials { user, password } = given;
         let (users, message) = (self.users(), format!("\0{user}\0{password}"));
         let turn = self.password_checks.acquire(1).await;
@@ -152,6 +156,33 @@ impl Console {
             Ok(Err(error)) => error.reason,
             Err(error) => error.to_string(),
         };
+        self.note_failure(&user, &reason, from).await;
+        Err(Refusal::new(StatusCode::UNAUTHORIZED, "wrong user or password"))
+    }
+
+    /// Accepts the header `Authorization` with a token that a Kafka listener would accept.
+    pub(super) async fn check_token(&self, header: &[u8], from: SocketAddr) -> Result<Principal, Refusal> {
+        if header.is_empty() {
+            return Err(Refusal::new(
+                StatusCode::UNAUTHORIZED,
+                "log in with a user and password, or with a token",
+            ));
+        }
+        let (message, now_s) = ([b"n,,\x01auth=", header].concat(), self.env.unix_ms().max(0) as u64 / 1000);
+        let mut reason = "no listener accepts tokens".to_owned();
+        let listeners =
+            self.security.listeners().iter().filter(|it| it.mechanisms.contains(&Mechanism::OauthBearer));
+        for tokens in Vec::from_iter(listeners.filter_map(|it| it.tokens.as_ref())) {
+            match tokens.log_in(&message, now_s).await {
+                Ok(owner) => return Ok(Principal::user(&owner.user)),
+                Err(error) => reason = error.reason,
+            }
+        }
+        self.note_failure("", &reason, from).await;
+        Err(Refusal::new(StatusCode::UNAUTHORIZED, "the login is not valid; the node's log says why"))
+    }
+
+    async fn note_failure(&self, user: &str, reason: &str, from: SocketAddr) {
         self.metrics.login_failed();
         if let Some(suppressed) = self.refused_logins.admit() {
             let (host, user) =
@@ -159,7 +190,6 @@ impl Console {
             tracing::warn!(%host, user, listener = "HTTP", reason, suppressed, "login refused");
         }
         tokio::time::sleep(FAILURE_DELAY).await;
-        Err(Refusal::new(StatusCode::UNAUTHORIZED, "wrong user or password"))
     }
 
     /// Browsers share cookies between the ports of a host, so each node has its own name.

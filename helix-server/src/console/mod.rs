@@ -30,10 +30,12 @@ mod overview;
 mod pages;
 mod question;
 mod refusal;
+mod registry_port;
 mod resets;
 mod routes;
 mod sessions;
 mod stuck;
+mod subjects;
 mod topics;
 mod transactions;
 mod turns;
@@ -82,6 +84,7 @@ pub(crate) struct Console {
     long_questions: Turns,
     group_surveys: Turns,
     stall_checks: Turns,
+    schema_pages: Turns,
     password_checks: Budget,
     refused_logins: LogLimit,
 }
@@ -106,11 +109,12 @@ impl Console {
             origin_check: OriginCheck::of(config),
             sessions: Sessions::new(config.shortest_password_login_ms()),
             readers: Readers::new(
-                Registry::of_config(&config.broker).map(|it| it.with_env(env)),
+                Registry::for_console(&config.broker).with_env(env),
                 config.broker.memory_bytes,
             ),
             long_questions: Turns::new(config.broker.memory_bytes),
             group_surveys: Turns::new(config.broker.memory_bytes),
+            schema_pages: Turns::new(config.broker.memory_bytes),
             stall_checks: Turns::new(config.broker.memory_bytes),
             password_checks: Budget::new(MAX_PASSWORD_CHECKS),
             refused_logins: LogLimit::default(),

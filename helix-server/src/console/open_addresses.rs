@@ -19,9 +19,11 @@ pub(crate) enum OpenAddresses {
 impl OpenAddresses {
     /// `bound` has the addresses on which the listener with this number accepts clients.
     pub(crate) fn of(config: &ServerConfig, bound: impl Fn(usize) -> Vec<IpAddr>) -> Self {
-        if config.broker.console_open {
-            return Self::All;
-        }
+        if config.broker.console_open { Self::All } else { Self::of_listeners(config, bound) }
+    }
+
+    /// The same whatever `helix.console.open` says.
+    pub(crate) fn of_listeners(config: &ServerConfig, bound: impl Fn(usize) -> Vec<IpAddr>) -> Self {
         if config.has_http_login() {
             return Self::None;
         }

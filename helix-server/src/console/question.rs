@@ -41,7 +41,11 @@ pub(super) async fn receive(body: &mut Body, max_bytes: usize) -> Result<Vec<u8>
 
 /// Skips what is left of a body: closing a socket with unread bytes resets the connection.
 pub(super) async fn skip(body: &mut Body) {
-    let _ended = each_part(body, MESSAGE_BYTES, |_| ()).await;
+    skip_within(body, MESSAGE_BYTES).await;
+}
+
+pub(super) async fn skip_within(body: &mut Body, max_bytes: usize) {
+    let _ended = each_part(body, max_bytes, |_| ()).await;
 }
 
 /// Returns whether the body has ended within `left_bytes`.

@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::answer::Answer;
 use super::question::{self, SHORT_BYTES, read};
 use super::refusal::Refusal;
+use super::subjects;
 use super::turns::{Turn, Turns};
 use super::viewer::Viewer;
 use super::{Console, access, assets, changes, groups, history, messages, overview, resets, topics, writing};
@@ -135,6 +136,7 @@ impl Console {
                 Some(&self.readers.searches.turns)
             }
             "export" | "republish" => Some(&self.readers.searches.turns),
+            "subject" | "subjects" => Some(&self.schema_pages),
             "consumers" | "groups" | "group" | "preview-reset" | "reset-offsets" => Some(&self.group_surveys),
             _ => None,
         })
@@ -152,6 +154,8 @@ impl Console {
             "export" => messages::export(&self.readers, viewer, &read(body)?).await,
             "groups" => Answer::of(&groups::list(viewer, &read(body)?).await),
             "group" => Answer::of(&groups::show(viewer, &read(body)?).await?),
+            "subjects" => Answer::of(&subjects::list(viewer, &read(body)?).await?),
+            "subject" => Answer::of(&subjects::show(viewer, &read(body)?).await?),
             "users" => Answer::of(&access::users(viewer, &read(body)?)?),
             "acls" => Answer::of(&access::acls(viewer, &read(body)?)?),
             // The futures of changes would make that of every question large.

@@ -72,7 +72,7 @@ fn rows(viewer: &Viewer, usage: &ClusterUse, wanted: &Wanted) -> Page<TopicRow> 
 fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: bool) -> TopicRow {
     let mut row = TopicRow {
         name: topic.name.clone(),
-        is_internal: internal_topics::is_internal(topic),
+        is_internal: internal_topics::is_coordinated(topic),
         is_mirror: topic.is_mirror(),
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |first| first.replicas.len()),

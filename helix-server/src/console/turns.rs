@@ -59,6 +59,15 @@ impl Turns {
         Turn { permits: vec![self.all.acquire(1).await, own], unsent: self.unsent.clone(), _place: place }
     }
 
+    /// For an answer that needed no turn, if there is memory for it while it is sent.
+    pub(super) fn try_hold(&self, answer_bytes: usize) -> Option<Turn> {
+        Some(Turn {
+            permits: vec![self.unsent.try_acquire(answer_bytes)?],
+            unsent: self.unsent.clone(),
+            _place: self.place(""),
+        })
+    }
+
     fn place(&self, user: &str) -> Arc<Budget> {
         let mut places = self.places.lock();
         places.retain(|_, place| place.strong_count() > 0);

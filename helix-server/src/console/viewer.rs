@@ -12,8 +12,10 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::controller::image::{ClusterImage, TopicImage};
+use crate::coordinator::schema_registry::Sender;
 use crate::ids::NodeId;
 use crate::net::direct::DirectClient;
+use crate::schemas::rest::{RestRequest, RestResponse};
 use crate::security::acl::{AccessRequest, CLUSTER, Operation, ResourceKind};
 use crate::security::authorizer::{self, Decision};
 use crate::security::principal::Principal;
@@ -54,6 +56,14 @@ impl Viewer {
         &self.services.broker
     }
 
+    pub(super) fn as_sender(&self) -> Sender {
+        Sender::user(&self.client.session().principal, &self.client.session().host)
+    }
+
+    pub(super) async fn ask_registry(&self, request: RestRequest) -> RestResponse {
+        self.services.schemas.ask(self.as_sender(), request).await
+    }
+
     /// This node.
     pub(super) fn node(&self) -> NodeId {
         self.broker().node()
@@ -72,7 +82,7 @@ impl Viewer {
     fn request<'a>(&'a self, operation: Operation, kind: ResourceKind, name: &'a str) -> AccessRequest<'a> {
         let session = self.client.session();
         let host = session.host.trim_start_matches('/');
-        AccessRequest { principal: &session.principal, host, operation, kind, name }
+        self.image.needed(AccessRequest { principal: &session.principal, host, operation, kind, name })
     }
 
     /// Whether the user may do this, for lists that leave out the rest.

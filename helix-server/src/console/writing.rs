@@ -88,8 +88,12 @@ async fn encoded(
         (Some(json), Some(subject)) => (json, subject),
         (text, _) => return Ok(text.map(Bytes::from)),
     };
-    let unset = || Refusal::invalid("a subject needs helix.console.schema.registry.url");
-    let encoder = readers.registry.as_ref().ok_or_else(unset)?.encoder(&subject, None).await;
+    let unset = || {
+        Refusal::invalid(
+            "the built-in registry has no schemas; another one needs helix.console.schema.registry.url",
+        )
+    };
+    let encoder = readers.registry(viewer).ok_or_else(unset)?.encoder(&subject, None).await;
     let encoder = encoder.map_err(|error| Refusal::invalid(error.to_string()))?;
     let bytes = readers.searches.run(viewer, move |_| encoder.encode(json.as_bytes())).await?;
     bytes

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-use super::image::TopicImage;
+use super::image::{ClusterImage, TopicImage};
 use crate::config::BrokerConfig;
+use crate::config::topic::REGISTRY;
 use crate::config::topic::TopicConfig;
+use crate::security::acl::{AccessRequest, CLUSTER, Operation, ResourceKind};
 
 /// The topic that holds consumer groups and their offsets, named as in Kafka.
 pub(crate) const GROUPS_TOPIC: &str = "__consumer_offsets";
@@ -17,6 +19,45 @@ pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// No random id has this version.
 pub(crate) const TRANSACTIONS_TOPIC_ID: Uuid = Uuid::from_u128(0x4865_6c69_7854_8078_8000_0000_0000_0001);
 
+/// The topic of the schema registry. Clients see an ordinary one, so mirrors and backups carry it.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
+impl TopicImage {
+    /// `None` unless Helix's registry owns this topic.
+    pub(crate) fn registry_gaps(&self) -> Option<i32> {
+        (self.name == SCHEMAS_TOPIC).then(|| self.configs.get(REGISTRY)?.parse().ok())?
+    }
+
+    pub(crate) fn is_registry(&self) -> bool {
+        self.registry_gaps().is_some()
+    }
+}
+
+impl ClusterImage {
+    /// The right that a request really needs. The registry's topic has the schemas of all others.
+    pub(crate) fn needed<'a>(&self, request: AccessRequest<'a>) -> AccessRequest<'a> {
+        let is_guarded = request.name == SCHEMAS_TOPIC
+            && request.kind == ResourceKind::Topic
+            && matches!(request.operation, Operation::Read | Operation::AlterConfigs)
+            && self.topic_named(SCHEMAS_TOPIC).is_some_and(|it| it.is_registry());
+        if is_guarded {
+            AccessRequest {
+                operation: Operation::Alter,
+                kind: ResourceKind::Cluster,
+                name: CLUSTER,
+                ..request
+            }
+        } else {
+            request
+        }
+    }
+}
+
+/// Whether only a coordinator writes a topic.
+pub(crate) fn is_coordinated(topic: &TopicImage) -> bool {
+    is_internal(topic) || topic.is_registry()
+}
+
 /// Whether a topic is internal: clients may not write to it, and metadata responses mark it.
 pub(crate) fn is_internal(topic: &TopicImage) -> bool {
     topic.name == GROUPS_TOPIC || topic.topic_id == TRANSACTIONS_TOPIC_ID
@@ -25,7 +66,7 @@ pub(crate) fn is_internal(topic: &TopicImage) -> bool {
 /// The configuration in force for a topic, internal or not.
 pub(crate) fn config_of(topic: &TopicImage, broker: &BrokerConfig) -> TopicConfig {
     let config = TopicConfig::resolve(&own_configs(topic, broker), broker);
-    if is_internal(topic) { config.of_coordinator(broker.coordinator_log_bytes) } else { config }
+    if is_coordinated(topic) { config.of_coordinator(broker.coordinator_log_bytes) } else { config }
 }
 
 /// What a topic sets, and what the brokers set for this topic alone.
@@ -34,6 +75,9 @@ pub(crate) fn own_configs<'a>(
     broker: &BrokerConfig,
 ) -> Cow<'a, BTreeMap<String, String>> {
     let mut configs = Cow::Borrowed(&topic.configs);
+    if topic.is_registry() {
+        configs.to_mut().insert("helix.write.durability".to_owned(), "fsync".to_owned());
+    }
     if let Some(count) = broker.transactions_min_isr().filter(|_| topic.topic_id == TRANSACTIONS_TOPIC_ID) {
         configs.to_mut().entry("min.insync.replicas".to_owned()).or_insert(count.to_string());
     }

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::commands::{CommandError, CommandOutcome, CommandResult, ConfigSubject};
 use super::image::{ClusterImage, PartitionImage, TopicImage};
-use super::internal_topics::is_internal;
+use super::internal_topics::is_coordinated;
 use super::moves::{Arrival, Move, Reason, Reassignment, ReplicaAssignment};
 use super::node_states::NodeState;
 use crate::ids::NodeId;
@@ -159,7 +159,7 @@ impl ClusterImage {
         };
         let replicas = |topic: &TopicImage| topic.partitions.iter().map(most).max();
         let too_large =
-            self.topics().filter(|topic| !is_internal(topic) && replicas(topic) > Some(remaining));
+            self.topics().filter(|topic| !is_coordinated(topic) && replicas(topic) > Some(remaining));
         let names: BTreeSet<&str> = too_large.map(|topic| topic.name.as_str()).collect();
         let Some(first) = names.first() else { return Ok(()) };
         let which = match names.len() {

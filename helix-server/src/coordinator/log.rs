@@ -10,7 +10,9 @@ use kafka_protocol::records::{
 use super::machine::{LogRecord, ReplayError, WriteError};
 use crate::config::{StoredCompression, TimestampRule};
 use crate::partition::append_request::{AppendError, Role};
-use crate::partition::batch::{ProduceRules, ValidBatch, validate_produce};
+use crate::partition::batch::codec::{FetchedBatch, committed_batches};
+use crate::partition::batch::stored::{Visited, for_each_within};
+use crate::partition::batch::{BatchError, ProduceRules, ValidBatch, validate_produce};
 use crate::partition::slices::Slice;
 
 /// Largest batch. An entry gathers batches up to `helix.batch.max.bytes`; a larger batch gets an entry of its
@@ -142,6 +144,36 @@ pub(super) fn from_slice(slice: Slice, at: i64) -> Result<Option<Read>, ReplayEr
     Ok(Some(Read { records: from_batches(slice.into_bytes(), at)?, next }))
 }
 
+/// Visits records that any producer may have written, while `visit` returns true. Those of transactions, and what
+/// can't be read, come with an empty key. Returns the offset at which to go on.
+pub(super) fn visit_foreign(slice: Slice, at: i64, mut visit: impl FnMut(&LogRecord) -> bool) -> i64 {
+    let next = slice.headers().last().map_or(at.saturating_add(1), |batch| batch.next_offset());
+    let mut goes_on = true;
+    let mut pass = |key: &[u8], value: Option<&[u8]>| {
+        goes_on = goes_on
+            && visit(&LogRecord {
+                key: Bytes::copy_from_slice(key),
+                value: value.map(Bytes::copy_from_slice),
+            });
+    };
+    for batch in committed_batches(slice.into_bytes(), Vec::new()).flatten().filter(FetchedBatch::has_records)
+    {
+        let read = for_each_within::<BatchError>(&batch.bytes, MAX_BATCH_BYTES, |visited| {
+            match visited {
+                Visited::Whole(record) if record.offset < at => {}
+                Visited::Whole(record) if !batch.header.is_transactional() => {
+                    pass(record.key.unwrap_or_default(), record.value);
+                }
+                _ => pass(b"", Some(b"")),
+            }
+            Ok(())
+        });
+        if read.is_err() {
+            pass(b"", Some(b""));
+        }
+    }
+    next
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -139,6 +139,9 @@ pub(crate) trait StateMachine: Send + 'static {
     /// What it sends to other partitions or threads. A call tells it the outcome.
     type Message: Send + 'static;
 
+    /// Whether other programs may have written the log, or still do. Such a log is never rewritten.
+    const HAS_OTHER_WRITERS: bool = false;
+
     /// A record without effect.
     fn barrier() -> LogRecord;
 

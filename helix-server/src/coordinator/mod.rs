@@ -3,8 +3,8 @@
 //! A partition of the topic is an ordinary partition. Its leader runs the coordinator of everything that
 //! hashes to it: `registry` starts and stops coordinators with the leadership, `runtime` replays the log,
 //! takes one call at a time and appends, and `log` encodes records as batches in Kafka's format. The
-//! coordinated state is a [`machine::StateMachine`] without IO or a clock; consumer groups (`groups`)
-//! and `transactions` are the two kinds.
+//! coordinated state is a [`machine::StateMachine`] without IO or a clock; consumer groups (`groups`),
+//! `transactions` and schemas (`subjects`) are the three kinds.
 //!
 //! Why it is safe:
 //!
@@ -37,6 +37,8 @@ mod partition_log;
 mod registry;
 mod room;
 mod runtime;
+pub(crate) mod schema_registry;
+pub(crate) mod subjects;
 pub(crate) mod transactions;
 mod transactions_topic;
 

@@ -1,4 +1,4 @@
-//! What nodes ask each other about transactions, and for the console.
+//! What nodes ask each other about transactions and schemas, and for the console.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,6 +9,7 @@ use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::schema_registry::Forwarded;
 use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
 use crate::broker::Broker;
@@ -16,6 +17,7 @@ use crate::ids::NodeId;
 use crate::ops::journal::ReportCall;
 use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::batch::Marker;
+use crate::schemas::rest::RestResponse;
 use crate::versioned;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -51,6 +53,8 @@ pub(crate) enum NodeCall {
     PassOn(String, Request, i32),
     /// For what consumers have yet to read of these partitions.
     Unread(BTreeSet<GroupId>),
+    /// To the leader of `_schemas`. Only some may be repeated.
+    Schemas(Forwarded),
 }
 
 /// The response to [`NodeCall::Unread`].
@@ -111,6 +115,11 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn written_at(self, places: Vec<Place>) -> Option<Vec<(Place, i64)>> {
         self.ask(NodeCall::WrittenAt(places)).await
+    }
+
+    pub(super) async fn schemas(self, call: Forwarded, limit: Duration) -> Option<Option<RestResponse>> {
+        let body = versioned::encode(&NodeCall::Schemas(call)).into();
+        versioned::decode(&self.broker.call_node_within(self.node, body, limit).await?).ok()
     }
 
     /// Still encoded: `monitor::reports` has the types, and a function for each.

@@ -20,7 +20,7 @@ use super::runtime::{Deliver, Ended, Runtime};
 use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::image::{ClusterImage, TopicImage};
-use crate::controller::internal_topics::is_internal;
+use crate::controller::internal_topics::is_coordinated;
 use crate::log_limit::LogLimit;
 use crate::partition::view::{Leadership, PartitionView};
 use crate::watch;
@@ -114,7 +114,7 @@ impl<M: StateMachine> Coordinators<M> {
 
     /// `None` if it does not exist yet.
     pub(super) fn topic_image(&self) -> Option<Arc<TopicImage>> {
-        self.broker.image().topic_named(self.topic).filter(|topic| is_internal(topic)).cloned()
+        self.broker.image().topic_named(self.topic).filter(|topic| is_coordinated(topic)).cloned()
     }
 
     /// The partition to which a key hashes.

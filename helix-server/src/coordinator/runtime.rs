@@ -84,6 +84,8 @@ pub(super) struct Runtime<M: StateMachine> {
     sending: FuturesUnordered<BoxFuture<'static, M::Call>>,
     /// The load has replayed a record of a transaction.
     has_loaded_pending: bool,
+    /// The offset after the last replayed record.
+    end: i64,
     garbage: Garbage,
     clock: Clock,
 }
@@ -155,7 +157,8 @@ impl Garbage {
 
 impl<M: StateMachine> Runtime<M> {
     pub(super) fn new(partition: PartitionLog, machine: M, deliver: Deliver<M>, is_first: bool) -> Self {
-        let garbage = Garbage { limit_bytes: partition.min_bytes(), ..Garbage::default() };
+        let limit_bytes = if M::HAS_OTHER_WRITERS { u64::MAX } else { partition.min_bytes() };
+        let garbage = Garbage { limit_bytes, ..Garbage::default() };
         Self {
             partition,
             is_first,
@@ -164,6 +167,7 @@ impl<M: StateMachine> Runtime<M> {
             deliver,
             sending: FuturesUnordered::new(),
             has_loaded_pending: false,
+            end: 0,
             garbage,
             clock: Clock::default(),
         }
@@ -206,12 +210,17 @@ impl<M: StateMachine> Runtime<M> {
                     self.step(|machine, now, effects| machine.expire(now, effects));
                 }
                 call = calls.recv(), if !busy => match call {
+                    Some(_) if self.has_missed_records() => return Ended::NotLeader,
                     Some(call) => self.step(|machine, now, effects| machine.handle(call, now, effects)),
                     None => return Ended::Stopped,
                 },
             }
             self.collect_garbage();
         }
+    }
+
+    fn has_missed_records(&self) -> bool {
+        M::HAS_OTHER_WRITERS && self.in_flight.is_empty() && self.view().high_watermark() > self.end
     }
 
     fn view(&self) -> &PartitionView {
@@ -254,6 +263,7 @@ impl<M: StateMachine> Runtime<M> {
                 }
             }
         }
+        self.end = offset;
         if self.view().head().progress.stamp != stamp {
             // The tombstone of a record that was replayed may have gone meanwhile. The load starts again.
             return Err(Ended::NotLeader);
@@ -283,6 +293,11 @@ impl<M: StateMachine> Runtime<M> {
     /// Replays one read of the log; returns the next offset.
     async fn load_next(&mut self, offset: i64) -> Result<i64, LoadError> {
         let slice = self.partition.read(offset, LOAD_BYTES).await?;
+        if M::HAS_OTHER_WRITERS {
+            let next = log::visit_foreign(slice, offset, |record| self.machine.replay(record).is_ok());
+            tokio::task::yield_now().await;
+            return Ok(next);
+        }
         let slice_bytes = slice.bytes as u64;
         let Some(log::Read { records, next }) = log::from_slice(slice, offset)? else {
             // Nothing is left to read at this offset: the start of the log has moved.
@@ -377,6 +392,12 @@ impl<M: StateMachine> Runtime<M> {
 
     fn committed(&mut self, write: Write<M::Continuation>, base_offset: i64) -> Result<(), Ended> {
         let Write { records, role, continuation } = write;
+        if std::mem::replace(&mut self.end, base_offset + records.len() as i64) != base_offset
+            && M::HAS_OTHER_WRITERS
+        {
+            // Another program has written in between. The load starts again.
+            return Err(Ended::NotLeader);
+        }
         // A marker that came late is not in the log. It would end the producer's next transaction here.
         let logged = if base_offset < 0 { Vec::new() } else { Logged::of_write(records, role) };
         for (offset, logged) in (base_offset..).zip(&logged) {

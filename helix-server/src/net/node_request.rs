@@ -56,6 +56,7 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             versioned::encode(&answer.map(|granted| granted.number))
         }
         NodeCall::Unread(groups) => versioned::encode(&unread::find_here(services, &groups).await),
+        NodeCall::Schemas(call) => versioned::encode(&services.schemas.lead(call).await),
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into())

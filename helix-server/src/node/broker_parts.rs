@@ -16,6 +16,7 @@ use crate::broker::{Broker, BrokerParts, Budgets};
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
 use crate::coordinator::matcher::Matcher;
+use crate::coordinator::schema_registry::SchemaRegistry;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
 use crate::monitor::survey::Surveyor;
@@ -48,6 +49,7 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     let groups = Arc::new(GroupCoordinators::for_groups(Arc::clone(&broker), Arc::clone(&matcher)));
     let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
     Arc::new(Services {
+        schemas: SchemaRegistry::new(Arc::clone(&broker)),
         broker,
         groups,
         transactions,
@@ -58,15 +60,16 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     })
 }
 
-/// Runs the coordinators of both kinds until `stop` is true.
+/// Runs the coordinators of all kinds until `stop` is true.
 pub(super) fn coordinate(
     services: &Services,
     stop: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + use<> {
     let groups = Arc::clone(&services.groups).follow_leadership(stop.clone());
+    let schemas = Arc::clone(&services.schemas.coordinators).follow_leadership(stop.clone());
     let transactions = Arc::clone(&services.transactions).follow_leadership(stop);
     async {
-        futures_util::future::join(groups, transactions).await;
+        futures_util::future::join3(groups, transactions, schemas).await;
     }
 }
 
@@ -154,7 +157,9 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     });
     parts.metrics.watch_wal(move || wal.stats());
     let budgets = broker.budgets().clone();
-    let of_coordinators = [services.groups.budgets(), services.transactions.budgets()].concat();
+    let of_coordinators =
+        [services.groups.budgets(), services.transactions.budgets(), services.schemas.coordinators.budgets()]
+            .concat();
     let sessions = Arc::clone(broker.fetch_sessions());
     let (partitions, cluster) = (Arc::clone(&parts.partitions), cluster.clone());
     let peer_limit = parts.config.broker.memory().peer_bytes;

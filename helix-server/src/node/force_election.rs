@@ -11,14 +11,18 @@ use super::takeover::{Hosted, forced};
 use crate::broker::Broker;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::controller::levels;
 use crate::controller::takeover_rules::Standing;
+use crate::coordinator::schema_registry::note_possible_loss;
 use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, GroupReport, RecoverRequest, RecoverResponse, Selection};
 use crate::shard::mailbox::ReplicaStatus;
 
 /// The command names the rest when it runs on their nodes.
 const MAX_NAMED_ELSEWHERE: usize = 100;
+const METADATA_FIRST: &str =
+    "new schema ids must skip those that may be lost: run this again once the metadata has a leader";
 const METADATA_BY_NAME: &str = "most disks with the metadata were replaced. If a volume is only not mounted, mount it. Otherwise use --metadata";
 
 /// Finds groups by name, and asks their shards.
@@ -47,8 +51,17 @@ impl Recovery {
         let hosted = Hosted::all(&broker, &image, me);
         let running = running_disks(&broker, &image);
         let (mut reports, mut stranded) = (BTreeMap::new(), Vec::new());
-        for status in broker.parts.shards.standings(selected.as_ref(), request.force).await {
+        let held_back =
+            if request.force { unprepared_registry(&broker, &image, selected.as_ref()).await } else { None };
+        for status in standings(&broker, selected.as_ref(), request.force, held_back).await {
             let mut report = report(&image, &hosted, &status);
+            if held_back == Some(status.group) {
+                reports.insert(
+                    status.group,
+                    GroupReport { forced: Some(Forced::Refused(METADATA_FIRST.to_owned())), ..report },
+                );
+                continue;
+            }
             let assigned = match hosted.get(&status.group) {
                 Some(partition) => partition.assigned(),
                 None => running.iter().map(|place| place.replica).collect(),
@@ -76,6 +89,40 @@ impl Recovery {
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);
         Ok(RecoverResponse { groups: reports.into_values().collect(), elsewhere })
     }
+}
+
+/// Before the registry's topic is forced, the metadata must note that. Returns its group if that fails.
+async fn unprepared_registry(
+    broker: &Broker,
+    image: &ClusterImage,
+    selected: Option<&BTreeSet<GroupId>>,
+) -> Option<GroupId> {
+    let topic = image.topic_named(SCHEMAS_TOPIC).filter(|it| it.is_registry())?;
+    let group = Some(topic.partitions[0].group).filter(|it| selected.is_none_or(|all| all.contains(it)))?;
+    broker
+        .parts
+        .shards
+        .standings(Some(&[group].into()), false)
+        .await
+        .pop()
+        .filter(|it| it.leader.is_none())?;
+    (broker.live_leader(METADATA_GROUP).is_none() || note_possible_loss(broker, topic).await.is_err())
+        .then_some(group)
+}
+
+async fn standings(
+    broker: &Broker,
+    selected: Option<&BTreeSet<GroupId>>,
+    force: bool,
+    held_back: Option<GroupId>,
+) -> Vec<ReplicaStatus> {
+    let shards = &broker.parts.shards;
+    let mut all = shards.standings(selected, force && held_back.is_none()).await;
+    if let Some(held_back) = held_back {
+        let others = all.extract_if(.., |it| it.group != held_back).map(|it| it.group).collect();
+        all.extend(shards.standings(Some(&others), force).await);
+    }
+    all
 }
 
 /// Waiting loses nothing, so only a request that names the topic gives up a node that is down.

@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use axum::Router;
 use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
@@ -60,6 +61,16 @@ pub trait Listeners: Send {
         stop: watch::Receiver<bool>,
     ) -> BoxFuture<'static, ()>;
 
+    /// Serves the schema registry in the same way, if it has a port.
+    fn serve_registry(
+        &mut self,
+        _routes: Router,
+        _security: &Security,
+        _stop: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+
     /// Accepts Kafka clients from now on; the future serves them until `stop` is true.
     ///
     /// # Errors
@@ -76,6 +87,7 @@ pub trait Listeners: Send {
 pub(super) struct TcpListeners {
     kafka: Vec<BoundPort>,
     http: Option<TcpListener>,
+    registry: Option<TcpListener>,
     origin_check: OriginCheck,
     data_dir: PathBuf,
 }
@@ -89,6 +101,10 @@ impl TcpListeners {
         Ok(Self {
             kafka,
             http: Some(BoundPort::bind(&config.http_listen, "--http-listen").await?.listen()?),
+            registry: match config.broker.registry_listen() {
+                Some(address) => Some(BoundPort::bind(address, "--registry-listen").await?.listen()?),
+                None => None,
+            },
             origin_check: OriginCheck::of(config),
             data_dir: config.data_dir.clone(),
         })
@@ -190,6 +206,35 @@ impl Listeners for TcpListeners {
                 }
             };
             tokio::join!(network, local);
+        })
+    }
+
+    fn serve_registry(
+        &mut self,
+        routes: Router,
+        security: &Security,
+        mut stop: watch::Receiver<bool>,
+    ) -> BoxFuture<'static, ()> {
+        let (listener, tls) = (self.registry.take(), security.http().cloned());
+        Box::pin(async move {
+            let Some(listener) = listener else { return };
+            if let Ok(address) = listener.local_addr() {
+                tracing::info!(
+                    "schema registry on {}://{address}",
+                    if tls.is_some() { "https" } else { "http" }
+                );
+            }
+            let listener = HttpListener::new(
+                listener,
+                tls,
+                open_files::max_http_connections(open_files::limit()).div_ceil(2),
+            );
+            let stopped = async move {
+                let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
+            };
+            if let Err(error) = http::serve_routes(listener, routes, stopped).await {
+                error!(%error, "the server of the schema registry failed");
+            }
         })
     }
 

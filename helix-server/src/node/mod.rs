@@ -300,7 +300,14 @@ fn serve_health(
         metrics_access: console.metrics_access(),
         console: console.router(),
     };
-    let serving = parts.env.spawn(listeners.serve_http(state, console.security(), stopped));
+    let registry = parts.config.broker.registry_listen().map(|_| {
+        let open = OpenAddresses::of_listeners(&parts.config, |listener| listeners.kafka_addresses(listener));
+        listeners.serve_registry(console.registry_router(open), console.security(), stopped.clone())
+    });
+    let http = listeners.serve_http(state, console.security(), stopped);
+    let serving = parts
+        .env
+        .spawn(async { drop(futures_util::future::join_all(registry.into_iter().chain([http])).await) });
     (serving, stop)
 }
 

@@ -16,7 +16,7 @@ use crate::broker::planning::SUBMIT_TIMEOUT;
 use crate::config::moves::Balance;
 use crate::controller::commands::{METADATA_GROUP, MetadataCommand};
 use crate::controller::image::ClusterImage;
-use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC_ID};
+use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC_ID};
 use crate::controller::moves::Reason;
 use crate::controller::node_states::NodeState;
 use crate::controller::voters;
@@ -140,7 +140,11 @@ impl Steward {
     }
 
     fn has_small_internal_topic(&self, image: &ClusterImage) -> bool {
-        let topics = [image.topic_named(GROUPS_TOPIC), image.topic(TRANSACTIONS_TOPIC_ID)];
+        let topics = [
+            image.topic_named(GROUPS_TOPIC),
+            image.topic_named(SCHEMAS_TOPIC),
+            image.topic(TRANSACTIONS_TOPIC_ID),
+        ];
         topics.into_iter().flatten().any(|topic| {
             let wanted = self.broker.wanted_replicas(topic, image.staying_nodes().count());
             topic

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join3, join5};
+use futures_util::future::{join4, join5};
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
@@ -45,8 +45,15 @@ pub(super) fn run(
     let following_nodes = Steward::new(Arc::clone(broker)).run();
     let tiering = worker::run(Arc::clone(&engine.tier), parts.shards.clone(), engine.repairs.clone());
     let sweeping = sweep::run(Arc::clone(broker));
+    let services = Arc::clone(services);
     async move {
         let own = join5(catching_up, ready.run(), returning, registration, raising);
-        join3(join5(own, asking, taking_over, moving, following_nodes), tiering, sweeping).await;
+        join4(
+            join5(own, asking, taking_over, moving, following_nodes),
+            tiering,
+            sweeping,
+            services.schemas.note_losses(),
+        )
+        .await;
     }
 }

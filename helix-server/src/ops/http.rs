@@ -183,8 +183,19 @@ where
         .route("/health/can-stop", get(can_stop))
         .merge(admin)
         .with_state(state)
-        .merge(console)
-        .into_make_service_with_connect_info::<Caller>();
+        .merge(console);
+    serve_routes(listener, router, stop).await
+}
+
+pub(crate) async fn serve_routes<L: Listener<Addr: fmt::Debug>>(
+    listener: L,
+    router: Router,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<()>
+where
+    Caller: for<'a> Connected<IncomingStream<'a, L>>,
+{
+    let router = router.into_make_service_with_connect_info::<Caller>();
     let (stopping, stopped) = oneshot::channel();
     let stop = async move {
         stop.await;

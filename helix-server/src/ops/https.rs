@@ -41,6 +41,8 @@ impl Listener for HttpListener {
 
     async fn accept(&mut self) -> (HttpConnection, SocketAddr) {
         let (socket, from) = Listener::accept(&mut self.listener).await;
+        // Otherwise the end of a long response waits for an acknowledgement.
+        let _set = socket.set_nodelay(true);
         let local = socket.local_addr().ok();
         let stream = match &self.tls {
             None => HttpStream::Plain(socket),

@@ -36,6 +36,7 @@ impl OriginCheck {
         let own_peer = config.peers.iter().filter(|peer| peer.node == config.node_id);
         let names = listeners
             .chain([&config.http_listen.host])
+            .chain(config.broker.registry_listen().map(|it| &it.host))
             .chain(own_peer.map(|peer| &peer.address.host))
             .map(String::as_str)
             .chain(config.broker.console_hosts.iter());

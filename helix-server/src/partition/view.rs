@@ -70,6 +70,8 @@ pub struct PartitionView {
     /// clients.
     leadership: AtomicU64,
     quorum_contact: AtomicBool,
+    /// This replica has won an unclean recovery. The schema registry resets it.
+    pub(crate) has_unnoted_loss: AtomicBool,
     /// Whether this replica follows a leader that it hears.
     following: AtomicBool,
     in_sync: AtomicU32,
@@ -135,6 +137,7 @@ impl PartitionView {
             log_end: AtomicI64::new(high_watermark),
             leadership: AtomicU64::new(0),
             quorum_contact: AtomicBool::new(false),
+            has_unnoted_loss: AtomicBool::new(false),
             following: AtomicBool::new(false),
             in_sync: AtomicU32::new(0),
             replicas: AtomicU32::new(u32::MAX),

@@ -1,27 +1,34 @@
 //! Decodes and encodes keys and values in Confluent's wire format: the id of a schema, then Avro, Protobuf or
-//! JSON.
+//! JSON. Checks and compares schemas for the registry.
 
 mod avro;
 mod bounded;
 mod cost;
 mod decimal;
+mod definition;
+#[cfg(test)]
+mod definition_tests;
 mod encoder;
 #[cfg(test)]
 mod encoder_tests;
+mod findings;
 mod framing;
 mod input;
 mod json;
 mod protobuf;
 mod registry;
+pub(crate) mod rest;
 mod schema;
 mod source;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use decimal::Decimal;
+pub(crate) use definition::{Definition, Kind};
 pub(crate) use encoder::Encoder;
 #[doc(hidden)]
 pub use encoder::encode_record;
+pub(crate) use findings::Findings;
 pub use framing::schema_id;
 pub(crate) use framing::{Framed, SchemaId};
 pub use registry::Registry;

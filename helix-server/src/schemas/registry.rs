@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::cost::MAX_PARSED_BYTES;
 use super::encoder::Encoder;
 use super::framing::SchemaId;
+use super::rest::{CONTENT_TYPE, MAX_RESPONSE_BYTES, RestRequest, RestResponse, Transport, encoded};
 use super::schema::Schema;
 use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
@@ -26,6 +27,8 @@ use crate::text_file;
 
 /// For a schema with all its references.
 const TIME_LIMIT: Duration = Duration::from_secs(3);
+/// For so long, a user's right to a schema is not checked again.
+const RIGHTS_TIME: Duration = Duration::from_secs(60);
 /// How long a failure is remembered.
 const PAUSE: Duration = Duration::from_secs(10);
 /// So many failures within that time also start a pause. Other binary data can look like millions of ids.
@@ -39,17 +42,22 @@ const MIN_ENTRY_BYTES: usize = 16 << 10;
 const MIN_CACHE_BYTES: usize = 2 * MAX_PARSED_BYTES;
 const MAX_CACHE_BYTES: usize = 512 << 20;
 
+type Key = (Option<Arc<str>>, SchemaId);
 type Found = Result<Arc<Schema>, SchemaError>;
 
 /// A registry. It is asked once for each schema.
 pub struct Registry {
-    url: RegistryUrl,
+    /// `None` for the cluster's own registry, which has a transport.
+    url: Option<RegistryUrl>,
+    transport: Option<Transport>,
+    /// Whose rights the transport has. Users share no entries of the cache.
+    user: Option<Arc<str>>,
     /// `USER:PASSWORD`.
     user_info: Option<String>,
     /// A file with the same, read for each request.
     credentials_file: Option<PathBuf>,
     cache: Arc<Mutex<Cache>>,
-    loading: Semaphore,
+    loading: Arc<Semaphore>,
     /// One schema is parsed at a time.
     parser: Arc<tokio::sync::Mutex<()>>,
     env: Env,
@@ -106,12 +114,18 @@ impl Registry {
     /// A registry at this address. `user_info` is `USER:PASSWORD` for basic authentication.
     #[must_use]
     pub fn new(url: RegistryUrl, user_info: Option<String>) -> Self {
+        Self { url: Some(url), user_info, ..Self::built_in(None) }
+    }
+
+    pub(crate) fn built_in(transport: Option<Transport>) -> Self {
         Self {
-            url,
-            user_info,
+            url: None,
+            transport,
+            user: None,
+            user_info: None,
             credentials_file: None,
             cache: Cache::shared(MAX_CACHE_BYTES),
-            loading: Semaphore::new(MAX_LOADING),
+            loading: Arc::new(Semaphore::new(MAX_LOADING)),
             parser: Arc::default(),
             env: Env::real(),
         }
@@ -120,9 +134,37 @@ impl Registry {
     /// The console's registry, if it has one.
     #[must_use]
     pub fn of_config(config: &BrokerConfig) -> Option<Self> {
+        Some(Self::for_console(config)).filter(Self::has_url)
+    }
+
+    /// Without an address, it only holds the cache for [`Self::for_user`].
+    pub(crate) fn for_console(config: &BrokerConfig) -> Self {
         let credentials_file = config.console_registry_credentials.clone();
         let cache = Cache::shared(config.memory_bytes.clamp(MIN_CACHE_BYTES, MAX_CACHE_BYTES));
-        Some(Self { credentials_file, cache, ..Self::new(config.console_registry_url.clone()?, None) })
+        Self { url: config.console_registry_url.clone(), credentials_file, cache, ..Self::built_in(None) }
+    }
+
+    pub(crate) const fn has_url(&self) -> bool {
+        self.url.is_some()
+    }
+
+    /// It shares the memory and the threads of this one.
+    pub(crate) fn for_user(&self, user: &str, transport: Transport) -> Self {
+        Self {
+            url: None,
+            transport: Some(transport),
+            user: Some(user.into()),
+            user_info: None,
+            credentials_file: None,
+            cache: Arc::clone(&self.cache),
+            loading: Arc::clone(&self.loading),
+            parser: Arc::clone(&self.parser),
+            env: self.env.clone(),
+        }
+    }
+
+    fn key(&self, id: SchemaId) -> Key {
+        (self.user.clone(), id)
     }
 
     /// Parses on the blocking threads of this environment.
@@ -136,7 +178,7 @@ impl Registry {
     }
 
     pub(crate) fn cached_by(&self, id: SchemaId) -> Option<Found> {
-        self.cache.lock().get(id)
+        self.cache.lock().get(&self.key(id))
     }
 
     /// The schema with this id. The registry gets three seconds, and is not asked while it is down.
@@ -163,7 +205,9 @@ impl Registry {
         // JSON can be read without its schema.
         match self.fetch(&path, |root| root.kind() != "JSON").await {
             Ok((root, references)) => self.parse(id, root, references).await,
-            Err(Missing::Unusable(reason)) => self.cache.lock().insert(id, Err(unusable(id, reason))),
+            Err(Missing::Unusable(reason)) => {
+                self.cache.lock().insert(self.key(id), Err(unusable(id, reason)))
+            }
             Err(Missing::Outage(reason)) => {
                 let error = self.outage(&reason);
                 self.cache.lock().outage = Some((Instant::now() + PAUSE, error.clone()));
@@ -192,22 +236,23 @@ impl Registry {
     }
 
     fn outage(&self, reason: &str) -> SchemaError {
-        SchemaError::new(format_args!("can't use the schema registry {}: {reason}", self.url))
+        let url = self.url.as_ref().map_or("of the cluster".to_owned(), RegistryUrl::to_string);
+        SchemaError::new(format_args!("can't use the schema registry {url}: {reason}"))
     }
 
     /// The work holds the turn and fills the cache, so a caller that leaves causes no second parse.
     async fn parse(&self, id: SchemaId, root: Stored, references: Vec<Source>) -> Found {
         let turn = Arc::clone(&self.parser).lock_owned().await;
-        if let Some(found) = self.cache.lock().entry(id) {
+        if let Some(found) = self.cache.lock().entry(&self.key(id)) {
             return found;
         }
-        let cache = Arc::clone(&self.cache);
+        let (cache, key) = (Arc::clone(&self.cache), self.key(id));
         let parsing = self.env.spawn_blocking(move || {
             let _turn = turn;
             let parsed = Schema::parse(root.kind(), &root.schema, &references);
-            cache.lock().insert(id, parsed.map(Arc::new).map_err(|error| unusable(id, error)))
+            cache.lock().insert(key, parsed.map(Arc::new).map_err(|error| unusable(id, error)))
         });
-        parsing.await.unwrap_or_else(|error| self.cache.lock().insert(id, Err(unusable(id, error))))
+        parsing.await.unwrap_or_else(|error| self.cache.lock().insert(self.key(id), Err(unusable(id, error))))
     }
 
     async fn fetch(
@@ -251,8 +296,18 @@ impl Registry {
     }
 
     async fn get(&self, path: &str) -> Result<Stored, Missing> {
-        let url = format!("{}/{path}", self.url);
-        let call = HttpCall { url: &url, authorization: self.authorization()?, ..HttpCall::default() };
+        let Some(url) = &self.url else {
+            let response = self.send(RestRequest::get(path)).await.map_err(Missing::Outage)?;
+            return response.read().map_err(|it| {
+                if it.status() < 500 { Missing::Unusable(it.message) } else { Missing::Outage(it.message) }
+            });
+        };
+        let url = format!("{url}/{path}");
+        let call = HttpCall {
+            url: &url,
+            authorization: self.authorization().map_err(Missing::Outage)?,
+            ..HttpCall::default()
+        };
         let body = call.send().await.map_err(|error| match error {
             HttpError::Status(StatusCode::NOT_FOUND) => {
                 Missing::Unusable(format!("there is nothing at {url}"))
@@ -275,10 +330,25 @@ impl Registry {
         serde_json::from_slice(&body).map_err(|_| Missing::Unusable(format!("{url} is not a schema")))
     }
 
-    fn authorization(&self) -> Result<Option<String>, Missing> {
+    /// Sends any request once.
+    pub(crate) async fn send(&self, request: RestRequest) -> Result<RestResponse, String> {
+        let Some(base) = &self.url else {
+            return self.transport.as_ref().ok_or("there is no registry")?(request).await;
+        };
+        let (url, authorization) = (format!("{base}{}", request.path), self.authorization()?);
+        let call = HttpCall { url: &url, authorization, ..HttpCall::default() };
+        let response = call.exchange(&request.method, CONTENT_TYPE, request.body, MAX_RESPONSE_BYTES).await;
+        let response = response.map_err(|error| self.outage(&error.to_string()).to_string())?;
+        Ok(RestResponse {
+            status: response.status().as_u16(),
+            body: String::from_utf8_lossy(response.body()).into(),
+        })
+    }
+
+    fn authorization(&self) -> Result<Option<String>, String> {
         let read = |path: &PathBuf| {
             let text = text_file::read(path);
-            text.map_err(|error| Missing::Outage(format!("can't read {}: {error}", path.display())))
+            text.map_err(|error| format!("can't read {}: {error}", path.display()))
         };
         let user_info =
             self.credentials_file.as_ref().map(read).transpose()?.or_else(|| self.user_info.clone());
@@ -290,20 +360,11 @@ fn unusable(id: SchemaId, reason: impl fmt::Display) -> SchemaError {
     SchemaError::new(format_args!("schema {id}: {reason}"))
 }
 
-/// A subject as a part of a path. Those of Protobuf's imports have slashes.
-fn encoded(subject: &str) -> String {
-    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    subject.bytes().map(encode).collect()
-}
-
 /// Forgets the oldest schemas when it is full.
 #[derive(Default)]
 struct Cache {
-    entries: HashMap<SchemaId, Entry>,
-    order: VecDeque<SchemaId>,
+    entries: HashMap<Key, Entry>,
+    order: VecDeque<Key>,
     bytes: usize,
     max_bytes: usize,
     /// Until when the registry is left alone, and why.
@@ -323,26 +384,27 @@ impl Cache {
         Arc::new(Mutex::new(Self { max_bytes, ..Self::default() }))
     }
 
-    fn get(&self, id: SchemaId) -> Option<Found> {
+    fn get(&self, key: &Key) -> Option<Found> {
         let outage = || self.outage.as_ref().filter(|(until, _)| Instant::now() < *until);
-        self.entry(id).or_else(|| outage().map(|(_, error)| Err(error.clone())))
+        self.entry(key).or_else(|| outage().map(|(_, error)| Err(error.clone())))
     }
 
-    fn entry(&self, id: SchemaId) -> Option<Found> {
-        let entry = self.entries.get(&id)?;
-        (entry.found.is_ok() || entry.since.elapsed() < PAUSE).then(|| entry.found.clone())
+    fn entry(&self, key: &Key) -> Option<Found> {
+        let entry = self.entries.get(key)?;
+        let is_current = key.0.is_none() || entry.since.elapsed() < RIGHTS_TIME;
+        (entry.found.is_ok() && is_current || entry.since.elapsed() < PAUSE).then(|| entry.found.clone())
     }
 
-    fn insert(&mut self, id: SchemaId, found: Found) -> Found {
+    fn insert(&mut self, key: Key, found: Found) -> Found {
         let bytes = found.as_ref().map_or(0, |schema| schema.memory_bytes());
         let entry = Entry { found: found.clone(), bytes: bytes.max(MIN_ENTRY_BYTES), since: Instant::now() };
         if found.is_err() {
             self.count_failure();
         }
         self.bytes += entry.bytes;
-        match self.entries.insert(id, entry) {
+        match self.entries.insert(key.clone(), entry) {
             Some(earlier) => self.bytes -= earlier.bytes,
-            None => self.order.push_back(id),
+            None => self.order.push_back(key),
         }
         while self.bytes > self.max_bytes
             && let Some(oldest) = self.order.pop_front()
@@ -452,9 +514,12 @@ mod tests {
         let schema = Arc::new(Schema::parse("PROTOBUF", &text, &[]).unwrap());
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in 0..200 {
-            cache.insert(SchemaId::Number(id), Ok(Arc::clone(&schema))).unwrap();
+            cache.insert((None, SchemaId::Number(id)), Ok(Arc::clone(&schema))).unwrap();
         }
-        assert!(cache.get(SchemaId::Number(0)).is_none() && cache.get(SchemaId::Number(199)).is_some());
+        assert!(
+            cache.get(&(None, SchemaId::Number(0))).is_none()
+                && cache.get(&(None, SchemaId::Number(199))).is_some()
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -472,13 +537,15 @@ mod tests {
     async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in (0..5000).flat_map(|id| [id, id]) {
-            cache.insert(SchemaId::Number(id), Err(SchemaError::too_large())).unwrap_err();
+            cache.insert((None, SchemaId::Number(id)), Err(SchemaError::too_large())).unwrap_err();
         }
         assert_eq!([cache.entries.len(), cache.order.len()], [MIN_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
         assert!(
-            !cache.entries.contains_key(&SchemaId::Number(0))
-                && cache.entries.contains_key(&SchemaId::Number(4999))
+            !cache.entries.contains_key(&(None, SchemaId::Number(0)))
+                && cache.entries.contains_key(&(None, SchemaId::Number(4999)))
         );
-        assert!(cache.get(SchemaId::Number(5000)).unwrap().unwrap_err().to_string().contains("many ids"));
+        assert!(
+            cache.get(&(None, SchemaId::Number(5000))).unwrap().unwrap_err().to_string().contains("many ids")
+        );
     }
 }

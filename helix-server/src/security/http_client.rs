@@ -40,8 +40,8 @@ fn other(reason: impl std::fmt::Display) -> HttpError {
     HttpError::Other(reason.to_string())
 }
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// A GET, or a POST if it has a form.
 #[derive(Default)]
@@ -59,6 +59,22 @@ impl HttpCall<'_> {
     pub(crate) async fn send(&self) -> Result<Bytes, HttpError> {
         let sent = tokio::time::timeout(TIME_LIMIT, self.follow()).await;
         sent.unwrap_or_else(|_| Err(other("no answer in time")))
+    }
+
+    /// Any request. It follows no redirect, and errors have their bodies.
+    pub(crate) async fn exchange(
+        &self,
+        method: &str,
+        content_type: &'static str,
+        body: String,
+        max_bytes: usize,
+    ) -> Result<Response<Bytes>, HttpError> {
+        let uri = self.url.parse().map_err(other)?;
+        let mut request = self.request(&uri, self.authorization.as_deref())?.map(|_| body.into());
+        *request.method_mut() = method.parse().map_err(other)?;
+        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        let sent = async { exchange(self.connect(&uri).await?, request, |_| Some(max_bytes)).await };
+        tokio::time::timeout(4 * TIME_LIMIT, sent).await.unwrap_or_else(|_| Err(other("no answer in time")))
     }
 
     async fn follow(&self) -> Result<Bytes, HttpError> {
@@ -81,7 +97,8 @@ impl HttpCall<'_> {
 
     async fn ask(&self, uri: &Uri, authorization: Option<&str>) -> Result<Response<Bytes>, HttpError> {
         let request = self.request(uri, authorization)?;
-        exchange(self.connect(uri).await?, request).await
+        exchange(self.connect(uri).await?, request, |status| (status == StatusCode::OK).then_some(MAX_BYTES))
+            .await
     }
 
     pub(crate) async fn connect(&self, uri: &Uri) -> Result<Box<dyn Stream>, HttpError> {
@@ -175,17 +192,18 @@ fn redirected(from: &Uri, location: &str) -> Result<Uri, HttpError> {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Full<Bytes>>,
+    max_bytes: impl Fn(StatusCode) -> Option<usize>,
 ) -> Result<Response<Bytes>, HttpError> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let answer = async move {
         let (head, mut body) = sender.send_request(request).await?.into_parts();
         // Chunks are copied: a list of tiny ones would take many times their bytes.
         let mut bytes = Vec::new();
-        while head.status == StatusCode::OK
+        while let Some(max_bytes) = max_bytes(head.status)
             && let Some(frame) = body.frame().await
         {
             let chunk = frame?.into_data().unwrap_or_default();
-            if bytes.len() + chunk.len() > MAX_BYTES {
+            if bytes.len() + chunk.len() > max_bytes {
                 return Err(HttpError::TooLarge);
             }
             bytes.extend_from_slice(&chunk);

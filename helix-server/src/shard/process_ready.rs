@@ -3,6 +3,7 @@
 //! machines meet.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use helix_raft::{
     Body, CommittedRange, Durability, Entry, GroupId, HardState, Index, ReadRequest, Ready, ReplicaId,
@@ -136,6 +137,10 @@ impl Shard {
         if ready.unclean_recovery {
             warn!(%group, "unclean recovery: too few replicas were sound after machine crashes or lost disks; the one with the longest log leads");
             self.context.metrics.unclean_recovery();
+            self.context
+                .partitions
+                .get(group)
+                .inspect(|view| view.has_unnoted_loss.store(true, Ordering::Release));
             self.context.env.show(group, &Event::UncleanRecovery);
         }
         if ready.verified {

@@ -31,6 +31,7 @@ static TARGET: LazyLock<target::Target> = LazyLock::new(|| {
         targets::copies::TARGET,
         targets::backups::TARGET,
         targets::segments::TARGET,
+        targets::registry::TARGET,
     ])
 });
 

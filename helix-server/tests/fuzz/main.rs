@@ -84,6 +84,11 @@ fn backups() {
 }
 
 #[test]
+fn registry() {
+    replay(&targets::registry::TARGET);
+}
+
+#[test]
 fn segments() {
     replay(&targets::segments::TARGET);
 }

@@ -18,4 +18,5 @@ mod mirrors;
 mod operations;
 mod process;
 mod quotas;
+mod registry;
 mod security;

@@ -140,6 +140,7 @@ pub(crate) struct Extras {
     pub(crate) quotas: bool,
     pub(crate) acls: bool,
     pub(crate) mirror: bool,
+    pub(crate) schemas: bool,
     /// The seed of the store, if the nodes have one. Topics without compaction are tiered then.
     pub(crate) store: Option<u64>,
 }
@@ -188,6 +189,7 @@ impl Plan {
                 deletes_records: random.random_bool(0.3),
                 quotas: random.random_bool(0.25),
                 mirror: seed % 11 < 4,
+                schemas: seed % 17 < 7,
                 store: (seed % 13 < 6).then_some(seed),
                 acls,
             },

@@ -7,6 +7,7 @@ mod coordinators;
 mod disks;
 mod moves;
 mod scaling;
+mod schemas;
 mod tiering;
 
 use std::sync::Arc;

@@ -307,7 +307,7 @@ async fn empty_store(world: &mut World, faults: &mut Faults) {
         return;
     }
     world.witness.allow_deletions();
-    for topic in world.topics_with_up_to(usize::MAX).iter().filter(|it| !it.starts_with("__")) {
+    for topic in world.topics_with_up_to(usize::MAX).iter().filter(|it| !it.starts_with('_')) {
         admin::delete(&world.nodes, topic).await;
     }
     while !world.store.segments().await.is_empty() {

@@ -1,12 +1,14 @@
 //! `backup restore`.
 
 use clap::Args;
+use futures_util::TryFutureExt;
 
 use super::choose::Chosen;
 use super::copy::{self, Faults};
 use super::rights;
 use crate::backup::catalog::Catalog;
 use crate::backup::choice::Choice;
+use crate::backup::manifest::Manifest;
 use crate::backup::offsets::Target;
 use crate::backup::{expiry, fill};
 use crate::commands::connection::ConnectionArgs;
@@ -14,12 +16,18 @@ use crate::commands::failure::Failure;
 use crate::commands::mirror::own_config;
 use crate::commands::output::{Change, Output, counted, warn};
 use crate::commands::progress::{StatusLine, showing};
+use crate::commands::schemas::api::Api;
 use crate::commands::time;
+use crate::config::topic::REGISTRY;
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::listing::Listing;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, acls, topics};
 use crate::store::Store;
 
+const NOT_ADOPTED: &str =
+    "it is restored, but the registry doesn't use it yet: run `helix-server schemas adopt`";
+const OTHER_SCHEMAS: &str = "the cluster has its own, whose ids may mean other schemas. To replace it, run `helix-server schemas release` and delete that topic";
 const EXISTS: &str =
     "the cluster has a topic of this name, which stays as it is: restore beside it with --topic and --as";
 
@@ -55,7 +63,8 @@ impl RestoreArgs {
         let (store, mut site) =
             (Store::open(&self.chosen.url)?, Site::new(Side::Helix, connection.settings()?));
         let (mut changes, mut faults) = (Vec::new(), Faults::new());
-        let outcome = self.restore(&store, &mut site, &mut changes, &mut faults).await;
+        let registry = Api(connection.registry(None)?);
+        let outcome = self.restore(&store, &mut site, &registry, &mut changes, &mut faults).await;
         output.changes(&changes)?;
         let faults = faults.iter().map(|(name, fault)| format!("topic {name}: {fault}"));
         match outcome {
@@ -71,6 +80,7 @@ impl RestoreArgs {
         &self,
         store: &Store,
         site: &mut Site,
+        registry: &Api,
         changes: &mut Vec<Change>,
         faults: &mut Faults,
     ) -> Result<(), Failure> {
@@ -78,6 +88,7 @@ impl RestoreArgs {
         let pin = |name: &str| listing.topics.get(self.name.as_deref().unwrap_or(name))?.source.as_deref();
         let (manifest, mut choices) = self.chosen.topics(&mut catalog, pin).await?;
         choices.iter_mut().zip(&self.name).for_each(|(choice, name)| choice.name.clone_from(name));
+        put_schemas_first(&mut choices, &manifest, &listing);
         if manifest.access.acls.is_some() && !self.allow_open && !acls::is_closed(site).await? {
             return Err(Failure::new(
                 "the saved cluster had an authorizer, and this one lets everyone read a topic without ACLs: change that, or add --allow-open",
@@ -98,7 +109,16 @@ impl RestoreArgs {
         for choice in &choices {
             line.show(&format!("preparing {}", choice.name));
             match self.begin(site, &listing, choice).await {
+                Ok(false)
+                    if choice.is_registry() && registry.call("GET", "/helix/owned", "").await? != true =>
+                {
+                    faults.insert(choice.name.clone(), NOT_ADOPTED.to_owned());
+                }
                 Ok(false) => changes.push(change(choice, "was restored before")),
+                Err(fault) if choice.is_registry() => {
+                    let advice = if fault == EXISTS { OTHER_SCHEMAS } else { &fault };
+                    return Err(format!("no topic was restored, because of {SCHEMAS_TOPIC}: {advice}").into());
+                }
                 Ok(true) if self.dry_run => changes.push(change(choice, "would be restored")),
                 Ok(true) => begun.push(choice),
                 Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
@@ -108,12 +128,12 @@ impl RestoreArgs {
         let mut targets = copy::records(site, store, &begun, faults).await;
         showing(|| "restoring the offsets of groups".to_owned(), copy::groups(site, &targets, faults))
             .await?;
-        targets.sort_by_key(|target| target.name);
+        targets.sort_by_key(|target| (target.name != SCHEMAS_TOPIC, target.name));
         let mut line = StatusLine::late();
         for (choice, target) in begun.into_iter().zip(&targets) {
             if !faults.contains_key(target.name) {
                 line.show(&format!("promoting {}", choice.name));
-                match self.finish(site, choice, target).await {
+                match self.finish(site, choice, target).and_then(|()| adopt(registry, choice)).await {
                     Ok(()) => changes.push(change(choice, "restored")),
                     Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
                 }
@@ -129,17 +149,25 @@ impl RestoreArgs {
     /// Creates the mirror. Returns whether anything is left to do.
     async fn begin(&self, site: &mut Site, listing: &Listing, choice: &Choice) -> Result<bool, String> {
         let Choice { name, topic, pin, .. } = choice;
+        // Retention must not reach the schemas before they are adopted.
+        let own =
+            self.config.iter().filter(|(name, _)| !choice.is_registry() || name == "min.insync.replicas");
         match listing.topics.get(name) {
             Some(mirror) if mirror.source.as_ref() == Some(pin) => {
-                let configs =
-                    self.config.iter().filter(|_| !self.dry_run).map(|(key, value)| (&**key, Some(&**value)));
+                let configs = own.filter(|_| !self.dry_run).map(|(key, value)| (&**key, Some(&**value)));
                 topics::alter(site, name, mirror.id, configs.collect()).await.map(|()| true)
             }
             Some(_) => {
                 fill::is_restored(site, listing, choice).await.then_some(false).ok_or(EXISTS.to_owned())
             }
             None => {
-                let configs = topic.configs.clone().into_iter().chain(self.config.clone()).collect();
+                let configs = topic
+                    .configs
+                    .clone()
+                    .into_iter()
+                    .filter(|(name, _)| name != REGISTRY)
+                    .chain(own.cloned())
+                    .collect();
                 let mirror = topics::creatable(name, pin.clone(), configs, topic.chain.parts.len())
                     .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor));
                 let response =
@@ -185,6 +213,27 @@ impl RestoreArgs {
             fill::is_restored(site, &listing, choice).await.then_some(()).ok_or(advice.to_owned())
         })
         .await
+    }
+}
+
+async fn adopt(registry: &Api, choice: &Choice) -> Result<(), String> {
+    if choice.is_registry() {
+        registry
+            .call("POST", "/helix/adopt?force=true", "")
+            .await
+            .map_err(|error| format!("{error}; {NOT_ADOPTED}"))?;
+    }
+    Ok(())
+}
+
+/// No topic takes records before its schemas are back.
+fn put_schemas_first(choices: &mut [Choice], manifest: &Manifest, listing: &Listing) {
+    choices.sort_by_key(|choice| choice.name != SCHEMAS_TOPIC);
+    let has_schemas = manifest.choose(SCHEMAS_TOPIC).is_some_and(|it| it.is_registry());
+    if has_schemas && manifest.cluster_id != listing.cluster_id && !choices.iter().any(Choice::is_registry) {
+        warn(
+            "schema ids in these records are those of the saved cluster: restore --topic _schemas too, unless you have",
+        );
     }
 }
 

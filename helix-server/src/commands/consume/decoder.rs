@@ -3,13 +3,16 @@
 use serde_json::Value;
 
 use crate::commands::output::Warnings;
-use crate::decoding::{Content, Decodings, Part, guess};
+use crate::decoding::{Content, Decoding, Decodings, Part, guess};
+use crate::schemas::rest::RestRequest;
 use crate::schemas::{Framed, Registry, Remarks, SchemaId};
 
 pub(super) struct Decoder {
     decodings: Decodings,
     registry: Option<Registry>,
     warnings: Warnings,
+    /// The registry was named, or is known to be in use.
+    is_wanted: bool,
 }
 
 /// What is known of a key or value.
@@ -46,7 +49,9 @@ impl Decoded {
 
 impl Decoder {
     pub(super) fn new(decodings: Decodings, registry: Option<Registry>) -> Self {
-        Self { decodings, registry, warnings: Warnings::default() }
+        let is_wanted =
+            registry.as_ref().is_some_and(Registry::has_url) || decodings.0.contains(&Decoding::Schema);
+        Self { decodings, registry, is_wanted, warnings: Warnings::default() }
     }
 
     pub(super) async fn decode(&mut self, topic: &str, part: Part<'_>) -> Decoded {
@@ -80,6 +85,12 @@ impl Decoder {
             };
             Decoded { schema: Some(id), error, labelled: Some(labelled), ..Decoded::default() }
         };
+        if let Some(registry) = self.registry.as_ref().filter(|_| !self.is_wanted) {
+            // Other clusters get no warnings about a registry that they don't use.
+            let owned = registry.send(RestRequest::get("/helix/owned")).await;
+            self.is_wanted = owned.is_ok_and(|it| it.read().unwrap_or(false));
+            self.registry.take_if(|_| !self.is_wanted);
+        }
         let Some(registry) = &self.registry else { return undecoded(None) };
         match registry.schema_by(id).await.and_then(|schema| schema.decode(framed, &mut json)) {
             Ok(Remarks { message, rival }) => {

@@ -9,7 +9,7 @@ mod reader;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
-use super::connection::{ConnectionArgs, registry};
+use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::position::Position;
 use super::record_format::Field;
@@ -58,27 +58,15 @@ pub struct ConsumeArgs {
     /// Also print the records of aborted and open transactions
     #[arg(long)]
     uncommitted: bool,
-    /// Decode Avro, Protobuf and JSON Schema with this Confluent-compatible registry. USER:PASSWORD comes
+    /// Decode Avro, Protobuf and JSON Schema with this registry, not the built-in one. USER:PASSWORD comes
     /// from HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
     /// How to read keys. auto decodes those with a schema, and the internal topics
-    #[arg(
-        long,
-        value_name = "HOW",
-        value_enum,
-        default_value = "auto",
-        requires_if("schema", "schema_registry")
-    )]
+    #[arg(long, value_name = "HOW", value_enum, default_value = "auto")]
     key_decoder: Decoding,
     /// The same for values
-    #[arg(
-        long,
-        value_name = "HOW",
-        value_enum,
-        default_value = "auto",
-        requires_if("schema", "schema_registry")
-    )]
+    #[arg(long, value_name = "HOW", value_enum, default_value = "auto")]
     value_decoder: Decoding,
 }
 
@@ -98,7 +86,7 @@ impl ConsumeArgs {
         partitions.dedup();
         let decoder = Decoder::new(
             Decodings([self.key_decoder, self.value_decoder]),
-            self.schema_registry.as_ref().map(registry),
+            Some(self.connection.registry(self.schema_registry.as_ref())?),
         );
         let printer = Printer::new(self.connection.json, &self.print, &self.null, decoder);
         let mut reader = Reader::new(range, self.count, printer);

@@ -19,7 +19,8 @@ pub(super) fn check(config: &ServerConfig, running: Option<u32>, proc: &Path) ->
         ["net/tcp", "net/tcp6"].map(|table| fs::read_to_string(proc.join(table)).unwrap_or_default());
     let used: Vec<(IpAddr, u16)> = tables.iter().flat_map(|table| listening(table)).collect();
     let wanted = config.listeners.iter().map(|listener| &listener.listen);
-    let wanted = wanted.chain(&config.peer_listen).chain([&config.http_listen]);
+    let wanted =
+        wanted.chain(&config.peer_listen).chain([&config.http_listen]).chain(config.broker.registry_listen());
     wanted.map(|address| judge(address, &used)).collect()
 }
 

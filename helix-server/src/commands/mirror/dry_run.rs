@@ -106,7 +106,8 @@ async fn check_settings(
                 let why = match topic::find(&key).map(|property| property.ignored_because(&value)) {
                     _ if COPIED.contains(&key.as_str())
                         || choices.configs.contains_key(&key)
-                        || topic::OF_MIRRORS.contains(&key.as_str()) =>
+                        || topic::OF_MIRRORS.contains(&key.as_str())
+                        || key == topic::REGISTRY =>
                     {
                         continue;
                     }

@@ -69,7 +69,8 @@ impl From<Codec> for StoredCompression {
 
 impl ProduceArgs {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        let (encoders, mut warnings) = (self.subjects.load(&self.topic).await?, Warnings::default());
+        let (encoders, mut warnings) =
+            (self.subjects.load(&self.connection, &self.topic).await?, Warnings::default());
         self.format.check(&encoders).map_err(Failure::new)?;
         let mut cluster = self.connection.connect().await?;
         let wanted: Vec<i32> = self.partition.into_iter().collect();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::commands::connection::registry;
+use crate::commands::connection::ConnectionArgs;
 use crate::commands::failure::Failure;
 use crate::config::RegistryUrl;
 use crate::decoding::{Part, Side};
@@ -19,11 +19,11 @@ pub(super) struct SubjectArgs {
     /// HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
-    /// The schema of keys; without a version, the latest one
-    #[arg(long, value_name = "SUBJECT[:VERSION]", requires = "schema_registry")]
+    /// The schema of keys; without a version, the latest one. Without --schema-registry, the built-in one has it
+    #[arg(long, value_name = "SUBJECT[:VERSION]")]
     key_subject: Option<String>,
     /// The same for values [default: TOPIC-value, unless only --key-subject is given]
-    #[arg(long, value_name = "SUBJECT[:VERSION]", requires = "schema_registry")]
+    #[arg(long, value_name = "SUBJECT[:VERSION]")]
     value_subject: Option<String>,
 }
 
@@ -46,10 +46,11 @@ impl Decoded {
 pub(super) struct Encoders(Vec<(Side, String, Encoder)>);
 
 impl SubjectArgs {
-    pub(super) async fn load(&self, topic: &str) -> Result<Encoders, Failure> {
-        let Some(registry) = self.schema_registry.as_ref().map(registry) else {
+    pub(super) async fn load(&self, connection: &ConnectionArgs, topic: &str) -> Result<Encoders, Failure> {
+        if self.schema_registry.is_none() && self.key_subject.is_none() && self.value_subject.is_none() {
             return Ok(Encoders::default());
-        };
+        }
+        let registry = connection.registry(self.schema_registry.as_ref())?;
         let of_values = self
             .value_subject
             .clone()

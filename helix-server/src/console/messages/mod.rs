@@ -178,7 +178,7 @@ pub(super) async fn show(
     let page = Arc::new(read(readers, viewer, question, Form::Shown).await?);
     let cut = Cut::new(question.whole, page.0.len());
     let present = || {
-        let (page, mut decoder) = (Arc::clone(&page), readers.decoder(question));
+        let (page, mut decoder) = (Arc::clone(&page), readers.decoder(viewer, question));
         readers.to_show(question).run(viewer, move |awaited| {
             let ((records, coverage), began) = (&*page, Instant::now());
             let messages = records.iter().map(|(at, record)| {
@@ -260,8 +260,15 @@ async fn read(
     };
     let (limit, limits) = (question.limit.clamp(1, max_messages), readers.limits(form));
     let max_batch_bytes = TopicConfig::resolve(&topic.configs, &viewer.broker().config()).max_message_bytes;
-    let reading =
-        Reading { decoder: readers.decoder(question), pool, limits, max_batch_bytes, source, filter, limit };
+    let reading = Reading {
+        decoder: readers.decoder(viewer, question),
+        pool,
+        limits,
+        max_batch_bytes,
+        source,
+        filter,
+        limit,
+    };
     let (mut cursors, held_back) = begin(&reading, &topic, &numbers, question, given).await;
     let begun: BTreeSet<i32> = cursors.iter().map(|cursor| cursor.number).collect();
     let why = |number: &i32| {

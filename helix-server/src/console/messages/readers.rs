@@ -11,12 +11,13 @@ use crate::console::turns::Turns;
 use crate::console::viewer::{Awaited, Viewer};
 use crate::decoding::Decodings;
 use crate::schemas::Registry;
+use crate::schemas::rest::Transport;
 
 /// Searches use one of this many cores, and so do lists.
 const CORES_PER_SCAN: usize = 4;
 
 pub(in crate::console) struct Readers {
-    pub(in crate::console) registry: Option<Arc<Registry>>,
+    registry: Arc<Registry>,
     memory_bytes: usize,
     lists: Pool,
     /// Also for exports and copies.
@@ -30,18 +31,32 @@ pub(in crate::console) struct Pool {
 }
 
 impl Readers {
-    pub(in crate::console) fn new(registry: Option<Registry>, memory_bytes: usize) -> Self {
+    pub(in crate::console) fn new(registry: Registry, memory_bytes: usize) -> Self {
         let (lists, searches) = (Pool::new(memory_bytes), Pool::new(memory_bytes));
-        Self { registry: registry.map(Arc::new), memory_bytes, lists, searches }
+        Self { registry: Arc::new(registry), memory_bytes, lists, searches }
     }
 
     pub(in crate::console) fn to_show(&self, question: &MessagesQuestion) -> &Pool {
         if question.is_search() { &self.searches } else { &self.lists }
     }
 
-    pub(super) fn decoder(&self, question: &MessagesQuestion) -> Decoder {
+    /// The configured registry, or else the built-in one with the rights of this user.
+    pub(in crate::console) fn registry(&self, viewer: &Viewer) -> Option<Arc<Registry>> {
+        if self.registry.has_url() {
+            return Some(Arc::clone(&self.registry));
+        }
+        let (services, sender) = (Arc::clone(&viewer.services), viewer.as_sender());
+        let user = services.schemas.owns_topic().then(|| format!("{sender:?}"))?;
+        let transport: Transport = Box::new(move |request| {
+            let (services, sender) = (Arc::clone(&services), sender.clone());
+            Box::pin(async move { Ok(services.schemas.ask(sender, request).await) })
+        });
+        Some(Arc::new(self.registry.for_user(&user, transport)))
+    }
+
+    pub(super) fn decoder(&self, viewer: &Viewer, question: &MessagesQuestion) -> Decoder {
         Decoder::new(
-            self.registry.clone(),
+            self.registry(viewer),
             &question.topic,
             Decodings([question.key_decoder, question.value_decoder]),
         )

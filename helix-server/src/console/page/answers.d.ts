@@ -265,6 +265,36 @@ export interface Acl {
   permission: string;
 }
 
+export interface SubjectRow {
+  subject: string;
+  version: number;
+  id: number;
+  format: "AVRO" | "PROTOBUF" | "JSON";
+  is_deleted: boolean;
+  compatibility: string;
+  mode: string;
+}
+
+export interface Version {
+  subject: string;
+  version: number;
+  id: number;
+  schemaType: SubjectRow["format"];
+  schema: string;
+  deleted: boolean;
+  references?: { name: string; subject: string; version: number }[];
+  metadata?: object;
+  ruleSet?: object;
+}
+
+export interface Subject {
+  summary: SubjectRow;
+  versions: number[];
+  deleted: number[];
+  shown: Version;
+  against: Version | null;
+}
+
 /** The answer to each question. */
 export interface Answers {
   welcome: Welcome;
@@ -278,6 +308,8 @@ export interface Answers {
   consumers: Groups;
   groups: Groups;
   group: Group;
+  subjects: List<SubjectRow>;
+  subject: Subject;
   messages: Messages;
   export: Messages<string>;
   produce: Written;

@@ -15,6 +15,7 @@ import { message } from "./message.js";
 import { messages } from "./messages.js";
 import { overview } from "./overview.js";
 import { Page } from "./page.js";
+import { subject, subjects } from "./subjects.js";
 import { topic } from "./topic.js";
 import { topics } from "./topics.js";
 
@@ -77,6 +78,7 @@ function viewOf([kind, name, part, partition, offset]) {
   if (kind === "topics" && part === "messages") return [messages, `Messages in ${name}`];
   if (kind === "topics") return name ? [topic, `Topic ${name}`] : [topics, "Topics"];
   if (kind === "groups") return name ? [group, `Group ${name}`] : [groups, "Consumer groups"];
+  if (kind === "schemas") return name ? [subject, `Subject ${name}`] : [subjects, "Schemas"];
   if (kind === "disks") return [disks, "Disks"];
   if (kind === "events") return [events, "Events"];
   if (kind === "access") return [access, "Access"];

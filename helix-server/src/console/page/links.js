@@ -9,6 +9,9 @@ const query = (fields) => String(new URLSearchParams(fields)).replace(/^(?=.)/, 
 /** @param {string} topic */
 export const topicLink = (topic) => link("topics", topic);
 
+/** @param {(string | number)[]} parts A subject, and versions of it. */
+export const subjectLink = (...parts) => link("schemas", ...parts);
+
 /** @param {string} group */
 export const groupLink = (group) => link("groups", group);
 

@@ -68,7 +68,7 @@ export const card = (id) => h("div", { class: "card", id }, h("p", { class: "emp
 
 /**
  * A list that keeps itself current. The address keeps its filter and order, unless it shares its page.
- * @template {"topics" | "groups" | "users" | "acls"} Call
+ * @template {"topics" | "groups" | "subjects" | "users" | "acls"} Call
  * @param {Page} page
  * @param {Call} call
  * @param {{ label?: string, sort?: string }} options

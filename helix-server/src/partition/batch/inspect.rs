@@ -3,6 +3,7 @@
 //! one and lookups by timestamp would then skip records.
 
 use super::error::{InvalidRecord, InvalidRecords, RecordFault};
+use super::schema_ids::SchemaIds;
 use super::stream::{RecordStream, StreamedRecord};
 use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, NO_TIMESTAMP, ProduceRules, framing};
 use crate::config::TimestampRule;
@@ -13,6 +14,7 @@ pub(super) fn check_records(
     batch: &[u8],
     rules: &ProduceRules,
     allowance: &Allowance,
+    ids: &mut SchemaIds,
 ) -> Result<i64, BatchError> {
     let (mut max_timestamp_ms, mut invalid) = (NO_TIMESTAMP, InvalidRecords::default());
     let mut records = RecordStream::open(batch, allowance)?;
@@ -24,7 +26,7 @@ pub(super) fn check_records(
         if front.offset_delta != ordinal {
             return Err(records.malformed("offset delta is not the record's position in the batch"));
         }
-        let lacks_key = !records.check(front, |_| ())?.has_key && rules.keyed;
+        let lacks_key = !ids.check(&mut records, front)? && rules.keyed;
         let fault =
             if lacks_key { Some(RecordFault::WithoutKey) } else { fault_of_timestamp(timestamp_ms, rules) };
         if let Some(fault) = fault {

@@ -18,6 +18,7 @@ mod marker;
 mod recompress;
 mod records;
 mod rules;
+mod schema_ids;
 pub(crate) mod settle;
 pub(crate) mod stored;
 mod stream;
@@ -37,7 +38,8 @@ pub(crate) use self::lookup::{Lookup, newest_record};
 pub use self::lookup::{TimestampedOffset, first_at_or_after, record_of_max_timestamp};
 pub use self::marker::{Marker, Producer};
 pub use self::rules::ProduceRules;
-pub(crate) use self::validate::validate_with;
+pub(crate) use self::schema_ids::SchemaIds;
+pub(crate) use self::validate::{Checked, validate_fully, validate_quickly, validate_with};
 pub use self::validate::{ValidBatch, validate_if_quick, validate_produce};
 use crate::config::StoredCompression;
 

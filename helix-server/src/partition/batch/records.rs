@@ -76,9 +76,10 @@ pub(super) const MAX_ITEMS: usize = 64 << 20;
 pub(super) fn check_content(
     record: &mut impl Source,
     key: impl FnMut(&[u8]),
+    value: impl FnMut(&[u8]),
     items_left: &mut usize,
 ) -> Result<Content, &'static str> {
-    let content = Content { has_key: record.field(key)?, has_value: record.field(|_| ())? };
+    let content = Content { has_key: record.field(key)?, has_value: record.field(value)? };
     check_headers(record, items_left)?;
     if record.is_at_end() { Ok(content) } else { Err("length does not match the record's content") }
 }

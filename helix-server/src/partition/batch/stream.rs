@@ -113,13 +113,24 @@ impl<'a> RecordStream<'a> {
     /// Checks all lengths in the record. `key` gets its key, in parts.
     #[inline]
     pub(super) fn check(&mut self, front: Front, key: impl FnMut(&[u8])) -> Result<Content, BatchError> {
+        self.check_both(front, key, |_| ())
+    }
+
+    /// The same with its value.
+    #[inline]
+    pub(super) fn check_both(
+        &mut self,
+        front: Front,
+        key: impl FnMut(&[u8]),
+        value: impl FnMut(&[u8]),
+    ) -> Result<Content, BatchError> {
         let mut items_left = self.items_left;
         let checked = if self.is_buffered() {
             let rest = &self.consume(self.left_bytes)[front.bytes..];
-            records::check_content(&mut Cursor { rest }, key, &mut items_left)
+            records::check_content(&mut Cursor { rest }, key, value, &mut items_left)
         } else {
             self.consume(front.bytes);
-            records::check_content(self, key, &mut items_left)
+            records::check_content(self, key, value, &mut items_left)
         };
         self.items_left = items_left;
         checked.map_err(|reason| self.malformed(reason))

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::inspect::check_records;
 use super::recompress::recompress;
+use super::schema_ids::SchemaIds;
 use super::{
     Allowance, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError, BatchHeader, CHECKSUM_FROM, Compression,
     Effort, LENGTH_OVERHEAD_BYTES, LOG_APPEND_TIME_BIT, Producer, TRANSACTIONAL_BIT, patch_prefix,
@@ -91,17 +92,36 @@ const QUICK_COMPRESSED_BYTES: usize = 32 << 10;
 /// Validates the records of one partition of a Produce request, in the same order as Kafka. This can take
 /// long if the records are compressed or have to be recompressed.
 pub fn validate_produce(records: &Bytes, rules: &ProduceRules) -> Result<ValidBatch, BatchError> {
+    validate_fully(records, rules, [false; 2]).map(|(batch, _)| batch)
+}
+
+/// A batch with the schema ids of its keys and values, for those `sides` that need one.
+pub(crate) type Checked = (ValidBatch, SchemaIds);
+
+pub(crate) fn validate_fully(
+    records: &Bytes,
+    rules: &ProduceRules,
+    sides: [bool; 2],
+) -> Result<Checked, BatchError> {
     let is_unpacked_again = rules.keyed || is_recompressed(records, rules);
-    validate(records, rules, if is_unpacked_again { Effort::Full } else { Effort::Check })
+    validate(records, rules, sides, if is_unpacked_again { Effort::Full } else { Effort::Check })
 }
 
 /// Like [`validate_produce`], for threads that must not block. Returns `None` if validation would take long.
 pub fn validate_if_quick(records: &Bytes, rules: &ProduceRules) -> Option<Result<ValidBatch, BatchError>> {
+    Some(validate_quickly(records, rules, [false; 2])?.map(|(batch, _)| batch))
+}
+
+pub(crate) fn validate_quickly(
+    records: &Bytes,
+    rules: &ProduceRules,
+    sides: [bool; 2],
+) -> Option<Result<Checked, BatchError>> {
     let is_large = compression_of(records) != Compression::None && records.len() > QUICK_COMPRESSED_BYTES;
     if is_large || is_recompressed(records, rules) {
         None
     } else {
-        validate_with(records, rules, Effort::Quick)
+        validate_with(records, rules, sides, Effort::Quick)
     }
 }
 
@@ -109,9 +129,10 @@ pub fn validate_if_quick(records: &Bytes, rules: &ProduceRules) -> Option<Result
 pub(crate) fn validate_with(
     records: &Bytes,
     rules: &ProduceRules,
+    sides: [bool; 2],
     effort: Effort,
-) -> Option<Result<ValidBatch, BatchError>> {
-    Some(validate(records, rules, effort))
+) -> Option<Result<Checked, BatchError>> {
+    Some(validate(records, rules, sides, effort))
         .filter(|it| !matches!(it, Err(BatchError::DecompressedTooLarge { .. })))
 }
 
@@ -124,7 +145,12 @@ fn is_recompressed(records: &[u8], rules: &ProduceRules) -> bool {
     produced.stored_as(rules.compression) != produced
 }
 
-fn validate(records: &Bytes, rules: &ProduceRules, effort: Effort) -> Result<ValidBatch, BatchError> {
+fn validate(
+    records: &Bytes,
+    rules: &ProduceRules,
+    sides: [bool; 2],
+    effort: Effort,
+) -> Result<Checked, BatchError> {
     let header = check_framing(records)?;
     if header.base_offset != 0 {
         return Err(BatchError::BaseOffset { base_offset: header.base_offset });
@@ -141,19 +167,21 @@ fn validate(records: &Bytes, rules: &ProduceRules, effort: Effort) -> Result<Val
     if compression == Compression::Zstd && rules.produce_version < 7 {
         return Err(BatchError::ZstdTooOld);
     }
-    let allowance = Allowance::new(effort);
-    let stored = stored_header(&header, check_records(&header, records, rules, &allowance)?, rules);
+    let (allowance, mut ids) = (Allowance::new(effort), SchemaIds::of_sides(sides));
+    let stored = stored_header(&header, check_records(&header, records, rules, &allowance, &mut ids)?, rules);
     if compression.stored_as(rules.compression) != compression {
-        return recompressed(&stored, recompress(records, rules, &allowance)?, rules);
+        return recompressed(&stored, recompress(records, rules, &allowance)?, rules)
+            .map(|batch| (batch, ids));
     }
     check_segment(&stored, rules)?;
-    Ok(if stored == header {
+    let batch = if stored == header {
         ValidBatch::new(header, records.slice(BATCH_PREFIX_BYTES..), false)
     } else {
         let checksum = stored.compute_checksum(&records[BATCH_HEADER_BYTES..]);
         let header = BatchHeader { checksum, ..stored };
         ValidBatch::new(header, records.slice(BATCH_HEADER_BYTES..), true)
-    })
+    };
+    Ok((batch, ids))
 }
 
 fn check_segment(stored: &BatchHeader, rules: &ProduceRules) -> Result<(), BatchError> {

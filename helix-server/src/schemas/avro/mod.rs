@@ -2,14 +2,18 @@
 //! enclosing record, and its decoder has no limit for depth.
 
 mod clock;
+mod compare;
 mod decode;
 mod encode;
 mod parse;
+mod resolve;
 mod types;
 
 use super::input::{Checked, Input};
 use super::source::{SchemaError, Source};
+pub(super) use compare::reads;
 use parse::Parser;
+pub(super) use resolve::Resolved;
 use types::{Named, Type};
 
 #[derive(Debug)]

@@ -103,10 +103,7 @@ impl Parser {
 
     fn full_name(&mut self, name: &str, namespace: &str) -> Outcome<String> {
         self.cost.add(2 * (namespace.len() + name.len()))?;
-        Ok(match name.contains('.') || namespace.is_empty() {
-            true => name.strip_prefix('.').unwrap_or(name).to_owned(),
-            false => [namespace, name].join("."),
-        })
+        Ok(full_name(name, namespace))
     }
 
     fn quoted(&mut self, name: &Value) -> Outcome<String> {
@@ -141,4 +138,11 @@ fn logical(plain: Type, schema: &Value) -> Type {
 
 fn lacks(what: &str) -> SchemaError {
     SchemaError::new(format_args!("it lacks {what}"))
+}
+
+pub(super) fn full_name(name: &str, namespace: &str) -> String {
+    match name.contains('.') || namespace.is_empty() {
+        true => name.strip_prefix('.').unwrap_or(name).to_owned(),
+        false => [namespace, name].join("."),
+    }
 }

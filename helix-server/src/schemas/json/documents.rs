@@ -21,8 +21,8 @@ const STATE_BYTES: usize = 32;
 
 #[derive(Debug)]
 pub(in crate::schemas) struct Documents {
-    pub(super) root: Value,
-    references: Vec<(String, Value)>,
+    pub(in crate::schemas) root: Value,
+    pub(super) references: Vec<(String, Value)>,
     patterns: Mutex<HashMap<String, Regex>>,
 }
 

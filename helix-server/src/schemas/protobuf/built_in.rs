@@ -9,6 +9,15 @@ pub(super) fn text(name: &str) -> Option<String> {
 
 fn definitions(path: &str) -> Option<&'static str> {
     Some(match path {
+        "confluent/meta" => {
+            "import 'google/protobuf/descriptor.proto';
+             message Meta { string doc=1; map<string, string> params=2; repeated string tags=3; }
+             extend google.protobuf.FileOptions { Meta file_meta=1088; }
+             extend google.protobuf.MessageOptions { Meta message_meta=1088; }
+             extend google.protobuf.FieldOptions { Meta field_meta=1088; }
+             extend google.protobuf.EnumOptions { Meta enum_meta=1088; }
+             extend google.protobuf.EnumValueOptions { Meta enum_value_meta=1088; }"
+        }
         "confluent/type/variant" => "message Variant { bytes metadata=1; bytes value=2; }",
         "confluent/type/decimal" | "confluent/types/decimal" => {
             "message Decimal { bytes value=1; uint32 precision=2; int32 scale=3; }"

@@ -6,18 +6,39 @@ use std::mem::take;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::{built_in, pool_cost, syntax};
+use super::{built_in, pool_cost, syntax, whole_syntax};
 use crate::schemas::cost::{Cost, MAX_SYNTAX_BYTES};
 use crate::schemas::source::{SchemaError, Source};
 
 /// No import has this name.
-const ROOT: &str = "(schema)";
+pub(super) const ROOT: &str = "(schema)";
+pub(super) const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
+
+const META: &str = "confluent/meta.proto";
+
+/// What is kept of the files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    /// What decoding needs.
+    Messages,
+    /// Also options, extensions, services and reserved fields.
+    Whole,
+}
 
 /// The compiled file, and the memory that it holds.
-pub(super) fn compile(text: &str, references: &[Source]) -> Result<(FileDescriptor, usize), SchemaError> {
-    let mut cost = Cost::up_to(MAX_SYNTAX_BYTES);
-    let root = syntax::parse(ROOT, text, &mut cost)?;
-    let mut files = Files { references, cost, ordered: Vec::new(), exports: HashMap::new() };
+pub(super) fn compile(
+    text: &str,
+    references: &[Source],
+    detail: Detail,
+) -> Result<(FileDescriptor, usize), SchemaError> {
+    let mut files = Files {
+        references,
+        detail,
+        cost: Cost::up_to(MAX_SYNTAX_BYTES),
+        ordered: Vec::new(),
+        exports: HashMap::new(),
+    };
+    let root = files.parse(ROOT, text)?;
     files.add(root)?;
     let memory_bytes = pool_cost::check(&files.ordered)?;
     // A copy of the library's own pool would take much more memory than most schemas.
@@ -26,8 +47,21 @@ pub(super) fn compile(text: &str, references: &[Source]) -> Result<(FileDescript
     Ok((pool.get_file_by_name(ROOT).ok_or_else(|| SchemaError::new("it has no file"))?, memory_bytes))
 }
 
+/// Other registries know Confluent's options without an import.
+pub(super) fn add_implied_import(file: &mut FileDescriptorProto, text: &str) {
+    let is_used = || syntax::TOKEN.find_iter(text).any(|it| text[it.start()..].starts_with("(confluent."));
+    if file.package() != "confluent"
+        && !file.dependency.iter().any(|it| it.ends_with(META))
+        && text.contains("(confluent.")
+        && is_used()
+    {
+        file.dependency.push(META.to_owned());
+    }
+}
+
 struct Files<'a> {
     references: &'a [Source],
+    detail: Detail,
     cost: Cost,
     /// Each file comes after its imports.
     ordered: Vec<FileDescriptorProto>,
@@ -36,6 +70,19 @@ struct Files<'a> {
 }
 
 impl Files<'_> {
+    fn parse(&mut self, name: &str, text: &str) -> Result<FileDescriptorProto, SchemaError> {
+        if self.detail == Detail::Messages {
+            return syntax::parse(name, text, &mut self.cost);
+        }
+        let mut file = whole_syntax::parse(name, text, &mut self.cost)?;
+        add_implied_import(&mut file, text);
+        // The library trusts the types of options and descriptors, so no other file may define them.
+        if file.package().starts_with("google") || file.message_type.iter().any(|it| it.name() == "google") {
+            self.import(DESCRIPTOR)?;
+        }
+        Ok(file)
+    }
+
     /// Adds a file and its imports. Public imports become direct ones: the library takes exponential time for
     /// them.
     fn add(&mut self, mut file: FileDescriptorProto) -> Result<(), SchemaError> {
@@ -58,10 +105,14 @@ impl Files<'_> {
         Ok(())
     }
 
-    /// Ignores a missing file. Most only define options; if a field needs one, compiling fails.
+    /// Decoding ignores a missing file. Most only define options; if a field needs one, compiling fails.
     fn import(&mut self, name: &str) -> Result<BTreeSet<usize>, SchemaError> {
         if !self.exports.contains_key(name) {
-            let Some(file) = self.find(name)? else { return Ok(BTreeSet::new()) };
+            let Some(file) = self.find(name)? else {
+                let missing =
+                    || SchemaError::new(format_args!("it imports {name}, which is not among its references"));
+                return (self.detail == Detail::Messages).then(BTreeSet::new).ok_or_else(missing);
+            };
             self.add(file)?;
         }
         self.exports[name].clone().ok_or_else(|| SchemaError::new("its imports form a circle"))
@@ -71,12 +122,11 @@ impl Files<'_> {
     /// options.
     fn find(&mut self, name: &str) -> Result<Option<FileDescriptorProto>, SchemaError> {
         if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
-            return Ok(
-                (name != "google/protobuf/descriptor.proto").then(|| file.file_descriptor_proto().clone())
-            );
+            return Ok((name != DESCRIPTOR || self.detail == Detail::Whole)
+                .then(|| file.file_descriptor_proto().clone()));
         }
         let reference = self.references.iter().find(|one| one.name == name);
         let text = reference.map(|one| one.text.clone()).or_else(|| built_in::text(name));
-        text.map(|text| syntax::parse(name, &text, &mut self.cost)).transpose()
+        text.map(|text| self.parse(name, &text)).transpose()
     }
 }

@@ -1,13 +1,18 @@
 //! Protobuf, with the field names of its `.proto` file.
 
 mod built_in;
+mod compare;
+mod compiled;
+mod descriptor_text;
 mod encode;
 mod files;
+mod option_text;
 mod pool_cost;
 mod print;
 mod special;
 mod syntax;
 mod tree;
+mod whole_syntax;
 
 use parking_lot::Mutex;
 use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
@@ -17,6 +22,8 @@ use super::cost::Cost;
 use super::framing::Framed;
 use super::input::{Checked, Input};
 use super::source::{MAX_DEPTH, Remarks, SchemaError, Source, max_json_bytes, take_long};
+pub(super) use compare::reads;
+pub(super) use compiled::{Compiled, to_text};
 use print::Printer;
 
 const MAX_RECORD_BYTES: usize = 512 << 10;
@@ -34,7 +41,8 @@ pub(super) struct Protobuf {
 
 impl Protobuf {
     pub(super) fn parse(text: &str, references: &[Source]) -> Result<Self, SchemaError> {
-        files::compile(text, references).map(|(file, memory_bytes)| Self { file, memory_bytes })
+        files::compile(text, references, files::Detail::Messages)
+            .map(|(file, memory_bytes)| Self { file, memory_bytes })
     }
 
     pub(super) fn encode(&self, input: Input<'_>, out: &mut Vec<u8>) -> Checked {

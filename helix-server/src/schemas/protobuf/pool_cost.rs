@@ -28,6 +28,15 @@ pub(super) fn check(files: &[FileDescriptorProto]) -> Outcome<usize> {
             pool.define("", name, OTHER_BYTES)?;
         }
         pool.types(file.package(), &file.message_type, &file.enum_type)?;
+        for extension in &file.extension {
+            pool.define(file.package(), extension.name(), FIELD_BYTES)?;
+        }
+        for service in &file.service {
+            let scope = pool.define(file.package(), service.name(), TYPE_BYTES)?;
+            for method in &service.method {
+                pool.define(&scope, method.name(), FIELD_BYTES)?;
+            }
+        }
     }
     pool.cost.add(pool.names * NAME_COPIES * pool.longest_name_bytes)?;
     Ok(pool.cost.bytes())
@@ -52,7 +61,7 @@ impl Pool {
     fn types(&mut self, scope: &str, messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> Outcome {
         for message in messages {
             let scope = self.define(scope, message.name(), TYPE_BYTES)?;
-            for field in &message.field {
+            for field in message.field.iter().chain(&message.extension) {
                 check_name(field.type_name())?;
                 self.define(&scope, field.name(), FIELD_BYTES)?;
             }

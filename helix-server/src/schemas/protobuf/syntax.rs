@@ -9,13 +9,13 @@ use crate::schemas::cost::Cost;
 use crate::schemas::source::{MAX_DEPTH, SchemaError};
 
 /// What a token adds to the parser's trees, and what each level of nesting adds to that.
-const TOKEN_BYTES: usize = 640;
-const LEVEL_BYTES: usize = 16;
+pub(super) const TOKEN_BYTES: usize = 640;
+pub(super) const LEVEL_BYTES: usize = 16;
 /// The library takes stack for each character of a text, and copies the name after `extend` for each field.
-const MAX_TOKEN_BYTES: usize = 1024;
+pub(super) const MAX_TOKEN_BYTES: usize = 1024;
 
 /// Comments and texts match even without their end. Otherwise each would be searched to the end of the file.
-static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+pub(super) static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
     let comment = r"//.*|#.*|/\*(?s:.*?)(?:\*/|\z)";
     let text = r#""(?:\\.|[^"\\\n])*"?|'(?:\\.|[^'\\\n])*'?"#;
     Regex::new(&format!("{comment}|{text}|0[xX][[:xdigit:]]+|[0-9]+|[[:word:]]+|[^[:space:]]"))
@@ -33,7 +33,6 @@ pub(super) fn parse(name: &str, text: &str, cost: &mut Cost) -> Result<FileDescr
 /// The tokens without comments and options, one on each line. The parser takes quadratic time for nested
 /// comments, and copies options for each range of extensions. The definitions of options may be missing too.
 fn essentials(text: &str, cost: &mut Cost) -> Result<String, SchemaError> {
-    let is_comment = |token: &str| ["//", "/*", "#"].iter().any(|start| token.starts_with(start));
     let mut tokens = TOKEN
         .find_iter(text.trim_start_matches('\u{FEFF}'))
         .map(|token| token.as_str())
@@ -62,6 +61,10 @@ fn essentials(text: &str, cost: &mut Cost) -> Result<String, SchemaError> {
         }
     }
     Ok(kept)
+}
+
+pub(super) fn is_comment(token: &str) -> bool {
+    ["//", "/*", "#"].iter().any(|start| token.starts_with(start))
 }
 
 /// Skips to the first `end` outside of braces.

@@ -52,10 +52,16 @@ fn walk(of: Option<&MessageDescriptor>, rest: &mut &[u8], level: usize, cost: &m
         {
             cost.add(LIST_BYTES)?;
         }
+        let kind = field.as_ref().map(FieldDescriptor::kind).or_else(|| {
+            let extensions = of?.extensions();
+            // The library searches them for each value.
+            cost.add(extensions.len()).ok()?;
+            Some(of?.get_extension(number)?.kind())
+        });
         let oneof = field.as_ref().and_then(FieldDescriptor::containing_oneof);
         let value_bytes = VALUE_BYTES + level * VISIT_BYTES;
         cost.add(value_bytes + oneof.map_or(0, |oneof| oneof.fields().len()) * VISIT_BYTES)?;
-        match (wire_type, field.as_ref().map(FieldDescriptor::kind)) {
+        match (wire_type, kind) {
             (WireType::StartGroup, kind) if field.as_ref().is_none_or(FieldDescriptor::is_group) => {
                 walk(kind.as_ref().and_then(Kind::as_message), rest, level + 1, cost)?;
             }

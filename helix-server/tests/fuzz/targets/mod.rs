@@ -13,6 +13,7 @@ pub(crate) mod node_files;
 pub(crate) mod patterns;
 pub(crate) mod peer_frames;
 pub(crate) mod record_batches;
+pub(crate) mod registry;
 pub(crate) mod responses;
 pub(crate) mod schemas;
 pub(crate) mod searches;

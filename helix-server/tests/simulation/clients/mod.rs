@@ -22,6 +22,7 @@ pub(crate) mod offsets;
 pub(crate) mod outputs;
 pub(crate) mod producer;
 pub(crate) mod reader;
+pub(crate) mod schemas;
 mod stream;
 #[path = "../../support/transactional.rs"]
 pub(crate) mod transactional;

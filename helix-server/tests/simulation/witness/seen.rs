@@ -65,6 +65,7 @@ MetadataInstalled,
     ReadFromStore,
     StoreResponseLost,
     SweptUnderFaults,
+    SchemaRegistered,
 }
 
 /// How often each path was reached.

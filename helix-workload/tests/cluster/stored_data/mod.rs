@@ -13,6 +13,7 @@ mod contents;
 mod ledger;
 mod mirrored;
 mod moved;
+mod registered;
 mod tiered;
 
 use std::fs;
@@ -42,7 +43,7 @@ fn data_of_every_earlier_version_can_be_opened() {
     let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
     let stored: Vec<String> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(stored.len() >= 26, "only {stored:?} in {:?}", archives());
+    assert!(stored.len() >= 28, "only {stored:?} in {:?}", archives());
     // Most of the time passes in waiting.
     std::thread::scope(|scope| {
         for some in stored.chunks(stored.len().div_ceil(3)) {
@@ -77,6 +78,9 @@ fn open(stored: &str) {
     if version >= mirrored::FROM {
         mirrored::check(&cluster);
     }
+    if version >= registered::FROM {
+        registered::check(&cluster);
+    }
     if version >= tiered::FROM {
         tiered::check(&cluster);
     }
@@ -98,6 +102,7 @@ fn data_of_this_version_can_be_opened() {
         contents::check_table(&cluster, contents::TABLE_UPDATES);
         mirrored::write(&cluster);
         tiered::write(&cluster);
+        registered::write(&cluster);
         moved::write(&cluster);
         assigned::write(&cluster);
         ledger::write(&cluster);
@@ -110,6 +115,7 @@ fn data_of_this_version_can_be_opened() {
         ledger::continue_and_check(&cluster);
         assigned::check(&cluster);
         moved::check(&cluster);
+        registered::check(&cluster);
         tiered::check(&cluster);
         mirrored::check(&cluster);
         write_and_open_again(&mut cluster);

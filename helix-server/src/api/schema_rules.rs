@@ -1,0 +1,70 @@
+//! What the schema registry means for topics: its own configuration, and the validation of records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::context::Services;
+use crate::broker::Broker;
+use crate::config::topic::{REGISTRY, SCHEMA_VALIDATION};
+use crate::controller::image::TopicImage;
+use crate::levels::Level;
+use crate::partition::append_request::AppendError;
+use crate::partition::batch::SchemaIds;
+
+/// The registry can't be asked, and producers retry. See `produce::READ_ONLY`.
+pub(super) const UNCHECKED: AppendError = AppendError::NotEnoughReplicas { in_sync: 1, required: 0 };
+/// For how long a produce request holds up its connection to ask the registry.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+type Configs = BTreeMap<String, String>;
+
+/// Checks a change of a topic's configurations. `is_named` tells whether it sets or deletes one.
+pub(super) fn check_configs(
+    broker: &Broker,
+    before: &Configs,
+    after: &Configs,
+    is_named: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    if is_named(REGISTRY) || before.get(REGISTRY) != after.get(REGISTRY) {
+        return Err(format!(
+            "only `helix-server schemas` changes {REGISTRY}: use IncrementalAlterConfigs, and leave it out"
+        ));
+    }
+    if before.contains_key(REGISTRY) && before.get("cleanup.policy") != after.get("cleanup.policy") {
+        return Err("the topic of the schema registry keeps cleanup.policy=compact".to_owned());
+    }
+    if broker.image().levels().helix() < Level::SCHEMAS
+        && SCHEMA_VALIDATION.iter().any(|it| after.contains_key(*it))
+    {
+        return Err(format!(
+            "schema validation needs feature level {}: see `helix-server cluster raise-level`",
+            Level::SCHEMAS
+        ));
+    }
+    Ok(())
+}
+
+/// Whether keys, and whether values, need a schema id.
+pub(super) fn validated_sides(topic: &TopicImage) -> [bool; 2] {
+    SCHEMA_VALIDATION.map(|name| topic.configs.get(name).is_some_and(|it| it.eq_ignore_ascii_case("true")))
+}
+
+/// All batches of a request share `until`.
+pub(super) async fn check_ids(
+    services: &Services,
+    topic: &str,
+    found: &SchemaIds,
+    until: &mut Option<Instant>,
+) -> Result<(), AppendError> {
+    for (side, suffix) in ["key", "value"].into_iter().enumerate() {
+        let ids = found.of(side);
+        if !ids.is_empty() {
+            let until = *until.get_or_insert_with(|| Instant::now() + MAX_WAIT);
+            let unknown = services.schemas.unknown_ids(format!("{topic}-{suffix}"), ids, until).await;
+            found.refuse(side, &unknown.ok_or(UNCHECKED)?)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! Takes a request to the leader, and repeats it while that is safe.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::sender::{Forwarded, Sender};
+use super::service::{PATIENCE, SchemaRegistry};
+use crate::coordinator::node_call::{Backoff, Callee};
+use crate::coordinator::subjects::errors::{Outcome, unavailable, unknown_outcome};
+use crate::coordinator::subjects::question::Parsed;
+use crate::coordinator::subjects::routes::{self, Work};
+use crate::levels::Level;
+use crate::schemas::rest::{RestRequest, RestResponse};
+
+/// How long the leader may take for a quick request, and for others.
+const QUICK_TIME: Duration = Duration::from_secs(2);
+const SLOW_TIME: Duration = Duration::from_secs(30);
+
+impl SchemaRegistry {
+    pub(crate) async fn ask(&self, sender: Sender, request: RestRequest) -> RestResponse {
+        Box::pin(self.forward(sender, request)).await.unwrap_or_else(RestResponse::from)
+    }
+
+    async fn forward(&self, sender: Sender, request: RestRequest) -> Outcome<RestResponse> {
+        let (broker, parsed) = (self.broker(), Parsed::new(request.clone())?);
+        if let Some(decision) = routes::constant(&parsed, broker.cluster_id(), self.owns_topic()) {
+            return decision.map(|it| it.response);
+        }
+        let (work, is_release) = (routes::work_of(&parsed), parsed.segments() == ["helix", "release"]);
+        // A second registration finds the first one.
+        let is_repeatable = work != Work::Change || parsed.method == "POST";
+        drop(parsed);
+        let (until, mut backoff, mut may_have_changed) = (Instant::now() + PATIENCE, Backoff::new(), false);
+        loop {
+            if !broker.is_cut_off() && broker.image().levels().helix() >= Level::SCHEMAS {
+                let call = Forwarded {
+                    sender: sender.clone(),
+                    request: request.clone(),
+                    metadata_index: broker.metadata_index(),
+                };
+                match self
+                    .attempt(call, if work == Work::Quick { QUICK_TIME } else { SLOW_TIME }, is_release)
+                    .await
+                {
+                    Some(Some(response)) if response.status == 503 && may_have_changed => {
+                        return Err(unknown_outcome());
+                    }
+                    Some(Some(response)) if response.status != unknown_outcome().status() => {
+                        return Ok(response);
+                    }
+                    Some(None) => {}
+                    _ => may_have_changed = work == Work::Change,
+                }
+            }
+            let is_late = Instant::now() >= until;
+            if may_have_changed && (is_late || !is_repeatable) {
+                return Err(unknown_outcome());
+            } else if is_late {
+                return Err(unavailable(self.obstacle()));
+            }
+            backoff.pause().await;
+        }
+    }
+
+    /// `None` without a response. Without a topic, or to release one that has no leader, any node will do.
+    async fn attempt(
+        &self,
+        call: Forwarded,
+        limit: Duration,
+        is_release: bool,
+    ) -> Option<Option<RestResponse>> {
+        let broker = self.broker();
+        match self.topic().map(|it| broker.running_leader(it.partitions[0].group)) {
+            Some(Some(node)) if node != broker.node() => Callee::new(broker, node).schemas(call, limit).await,
+            Some(None) if !is_release => Some(None),
+            _ => timeout(limit, self.lead(call)).await.ok(),
+        }
+    }
+
+    fn obstacle(&self) -> String {
+        match self.broker().image().levels().helix() {
+            level if level < Level::SCHEMAS => format!("the registry needs feature level {}, not {level}: upgrade all nodes, and run `helix-server cluster raise-level`", Level::SCHEMAS),
+            _ if self.broker().is_cut_off() => "this node reaches no majority of the nodes: use another one".to_owned(),
+            _ => "the topic _schemas has no leader, or that is busy: try again, or run `helix-server cluster health`".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Answers a request on the leader.
+
+use std::sync::Arc;
+
+use helix_raft::planted;
+
+use super::sender::{Forwarded, Sender, SenderRights};
+use super::service::SchemaRegistry;
+use crate::budget::Permit;
+use crate::config::WriteDurability;
+use crate::coordinator::machine::{LogRecord, WriteError};
+use crate::coordinator::node_call::Backoff;
+use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, unknown_outcome};
+use crate::coordinator::subjects::machine::{Call, Revision};
+use crate::coordinator::subjects::question::{Decision, Parsed, Question, Rights};
+use crate::coordinator::subjects::routes::{self, Work};
+use crate::coordinator::subjects::state::State;
+use crate::schemas::rest::{RestError, RestResponse};
+use crate::security::acl::Operation;
+
+/// What a request takes besides its texts.
+const OVERHEAD_BYTES: usize = 4 << 10;
+const NOT_OWNED: &str =
+    "the topic _schemas may belong to another registry: stop that one, and run `helix-server schemas adopt`";
+
+/// `None` if nothing has changed, and the request should be repeated.
+type Attempt = Outcome<Option<RestResponse>>;
+
+impl SchemaRegistry {
+    /// `None` if nothing has changed, and the request should be repeated.
+    pub(crate) async fn lead(&self, call: Forwarded) -> Option<RestResponse> {
+        let Forwarded { sender, request, metadata_index } = call;
+        if self.broker().metadata_index() < metadata_index {
+            return None;
+        }
+        let (path, bytes) =
+            (request.path.clone(), OVERHEAD_BYTES + 32 * request.path.len() + 3 * request.body.len());
+        let request = Arc::new(Parsed::new(request).ok()?);
+        let work = routes::work_of(&request);
+        let _memory = if work == Work::Quick { None } else { Some(self.requests.try_acquire(bytes)?) };
+        let audit = || {
+            tracing::info!(user = sender.name(), method = request.method, path, "changed the schema registry")
+        };
+        let attempt = match (request.method.as_str(), &request.segments()[..]) {
+            ("POST", ["helix", action @ ("adopt" | "release")]) => {
+                Box::pin(self.change_owner(&sender, &request, *action == "adopt", audit)).await
+            }
+            _ => Box::pin(self.answer(&sender, &request, work, audit)).await,
+        };
+        attempt.unwrap_or_else(|error| Some(error.into()))
+    }
+
+    async fn change_owner(
+        &self,
+        sender: &Sender,
+        request: &Parsed,
+        adopts: bool,
+        audit: impl Fn(),
+    ) -> Attempt {
+        SenderRights::new(self.broker(), sender).check(Operation::Alter, None)?;
+        let _turn = self.changes.acquire(1).await;
+        self.refresh_metadata().await?;
+        let was_owned = self.owns_topic();
+        let response = if adopts { self.adopt(request).await? } else { Some(self.release().await?) };
+        if was_owned != self.owns_topic() {
+            audit();
+        }
+        if adopts && !request.flag("dryRun") && response.is_some() {
+            // Compaction begins now, so the opening records can't wait for the first change.
+            let mut backoff = Backoff::new();
+            while !self.open().await? {
+                backoff.pause().await;
+                if self.led_view().is_none() || !self.owns_topic() {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(response)
+    }
+
+    async fn answer(&self, sender: &Sender, request: &Arc<Parsed>, work: Work, audit: impl Fn()) -> Attempt {
+        if !self.owns_topic() {
+            // Another node may just have created it.
+            self.refresh_metadata().await?;
+        }
+        let has_topic = match self.topic() {
+            Some(topic) if !topic.is_registry() => return Err(unavailable(NOT_OWNED)),
+            topic => topic.is_some(),
+        };
+        // Every later state on this node includes what was acknowledged before this call.
+        if has_topic && self.coordinators.call_confirmed("", Call::Snapshot).await.is_err() {
+            return Ok(None);
+        }
+        let turn = match work {
+            Work::Slow => Some(Arc::new(self.slow_reads.acquire(1).await)),
+            Work::Change if !planted("two-changes-at-once") => Some(Arc::new(self.changes.acquire(1).await)),
+            _ => None,
+        };
+        let snapshot = if has_topic { self.snapshot().await } else { Some(Default::default()) };
+        let Some((state, revision)) = snapshot else { return Ok(None) };
+        let is_open = self.is_open(&state, revision);
+        let Decision { response, records } = self.decide(sender, request, state, turn.clone()).await?;
+        if records.is_empty() {
+            Ok(Some(response))
+        } else if !has_topic {
+            self.create_topic().await.map(|()| None)
+        } else if !is_open {
+            self.open().await.map(|_| None)
+        } else {
+            Ok(self.write(revision, records).await?.then(audit).map(|()| response))
+        }
+    }
+
+    async fn snapshot(&self) -> Option<(Arc<State>, Revision)> {
+        self.coordinators.call("", Call::Snapshot).await.ok()
+    }
+
+    /// With a turn, on a thread that keeps it even if the caller leaves.
+    async fn decide(
+        &self,
+        sender: &Sender,
+        request: &Arc<Parsed>,
+        state: Arc<State>,
+        turn: Option<Arc<Permit>>,
+    ) -> Outcome<Decision> {
+        let (broker, request) = (self.broker(), Arc::clone(request));
+        let (rights, limit) = (SenderRights::new(broker, sender), broker.config().registry_limit());
+        let decide =
+            move || routes::decide(&Question { request: &request, state: &state, rights: &rights, limit });
+        let Some(turn) = turn else { return decide() };
+        let decided = broker.env().spawn_blocking(move || (decide(), turn).0).await;
+        decided
+            .map_err(|error| RestError::new(422, format_args!("Helix can't handle this request: {error}")))?
+    }
+
+    fn is_open(&self, state: &State, revision: Revision) -> bool {
+        revision.writes > 0
+            && self.with_unnoted_loss().is_none()
+            && self.topic().and_then(|it| it.registry_gaps()).is_some_and(|due| state.gaps >= Some(due))
+    }
+
+    /// Before its first change, a leader makes sure that it still owns the topic, and knows of all losses. Its
+    /// write also reveals records of another registry that were on their way.
+    async fn open(&self) -> Outcome<bool> {
+        let Some((state, revision)) = self.snapshot().await else { return Ok(false) };
+        self.note_loss().await?;
+        self.refresh_metadata().await?;
+        let is_synced =
+            self.led_view().is_some_and(|it| it.config().write_durability == Some(WriteDurability::Fsync));
+        let Some(gaps) = self.topic().and_then(|it| it.registry_gaps()).filter(|_| is_synced) else {
+            return Ok(false);
+        };
+        let records = state.opening_records(gaps);
+        drop(state);
+        match self.write(revision, records).await {
+            Err(error) if error.status() == unknown_outcome().status() => Ok(false),
+            written => written,
+        }
+    }
+
+    async fn write(&self, revision: Revision, records: Vec<LogRecord>) -> Outcome<bool> {
+        let written = self.coordinators.call("", |reply| Call::Write(revision, records, reply)).await;
+        written.map_err(|_| unknown_outcome())?.map_err(|error| match error {
+            WriteError::TooLarge { .. } => not_permitted("the change is too large: delete single versions"),
+            WriteError::Refused(error) => {
+                unavailable(format_args!("the topic _schemas can't be written: {error}"))
+            }
+        })
+    }
+}

@@ -1,0 +1,13 @@
+//! The schema registry of a node. `forward` takes a request to the leader of `_schemas`, where `lead` has
+//! `subjects` decide it. `ownership` creates, adopts and releases the topic.
+
+mod forward;
+mod lead;
+mod ownership;
+mod sender;
+mod service;
+mod valid_ids;
+
+pub(crate) use ownership::note_possible_loss;
+pub(crate) use sender::{Forwarded, Sender};
+pub(crate) use service::SchemaRegistry;

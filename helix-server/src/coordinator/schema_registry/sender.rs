@@ -1,0 +1,86 @@
+//! Who sends a request to the registry, and with which rights.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::broker::Broker;
+use crate::config::BrokerConfig;
+use crate::controller::image::ClusterImage;
+use crate::coordinator::subjects::question::Rights;
+use crate::schemas::rest::RestRequest;
+use crate::security::acl::{AccessRequest, CLUSTER, Operation, ResourceKind};
+use crate::security::authorizer::{self, Decision};
+use crate::security::principal::Principal;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) enum Sender {
+    /// The first node has checked the login.
+    User { name: String, alias: Option<String>, host: String },
+    /// A node that checks the ids of produced records.
+    Node,
+}
+
+impl Sender {
+    pub(super) fn name(&self) -> Option<&str> {
+        if let Self::User { name, .. } = self { Some(name) } else { None }
+    }
+
+    pub(crate) fn user(principal: &Principal, host: &str) -> Self {
+        Self::User {
+            name: principal.name().to_owned(),
+            alias: principal.names().nth(1).map(str::to_owned),
+            host: host.trim_start_matches('/').to_owned(),
+        }
+    }
+}
+
+/// A request on its way to the leader.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Forwarded {
+    pub(super) sender: Sender,
+    pub(super) request: RestRequest,
+    /// The leader's ACLs must be at least as new as those of the first node.
+    pub(super) metadata_index: u64,
+}
+
+pub(super) struct SenderRights {
+    broker: Arc<Broker>,
+    config: Arc<BrokerConfig>,
+    image: Arc<ClusterImage>,
+    user: Option<(Principal, String)>,
+}
+
+impl SenderRights {
+    pub(super) fn new(broker: &Arc<Broker>, sender: &Sender) -> Self {
+        let user = match sender {
+            Sender::User { name, alias, host } => {
+                Some((Principal::user(name).with_alias(alias.as_ref().unwrap_or(name)), host.clone()))
+            }
+            Sender::Node => None,
+        };
+        Self { broker: Arc::clone(broker), config: broker.config(), image: broker.image(), user }
+    }
+
+    fn decide(&self, operation: Operation, topic: Option<&str>, is_noted: bool) -> bool {
+        let Some((principal, host)) = &self.user else { return operation == Operation::Read };
+        let (kind, name) = topic.map_or((ResourceKind::Cluster, CLUSTER), |name| (ResourceKind::Topic, name));
+        let request = AccessRequest { principal, host, operation, kind, name };
+        let decision = authorizer::decide(&self.config, &self.image.access().acls, &request);
+        if is_noted && decision != Decision::Allowed {
+            self.broker.metrics().access_denied();
+            self.broker.parts.denials.note(&request, decision);
+        }
+        decision != Decision::Denied
+    }
+}
+
+impl Rights for SenderRights {
+    fn has(&self, operation: Operation, topic: Option<&str>) -> bool {
+        self.decide(operation, topic, false)
+    }
+
+    fn demand(&self, operation: Operation, topic: Option<&str>) -> bool {
+        self.decide(operation, topic, true)
+    }
+}

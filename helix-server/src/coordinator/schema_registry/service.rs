@@ -1,0 +1,90 @@
+//! What the registry keeps on each node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::budget::Budget;
+use crate::controller::image::TopicImage;
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
+use crate::controller::later_commands::Command;
+use crate::coordinator::registry::Coordinators;
+use crate::coordinator::subjects::errors::{Outcome, unavailable};
+use crate::coordinator::subjects::machine::Subjects;
+
+/// How long a request waits for a leader, or for the metadata.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// For the requests that a leader holds.
+const REQUEST_BYTES: usize = 32 << 20;
+
+pub(crate) struct SchemaRegistry {
+    pub(crate) coordinators: Arc<Coordinators<Subjects>>,
+    pub(super) requests: Budget,
+    /// One change is decided at a time, and one slow read beside it.
+    pub(super) changes: Budget,
+    pub(super) slow_reads: Budget,
+    /// By subject: its ids, and since when they are known.
+    pub(super) valid_ids: Mutex<BTreeMap<String, (BTreeSet<u32>, Instant)>>,
+    /// Everything that the metadata had before this time is in the node's image.
+    current_since: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl SchemaRegistry {
+    pub(crate) fn new(broker: Arc<Broker>) -> Self {
+        let (memory, env) = (Budget::new(broker.config().registry_limit().bytes), broker.env().clone());
+        let budgets = vec![("schemas", memory.clone())];
+        let new_machine = Arc::new(move |_, _| Subjects::new(env.random_u64(), &memory));
+        Self {
+            coordinators: Arc::new(Coordinators::new(
+                broker,
+                SCHEMAS_TOPIC,
+                new_machine,
+                Arc::new(|never| match never {}),
+                budgets,
+            )),
+            requests: Budget::new(REQUEST_BYTES),
+            changes: Budget::new(1),
+            slow_reads: Budget::new(1),
+            valid_ids: Mutex::default(),
+            current_since: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(super) fn broker(&self) -> &Arc<Broker> {
+        self.coordinators.broker()
+    }
+
+    /// Whoever owns it.
+    pub(super) fn topic(&self) -> Option<Arc<TopicImage>> {
+        self.broker().image().topic_named(SCHEMAS_TOPIC).cloned()
+    }
+
+    pub(crate) fn owns_topic(&self) -> bool {
+        self.topic().is_some_and(|it| it.is_registry())
+    }
+
+    /// Waits until the image has all that the metadata has now. Callers share a command without effect.
+    pub(super) async fn refresh_metadata(&self) -> Outcome {
+        let asked = Instant::now();
+        let mut since = self.current_since.lock().await;
+        if since.is_some_and(|since| since > asked) {
+            return Ok(());
+        }
+        let (begun, until) = (Instant::now(), asked + PATIENCE);
+        self.broker()
+            .controller()
+            .submit_any(Command::Release(Vec::new()), until)
+            .await
+            .ok()
+            .filter(|_| Instant::now() < until)
+            .ok_or_else(|| {
+                unavailable("the cluster's metadata can't be read: is a majority of the nodes up?")
+            })?;
+        *since = Some(begun);
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! A schema as a registry needs it: checked, with a normal form, and comparable with others.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+
+use super::findings::{Findings, Verdict};
+use super::source::{SchemaError, Source};
+use super::{avro, json, protobuf};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Kind {
+    #[default]
+    Avro,
+    Protobuf,
+    Json,
+}
+
+pub(crate) struct Definition {
+    /// What to store.
+    pub(crate) text: String,
+    /// The same for all spellings. Stored fingerprints depend on it.
+    pub(crate) normal_form: String,
+    /// Why it is refused as a new schema, although other registries may have stored it.
+    pub(crate) flaw: Option<SchemaError>,
+    model: Model,
+}
+
+enum Model {
+    Avro(avro::Resolved),
+    Protobuf(protobuf::Compiled),
+    Json(json::Documents),
+}
+
+impl Definition {
+    /// `references` also has the indirect ones, each after those that it refers to.
+    pub(crate) fn parse(kind: Kind, text: &str, references: &[Source]) -> Result<Self, SchemaError> {
+        let text = text.trim_start_matches('\u{FEFF}');
+        let of_json = |normal_form: String, flaw, model| {
+            Ok(Self {
+                text: json::compact(text)?,
+                normal_form: normal_form + &long_numbers(text),
+                flaw,
+                model,
+            })
+        };
+        match kind {
+            Kind::Avro => {
+                let schema = avro::Resolved::parse(text, references)?;
+                of_json(schema.normal_form(), schema.flaw.clone(), Model::Avro(schema))
+            }
+            Kind::Json => {
+                let documents = json::Documents::parse(text, references)?;
+                of_json(documents.root.to_string(), json::check(&documents).err(), Model::Json(documents))
+            }
+            Kind::Protobuf => {
+                let text = protobuf::to_text(text, references)?;
+                let file = protobuf::Compiled::parse(&text, references)?;
+                Ok(Self {
+                    text,
+                    normal_form: file.normal_form()?,
+                    flaw: file.flaw.clone(),
+                    model: Model::Protobuf(file),
+                })
+            }
+        }
+    }
+
+    /// Whether it can read what was written with `writer`.
+    pub(crate) fn reads(&self, writer: &Self, findings: &mut Findings) -> Verdict {
+        match (&self.model, &writer.model) {
+            (Model::Avro(reader), Model::Avro(writer)) => avro::reads(reader, writer, findings),
+            (Model::Protobuf(reader), Model::Protobuf(writer)) => {
+                protobuf::reads(&reader.file, &writer.file, findings)
+            }
+            (Model::Json(reader), Model::Json(writer)) => json::reads(reader, writer, findings),
+            _ => Ok(findings.need(false, "schemaType", "the formats differ")),
+        }
+    }
+
+    /// What the normal form leaves out, although the records of some clients depend on it.
+    pub(crate) fn layout(&self) -> String {
+        if let Model::Protobuf(file) = &self.model { file.layout() } else { String::new() }
+    }
+
+    /// A Protobuf file as a descriptor in Base64. Other formats have only their text.
+    pub(crate) fn serialized(self) -> String {
+        match &self.model {
+            Model::Protobuf(file) => file.serialized(),
+            _ => self.text,
+        }
+    }
+}
+
+/// The numbers that a tree of JSON may have rounded.
+fn long_numbers(text: &str) -> String {
+    static LONG: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#""(?:\\.|[^"\\])*"|[0-9.]{19,}"#).expect("a valid pattern"));
+    let mut numbers =
+        Vec::from_iter(LONG.find_iter(text).map(|it| it.as_str()).filter(|it| !it.starts_with('"')));
+    numbers.sort_unstable();
+    numbers.join(" ")
+}

@@ -1,0 +1,15 @@
+module helix/clients/schemas-go
+
+go 1.26.0
+
+require (
+	github.com/bufbuild/protocompile v0.14.1
+	github.com/linkedin/goavro/v2 v2.15.0
+	github.com/twmb/franz-go/pkg/sr v1.9.0
+	google.golang.org/protobuf v1.36.12
+)
+
+require (
+	github.com/golang/snappy v0.0.1 // indirect
+	golang.org/x/sync v0.8.0 // indirect
+)
