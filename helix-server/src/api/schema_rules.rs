@@ -32,8 +32,11 @@ pub(super) fn check_configs(
             "only `helix-server schemas` changes {REGISTRY}: use IncrementalAlterConfigs, and leave it out"
         ));
     }
-    if before.contains_key(REGISTRY) && before.get("cleanup.policy") != after.get("cleanup.policy") {
-        return Err("the topic of the schema registry keeps cleanup.policy=compact".to_owned());
+    let is_changed = |name: &&str| before.contains_key(REGISTRY) && before.get(*name) != after.get(*name);
+    if let Some(name) = ["cleanup.policy", "helix.write.durability"].into_iter().find(is_changed) {
+        return Err(format!(
+            "the topic of the schema registry is always compacted and synced: leave {name} as it is"
+        ));
     }
     if broker.image().levels().helix() < Level::SCHEMAS
         && SCHEMA_VALIDATION.iter().any(|it| after.contains_key(*it))

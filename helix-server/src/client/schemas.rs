@@ -22,7 +22,7 @@ pub(crate) fn built_in_registry(settings: Settings) -> Registry {
                 .await
                 .map_err(|error| error.to_string())?;
             response.ok_or_else(|| {
-                "the cluster has no built-in schema registry: name one with --schema-registry".to_owned()
+                "the cluster has no built-in schema registry: upgrade it if it is Helix, or name one with --schema-registry".to_owned()
             })
         })
     })))

@@ -49,7 +49,7 @@ pub(super) async fn skip_within(body: &mut Body, max_bytes: usize) {
 }
 
 /// Returns whether the body has ended within `left_bytes`.
-async fn each_part(
+pub(super) async fn each_part(
     body: &mut Body,
     mut left_bytes: usize,
     mut take: impl FnMut(&[u8]),

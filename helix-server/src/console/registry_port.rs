@@ -1,4 +1,4 @@
-//! The port of the schema registry. It shares the console's logins and its fair queues.
+//! The port of the schema registry. It shares the console's logins.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,6 +22,7 @@ use super::refusal::Refusal;
 use super::turns::Turns;
 use super::viewer::Viewer;
 use super::{Console, OpenAddresses, question};
+use crate::budget::{Budget, Permit};
 use crate::ops::http::{Caller, Origin};
 use crate::schemas::rest::{CONTENT_TYPE, MAX_REQUEST_BYTES, RestError, RestRequest, RestResponse};
 use crate::security::principal::Principal;
@@ -30,11 +31,13 @@ use crate::security::users::ProvenUser;
 /// Clients send their password with each request, and checking it takes milliseconds.
 const PASSWORD_TIME: Duration = Duration::from_secs(60);
 const MAX_PASSWORDS: usize = 10_000;
+/// For long requests. Forwarding copies each a few times.
+const BODIES_BYTES: usize = 16 << 20;
 
 struct RegistryPort {
     console: Arc<Console>,
     open_addresses: OpenAddresses,
-    long_requests: Turns,
+    bodies: Budget,
     long_responses: Turns,
     /// By a keyed hash of the header.
     verified: Mutex<BTreeMap<Vec<u8>, (ProvenUser, Instant)>>,
@@ -47,7 +50,7 @@ impl Console {
         Router::new().fallback(serve).with_state(Arc::new(RegistryPort {
             console: Arc::clone(self),
             open_addresses,
-            long_requests: Turns::new(memory_bytes),
+            bodies: Budget::new(BODIES_BYTES),
             long_responses: Turns::new(memory_bytes),
             verified: Mutex::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, self.env.random_uuid().as_bytes()),
@@ -82,13 +85,7 @@ async fn serve(
 impl RegistryPort {
     async fn answer(&self, caller: Caller, head: &Parts, body: &mut Body) -> Result<Response, Refusal> {
         let viewer = self.viewer(caller, &head.headers).await?;
-        let mut long = match question::is_short(body) {
-            true => None,
-            false => Some(self.long_requests.take(&viewer).await),
-        };
-        let body = String::from_utf8(question::receive(body, MAX_REQUEST_BYTES).await?)
-            .map_err(|_| Refusal::invalid("the body is not UTF-8"))?;
-        long.iter_mut().for_each(|turn| turn.keep_only(3 * body.len()));
+        let (body, _memory) = self.receive(body).await?;
         let method = if head.method == "HEAD" { "GET" } else { head.method.as_str() };
         let request = RestRequest {
             body,
@@ -102,6 +99,25 @@ impl RegistryPort {
         let busy = || Refusal::over_quota("many long responses are on their way: try again");
         let turn = self.long_responses.try_hold(body.len()).ok_or_else(busy)?;
         Ok((status, Answer::of_text(&body).send_in(turn, &self.console.env)).into_response())
+    }
+
+    /// Only bytes that have arrived take memory, so a stalled upload holds up no other.
+    async fn receive(&self, body: &mut Body) -> Result<(String, Permit), Refusal> {
+        let (mut bytes, mut memory) = (Vec::new(), Some(self.bodies.overdraw(0)));
+        let take = |part: &[u8]| {
+            let Some(held) = &mut memory else { return };
+            bytes.extend_from_slice(part);
+            held.resize(bytes.len().saturating_sub(question::SHORT_BYTES));
+            if held.amount() > 0 && self.bodies.used() > BODIES_BYTES {
+                (bytes, memory) = Default::default();
+            }
+        };
+        if !question::each_part(body, MAX_REQUEST_BYTES, take).await? {
+            return Err(Refusal::too_large("a request may have 4 MiB"));
+        }
+        let memory =
+            memory.ok_or_else(|| Refusal::over_quota("many long requests are on their way: try again"))?;
+        Ok((String::from_utf8(bytes).map_err(|_| Refusal::invalid("the body is not UTF-8"))?, memory))
     }
 
     async fn viewer(&self, caller: Caller, headers: &HeaderMap) -> Result<Viewer, Refusal> {

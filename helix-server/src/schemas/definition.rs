@@ -1,5 +1,6 @@
 //! A schema as a registry needs it: checked, with a normal form, and comparable with others.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -38,6 +39,7 @@ impl Definition {
     /// `references` also has the indirect ones, each after those that it refers to.
     pub(crate) fn parse(kind: Kind, text: &str, references: &[Source]) -> Result<Self, SchemaError> {
         let text = text.trim_start_matches('\u{FEFF}');
+        let text = &*if kind == Kind::Avro { without_comments(text) } else { text.into() };
         let of_json = |normal_form: String, flaw, model| {
             Ok(Self {
                 text: json::compact(text)?,
@@ -92,6 +94,14 @@ impl Definition {
             _ => self.text,
         }
     }
+}
+
+/// Avro for Java accepts them, so many files begin with their licence.
+fn without_comments(text: &str) -> Cow<'_, str> {
+    static PART: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"("(?:\\.|[^"\\])*"?)|//.*|/\*(?s:.*?)(?:\*/|\z)"#).expect("a valid pattern")
+    });
+    if text.contains('/') { PART.replace_all(text, "$1 ") } else { text.into() }
 }
 
 /// The numbers that a tree of JSON may have rounded.

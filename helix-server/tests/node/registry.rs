@@ -4,6 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use helix_server::levels::Level;
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
 
 use crate::access_control::server::{LOGINS, RIGHTS, Server};
 use crate::program::{Cluster, Ran, assert_has, store};
@@ -107,6 +108,7 @@ async fn a_topic_of_another_registry_is_left_alone_until_it_is_adopted() {
         "topics delete-records _schemas --before 1",
         "configs unset --topic _schemas helix.registry",
         "configs set --topic _schemas cleanup.policy=delete",
+        "configs set --topic _schemas helix.write.durability=replication-only",
     ] {
         cluster.run(line).failure();
     }
@@ -140,9 +142,18 @@ async fn ids_after_a_restore_or_a_mirror_skip_those_that_the_copy_lacks() {
 }
 
 #[tokio::test]
-async fn an_open_port_takes_no_requests_from_web_pages() {
+async fn an_open_port_takes_long_requests_beside_stalled_ones_but_none_from_web_pages() {
     let address = free_address();
     let cluster = start(&[&format!("helix.registry.listen={address}")]).await;
+    let mut stalled = Vec::new();
+    for _ in 0..20 {
+        let mut upload = connect(&address).await;
+        upload
+            .write_all(b"POST /subjects/x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4000000\r\n\r\n{")
+            .await
+            .unwrap();
+        stalled.push(upload);
+    }
     let long = json!({ "type": "int", "doc": "\"".repeat(400_000) }).to_string();
     register(&cluster, &format!("a/b --schema-registry http://{address}"), &long).ok();
     assert_eq!(get(&address, "/subjects/a%2Fb/versions/1/schema", &["Host: localhost"]).await.body, long);

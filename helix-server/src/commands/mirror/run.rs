@@ -19,10 +19,12 @@ use crate::commands::progress::StatusLine;
 use crate::commands::selection::Selection;
 use crate::config::HostPort;
 use crate::config::topic;
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::acls;
 use crate::mirror::offsets::Round;
 use crate::mirror::routes;
 use crate::mirror::shared::Shared;
+use crate::mirror::site::Site;
 use crate::mirror::site::Sites;
 use crate::mirror::survey::{State, Survey, survey};
 use crate::mirror::topics::{self, Choices};
@@ -86,6 +88,10 @@ struct Checked {
     skipped: Vec<String>,
 }
 
+async fn has_schemas(site: &mut Site) -> bool {
+    site.listing().await.is_ok_and(|it| it.topics.contains_key(SCHEMAS_TOPIC))
+}
+
 impl RunArgs {
     pub(super) async fn run(&self, clusters: &Clusters, output: &mut Output) -> Result<(), Failure> {
         let (topics, excluded) = (self.topics.clone(), self.exclude_topics.clone());
@@ -94,6 +100,14 @@ impl RunArgs {
         let listings = sites.listings().await?;
         if listings.source()?.user_topics().next().is_none() {
             warn("--topics selects no topic that this login can see in the source");
+        }
+        if !(sites.selects)(SCHEMAS_TOPIC)
+            && has_schemas(&mut sites.source).await
+            && !has_schemas(&mut sites.helix).await
+        {
+            warn(
+                "this leaves out _schemas: a registry in Helix would give the ids in these records to other schemas",
+            );
         }
         let guarded = if self.allow_open { Ok(()) } else { acls::check_guarded(&mut sites).await };
         if self.dry_run {

@@ -9,6 +9,7 @@ use crate::budget::Budget;
 use crate::console::refusal::Refusal;
 use crate::console::turns::Turns;
 use crate::console::viewer::{Awaited, Viewer};
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::decoding::Decodings;
 use crate::schemas::Registry;
 use crate::schemas::rest::Transport;
@@ -46,7 +47,9 @@ impl Readers {
             return Some(Arc::clone(&self.registry));
         }
         let (services, sender) = (Arc::clone(&viewer.services), viewer.as_sender());
-        let user = services.schemas.owns_topic().then(|| format!("{sender:?}"))?;
+        // Another topic, or one that was adopted again, may have other schemas.
+        let topic = viewer.image.topic_named(SCHEMAS_TOPIC)?;
+        let user = format!("{sender:?} {} {}", topic.topic_id, topic.registry_gaps()?);
         let transport: Transport = Box::new(move |request| {
             let (services, sender) = (Arc::clone(&services), sender.clone());
             Box::pin(async move { Ok(services.schemas.ask(sender, request).await) })

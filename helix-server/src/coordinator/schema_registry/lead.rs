@@ -20,8 +20,7 @@ use crate::security::acl::Operation;
 
 /// What a request takes besides its texts.
 const OVERHEAD_BYTES: usize = 4 << 10;
-const NOT_OWNED: &str =
-    "the topic _schemas may belong to another registry: stop that one, and run `helix-server schemas adopt`";
+const NOT_OWNED: &str = "the topic _schemas may belong to another registry: stop that one, promote the topic if it is a mirror, and run `helix-server schemas adopt`";
 
 /// `None` if nothing has changed, and the request should be repeated.
 type Attempt = Outcome<Option<RestResponse>>;
@@ -39,7 +38,12 @@ impl SchemaRegistry {
         let work = routes::work_of(&request);
         let _memory = if work == Work::Quick { None } else { Some(self.requests.try_acquire(bytes)?) };
         let audit = || {
-            tracing::info!(user = sender.name(), method = request.method, path, "changed the schema registry")
+            tracing::info!(
+                user = sender.name(),
+                method = request.method,
+                path,
+                "changed the schema registry"
+            );
         };
         let attempt = match (request.method.as_str(), &request.segments()[..]) {
             ("POST", ["helix", action @ ("adopt" | "release")]) => {

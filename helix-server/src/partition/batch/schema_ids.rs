@@ -14,8 +14,8 @@ const NO_ID: [&str; 2] = [
     "its value has no schema id, which this topic requires",
 ];
 const OTHER_ID: [&str; 2] = [
-    "the schema id of its key is not in the subject TOPIC-key",
-    "the schema id of its value is not in the subject TOPIC-value",
+    "the schema id of its key is not in the subject for this topic's keys",
+    "the schema id of its value is not in the subject for this topic's values",
 ];
 
 /// Side 0 is the key, and 1 the value.

@@ -37,6 +37,9 @@ impl<'a> Comparison<'a> {
             "additionalProperties" => return self.other_properties(reader, writer),
             "unevaluatedProperties" if is_plain(reader) => return self.other_properties(reader, writer),
             "items" | "prefixItems" => return self.items(reader, writer),
+            "unevaluatedItems" if is_plain(reader) && reader.schema["items"].is_null() => {
+                return self.items(reader, writer);
+            }
             "dependencies" | "dependentRequired" | "dependentSchemas" => {
                 self.all(entries(wanted), |this, (name, it)| match it {
                     Value::Array(names) => {
@@ -55,7 +58,8 @@ impl<'a> Comparison<'a> {
             }
             "contains" => {
                 self.is_equivalent(keyword, reader, writer)?
-                    && self.are_equal(&["minContains", "maxContains"], reader, writer)?
+                    && least_matches(reader) <= least_matches(writer)
+                    && is_within("maxContains", reader.schema, writer.schema)
             }
             // What counts as evaluated depends on all other keywords.
             "unevaluatedProperties" | "unevaluatedItems" => {
@@ -63,7 +67,7 @@ impl<'a> Comparison<'a> {
                     && self.covers(writer, reader)?
                     && self.is_equivalent(keyword, reader, writer)?
             }
-            "pattern" => self.are_equal(&[keyword], reader, writer)?,
+            "pattern" => self.text(wanted)? == self.text(given)?,
             "uniqueItems" => *wanted != true || *given == true,
             "multipleOf" => {
                 wanted.as_f64() == given.as_f64()
@@ -112,10 +116,6 @@ impl<'a> Comparison<'a> {
             self.findings.step(0)?;
         }
         Ok(names)
-    }
-
-    fn are_equal(&mut self, keywords: &[&str], reader: Node<'a>, writer: Node<'a>) -> Verdict {
-        self.all(keywords, |this, it| Ok(this.text(&reader.schema[it])? == this.text(&writer.schema[it])?))
     }
 
     fn is_equivalent(&mut self, keyword: &str, reader: Node<'a>, writer: Node<'a>) -> Verdict {
@@ -198,6 +198,7 @@ impl<'a> Comparison<'a> {
     fn items(&mut self, reader: Node<'a>, writer: Node<'a>) -> Verdict {
         let [read, written] = [reader, writer].map(|it| match &it.schema["items"] {
             Value::Array(first) => (first.as_slice(), it.get("additionalItems")),
+            Value::Null if is_plain(it) => (items(&it.schema["prefixItems"]), it.get("unevaluatedItems")),
             _ => (items(&it.schema["prefixItems"]), it.get("items")),
         });
         let item = |(first, rest): (&'a [Value], Node<'a>), at: usize| {
@@ -209,6 +210,10 @@ impl<'a> Comparison<'a> {
     }
 }
 
+fn least_matches(array: Node<'_>) -> f64 {
+    array.schema["minContains"].as_f64().unwrap_or(1.0)
+}
+
 /// Floats can't tell that 0.1 is a multiple of 0.01.
 fn billionths(number: &Value) -> Option<u128> {
     let text = number.as_number()?.to_string();
@@ -216,10 +221,12 @@ fn billionths(number: &Value) -> Option<u128> {
     format!("{whole}{fraction:0<9}").parse().ok().filter(|_| fraction.len() <= 9)
 }
 
-/// Whether its own keywords tell all of its properties.
+/// Whether its own keywords tell all of its properties and items.
 fn is_plain(object: Node<'_>) -> bool {
     !object.is_combined()
-        && ["if", "dependentSchemas", "additionalProperties"].iter().all(|it| object.schema.get(it).is_none())
+        && ["if", "contains", "dependentSchemas", "additionalProperties"]
+            .iter()
+            .all(|it| object.schema.get(it).is_none())
 }
 
 fn undeclared(object: Node<'_>) -> Node<'_> {

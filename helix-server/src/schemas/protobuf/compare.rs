@@ -14,22 +14,28 @@ pub(in crate::schemas) fn reads(
     if !findings.need(reader.package_name() == writer.package_name(), "package", "the names differ") {
         return Ok(false);
     }
-    let (mut waiting, mut seen) = (Vec::from_iter(writer.messages()), HashSet::new());
-    while let Some(written) = waiting.pop() {
-        let name = written.full_name();
-        findings.step(name.len())?;
-        if written.is_map_entry() || !seen.insert(name.to_owned()) {
-            continue;
+    let (mut declared, mut pairs, mut seen) = (Vec::from_iter(writer.messages()), Vec::new(), HashSet::new());
+    while let Some(written) = declared.pop() {
+        let read = reader.parent_pool().get_message_by_name(written.full_name());
+        findings.need(read.is_some(), written.full_name(), "the reader lacks this message");
+        declared.extend(written.child_messages().filter(|it| !it.is_map_entry()));
+        pairs.extend(read.map(|read| [read, written]));
+    }
+    // Of imported files, only those messages count that fields use.
+    while let Some([read, written]) = pairs.pop() {
+        findings.step(16 * (read.full_name().len() + written.full_name().len()))?;
+        if seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
+            read.fields().chain(written.fields()).try_for_each(|_| findings.step(0))?;
+            fields(&read, &written, &mut pairs, findings);
+            oneofs(&read, &written, findings);
         }
-        let read = reader.parent_pool().get_message_by_name(name);
-        findings.need(read.is_some(), name, "the reader lacks this message");
-        let Some(read) = read else { continue };
-        fields(&read, &written, &mut waiting, findings);
-        oneofs(&read, &written, findings);
-        // Of imported files, only those messages count that fields use.
-        waiting.extend(written.child_messages().filter(|it| it.parent_file() == *writer));
     }
     Ok(findings.reasons.is_empty())
+}
+
+/// An imported message may move to another package.
+fn local_name(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
 fn is_required(field: &FieldDescriptor) -> bool {
@@ -39,7 +45,7 @@ fn is_required(field: &FieldDescriptor) -> bool {
 fn fields(
     reader: &MessageDescriptor,
     writer: &MessageDescriptor,
-    used: &mut Vec<MessageDescriptor>,
+    used: &mut Vec<[MessageDescriptor; 2]>,
     findings: &mut Findings,
 ) {
     for field in reader.fields().filter(is_required) {
@@ -73,7 +79,7 @@ fn fields(
     }
 }
 
-fn fits(read: &FieldDescriptor, written: &FieldDescriptor, used: &mut Vec<MessageDescriptor>) -> bool {
+fn fits(read: &FieldDescriptor, written: &FieldDescriptor, used: &mut Vec<[MessageDescriptor; 2]>) -> bool {
     let encoding = |kind| match kind {
         Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,
         Kind::Sint32 => Kind::Sint64,
@@ -83,8 +89,8 @@ fn fits(read: &FieldDescriptor, written: &FieldDescriptor, used: &mut Vec<Messag
         other => other,
     };
     match (read.kind(), written.kind()) {
-        (Kind::Message(one), Kind::Message(other)) if one.full_name() == other.full_name() => {
-            used.push(other);
+        (Kind::Message(one), Kind::Message(other)) if local_name(&one) == local_name(&other) => {
+            used.push([one, other]);
             read.is_group() == written.is_group()
         }
         (one, other) => encoding(one) == encoding(other),
@@ -107,10 +113,14 @@ fn oneofs(reader: &MessageDescriptor, writer: &MessageDescriptor, findings: &mut
         }
     }
     let names: HashSet<_> = reader.oneofs().map(|it| it.name().to_owned()).collect();
-    for oneof in writer.oneofs().filter(|it| !it.is_synthetic() && names.contains(it.name())) {
+    let is_in_oneof =
+        |it: FieldDescriptor| reader.get_field(it.number()).is_some_and(|it| it.containing_oneof().is_some());
+    let remains = |it: &OneofDescriptor| {
+        !it.is_synthetic() && (names.contains(it.name()) || it.fields().any(is_in_oneof))
+    };
+    for oneof in writer.oneofs().filter(remains) {
         for field in oneof.fields() {
-            let read = reader.get_field(field.number()).and_then(|it| it.containing_oneof());
-            let is_kept = read.as_ref().map(OneofDescriptor::name) == Some(oneof.name());
+            let is_kept = reader.get_field(field.number()).is_some();
             findings.need(
                 is_kept,
                 field.full_name(),

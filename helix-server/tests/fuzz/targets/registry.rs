@@ -33,7 +33,7 @@ fn run(input: &[u8]) {
     for line in String::from_utf8_lossy(rest).lines().take(8) {
         match (kind % 6, &Vec::from_iter(line.splitn(3, ' '))[..]) {
             (kind @ ..3, _) => {
-                drop(register(&mut registry, ["AVRO", "JSON", "PROTOBUF"][usize::from(kind)], line))
+                drop(register(&mut registry, ["AVRO", "JSON", "PROTOBUF"][usize::from(kind)], line));
             }
             (_, [method, path, body]) => drop(registry.ask(method, path, body)),
             (_, parts) => drop(registry.adopt(parts[0].as_bytes(), parts.get(1).map(|it| it.as_bytes()))),
