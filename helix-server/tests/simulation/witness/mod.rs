@@ -509,6 +509,10 @@ impl Inner {
         let replica =
             self.replicas.get(&(place, group)).filter(|replica| !self.is_left_behind(group, replica));
         let Some(replica) = replica else { return };
+        // A leader's log is verified once it is stored. If that comes with a commit, the commit is shown first.
+        if replica.recovering && replica.leads.is_some() {
+            self.holdings.mark_all(place, group, &replica.log);
+        }
         let news = self.committed.count(group, through, &replica.log);
         if let Some((last, logged)) = news.last()
             && replica.leads.is_some_and(|term| logged.term < term)
