@@ -8,6 +8,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::commands::connection::ConnectionArgs;
 use crate::commands::failure::Failure;
+use crate::commands::output::warn;
 use crate::config::RegistryUrl;
 use crate::decoding::{Part, Side};
 use crate::partition::batch::codec::Record;
@@ -58,6 +59,11 @@ impl SubjectArgs {
         let mut encoders = Vec::new();
         for (side, name) in Side::BOTH.into_iter().zip([self.key_subject.clone(), of_values]) {
             let Some(name) = name else { continue };
+            if name.starts_with(":.") {
+                warn(
+                    "a record doesn't tell the context of its id: readers in another one, like `consume`, take a wrong schema",
+                );
+            }
             let (subject, version) = name
                 .rsplit_once(':')
                 .and_then(|(subject, version)| Some((subject, version.parse().ok()?)))

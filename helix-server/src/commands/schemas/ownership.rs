@@ -41,6 +41,11 @@ pub(super) async fn release(
     api: &Api,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    if api.get("/contexts").await.is_ok_and(|it| items(&it).len() > 1) {
+        warn(
+            "some subjects are in contexts: a registry without those, such as Karapace, would mix up their ids",
+        );
+    }
     confirmation
         .ask("This stops the schema registry. Topics that validate schema ids stop taking records.")?;
     let was_owned = api.call("POST", "/helix/release", "").await?["was_owned"] == true;

@@ -51,6 +51,16 @@ impl SchemaArgs {
         let kind = kind.ok_or_else(|| {
             format!("the ending of {name} doesn't tell its format: add --type avro, protobuf or json")
         })?;
+        let json: Value = serde_json::from_str(&text).unwrap_or_default();
+        if self.kind.is_none()
+            && kind == Kind::Json
+            && (json["schema"].is_string() || json["type"] == "record")
+        {
+            return Err(format!(
+                "{name} seems to be Avro, or a registry's response: save just the schema, and add --type"
+            )
+            .into());
+        }
         Ok(json!({ "schemaType": kind, "schema": text, "references": self.reference }).to_string())
     }
 

@@ -16,7 +16,7 @@ use crate::controller::commands::{
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::coordinator::log;
-use crate::coordinator::subjects::adoption::survey;
+use crate::coordinator::subjects::adoption::{flawed, survey};
 use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, unknown_outcome};
 use crate::coordinator::subjects::question::Parsed;
 use crate::coordinator::subjects::state::State;
@@ -124,7 +124,8 @@ impl SchemaRegistry {
         // A copy may lack the newest records, and a released topic the gaps that were due.
         let has_gap = view.mirrored().is_some() || state.gaps.is_some();
         let gaps = state.gaps.unwrap_or(0).saturating_add(has_gap.into());
-        let mut found = broker.env().spawn_blocking(move || survey(&state)).await.map_err(unavailable)?;
+        let inspect = move || (survey(&state), is_dry_run.then(|| flawed(&state)));
+        let (mut found, warnings) = broker.env().spawn_blocking(inspect).await.map_err(unavailable)?;
         if view.log_start() > 0 && TopicConfig::resolve(&topic.configs, &broker.config()).deletes {
             found.problems.push(format!("its first {} records were deleted", view.log_start()));
         }
@@ -139,6 +140,7 @@ impl SchemaRegistry {
             let gaps = gaps.max((!found.problems.is_empty()).into());
             set_gaps(broker, &topic, Some(gaps)).await.map_err(|_| unknown_outcome())?;
         }
+        found.problems.extend(warnings.into_iter().flatten());
         let mut body = json!(found);
         body["was_owned"] = topic.is_registry().into();
         Ok(Some(RestResponse::of(&body)))

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::identity::is_same;
+use super::identity::{is_same, parse};
 use super::names::context_of;
 use super::records::Key;
 use super::settings::{level_of, stored, unsupported};
@@ -17,6 +17,17 @@ pub(crate) struct Survey {
     /// The other registry may have had another default in its own configuration.
     compatibility: &'static str,
     pub(crate) problems: Vec<String>,
+}
+
+/// The latest versions that Helix serves, but would refuse as new ones. This parses each of them.
+pub(crate) fn flawed(state: &State) -> Vec<String> {
+    let latest = state.subjects.keys().filter_map(|name| state.versions(name, false).next_back());
+    let flawed = latest.filter(|it| it.helix_fingerprint.is_none()).filter_map(|it| {
+        let flaw = parse(state, it)
+            .map_or_else(|error| Some(error.message), |it| Some(it.definition.flaw?.to_string()))?;
+        Some(format!("the next version of {:.200} must mend this: {flaw}", it.subject))
+    });
+    flawed.take(MAX_PROBLEMS).collect()
 }
 
 pub(crate) fn survey(state: &State) -> Survey {

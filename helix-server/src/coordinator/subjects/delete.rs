@@ -16,13 +16,20 @@ pub(super) fn subject(it: &Question<'_>, subject: &str) -> Outcome<Decision> {
     check_order(it, is_deleted, 40404, &format!("Subject '{subject}'"))?;
     let versions = Vec::from_iter(it.state.versions(subject, is_permanent));
     check_free(it, subject, &versions, |referrer| *referrer.subject == *subject)?;
-    let records = match is_permanent {
+    let mut records = match is_permanent {
         true => erasure(it, subject, &versions),
         // Compaction keeps only this record of its key, so it must cover what earlier ones did.
         false => {
             vec![Key::DeleteSubject(subject.into()).with(&json!({ "subject": subject, "version": last }))]
         }
     };
+    // A new subject of this name must not inherit the level NONE.
+    records.extend(
+        [Key::Config, Key::Mode]
+            .into_iter()
+            .filter(|_| !is_permanent)
+            .flat_map(|key| it.state.tombstones(key(subject.into()))),
+    );
     Ok(Decision::after(records, &Vec::from_iter(versions.iter().map(|it| it.version))))
 }
 

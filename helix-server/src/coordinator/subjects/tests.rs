@@ -123,6 +123,33 @@ fn a_map_that_shifts_nested_messages_makes_another_schema() {
 }
 
 #[test]
+fn a_deleted_subject_loses_its_level() {
+    let mut it = LocalRegistry::default();
+    it.call("PUT /config/s", &json!({ "compatibility": "NONE" }));
+    it.register("s", &numbered(1));
+    it.run("DELETE /subjects/s");
+    assert_eq!(it.run("GET /config/s?defaultToGlobal=true")["compatibilityLevel"], "BACKWARD");
+}
+
+#[test]
+fn an_adopted_schema_with_a_flaw_is_named_and_keeps_its_id() {
+    let mut it = LocalRegistry::default();
+    let file = |field: &str| json!({ "schemaType": "PROTOBUF", "schema": format!("message M {{ optional bool {field}; }}") });
+    it.adopt(
+        br#"{"keytype":"SCHEMA","subject":"s","version":1}"#,
+        Some(with(file("a = 1 [(x) = 1]"), "id", 4).to_string().as_bytes()),
+    );
+    assert_eq!(
+        super::adoption::flawed(&it.state),
+        ["the next version of s must mend this: name 'x' is not defined"]
+    );
+    assert_eq!(
+        ["a=1[(x)=1]", "a=1[(x)=2]", "a=1"].map(|field| it.register("s", &file(field))),
+        [4, 42201, 5]
+    );
+}
+
+#[test]
 fn no_reference_dangles() {
     let mut it = LocalRegistry::default();
     let using = |name, used: &[&str]| {

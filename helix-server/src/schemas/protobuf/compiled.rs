@@ -7,7 +7,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Value};
 
 use super::descriptor_text::{Order, print};
 use super::files::{self, Detail, ROOT};
-use super::{syntax, tree, whole_syntax};
+use super::{syntax, tree};
 use crate::schemas::cost::{Cost, MAX_SYNTAX_BYTES};
 use crate::schemas::source::{SchemaError, Source};
 
@@ -51,7 +51,9 @@ impl Compiled {
                     files::compile(text, references, Detail::Messages).map_err(|_| error.clone())?;
                 // Some clients register their own copy of descriptor.proto.
                 let flaw = (file.package_name() != "google.protobuf").then_some(error);
-                (file, flaw, whole_syntax::without_comments(text, &mut cost())?)
+                let tokens =
+                    syntax::TOKEN.find_iter(text).map(|it| it.as_str()).filter(|it| !syntax::is_comment(it));
+                (file, flaw, tokens.flat_map(|it| [it, " "]).collect())
             }
         };
         let mut descriptor = decode(&file.encode_to_vec(), file.parent_pool())?;

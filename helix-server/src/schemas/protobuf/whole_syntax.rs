@@ -23,6 +23,9 @@ type Outcome<T = ()> = Result<T, SchemaError>;
 
 pub(super) fn parse(name: &str, text: &str, cost: &mut Cost) -> Outcome<FileDescriptorProto> {
     let text = without_comments(text, cost)?;
+    if ["edition", r#"syntax = "editions""#].iter().any(|it| text.trim_start().starts_with(it)) {
+        return Err(SchemaError::new("Helix lacks Protobuf editions: use proto2 or proto3"));
+    }
     let mut file = protox_parse::parse(name, &text).map_err(|error| {
         let near =
             error.span().and_then(|span| text.get(span.start.saturating_sub(30)..)).unwrap_or("the end");
@@ -33,7 +36,7 @@ pub(super) fn parse(name: &str, text: &str, cost: &mut Cost) -> Outcome<FileDesc
 }
 
 /// The tokens, with a space where there was a gap.
-pub(super) fn without_comments(text: &str, cost: &mut Cost) -> Outcome<String> {
+fn without_comments(text: &str, cost: &mut Cost) -> Outcome<String> {
     let (mut kept, mut end, mut depth) = (String::new(), 0, 0_usize);
     let (mut name_bytes, mut parts, mut copies, mut is_range) = (0, 0, 1, false);
     for found in TOKEN.find_iter(text).filter(|it| !is_comment(it.as_str())) {
