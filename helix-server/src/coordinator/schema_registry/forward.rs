@@ -31,9 +31,11 @@ impl SchemaRegistry {
         // A second registration finds the first one.
         let is_repeatable = work != Work::Change || parsed.method == "POST";
         drop(parsed);
-        let (until, mut backoff, mut may_have_changed) = (Instant::now() + PATIENCE, Backoff::new(), false);
+        let arrived = Instant::now();
+        let (mut until, mut backoff, mut may_have_changed) = (arrived + PATIENCE, Backoff::new(), false);
         loop {
             if !broker.is_cut_off() && broker.image().levels().helix() >= Level::SCHEMAS {
+                let begun = Instant::now();
                 let call = Forwarded {
                     sender: sender.clone(),
                     request: request.clone(),
@@ -48,6 +50,10 @@ impl SchemaRegistry {
                     }
                     Some(Some(response)) if response.status != unknown_outcome().status() => {
                         return Ok(response);
+                    }
+                    // A first change is decided several times, which is no waiting for a leader.
+                    Some(None) if work == Work::Change => {
+                        until = (until + begun.elapsed()).min(arrived + SLOW_TIME)
                     }
                     Some(None) => {}
                     _ => may_have_changed = work == Work::Change,
