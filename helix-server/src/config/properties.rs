@@ -577,7 +577,8 @@ properties! {
         /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
         /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
         "helix.transactions.open.max.bytes";
-        /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default 64 MiB.
+        /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default
+        /// 64 MiB.
         "helix.registry.max.bytes";
     }
 }

@@ -144,8 +144,8 @@ pub(super) fn from_slice(slice: Slice, at: i64) -> Result<Option<Read>, ReplayEr
     Ok(Some(Read { records: from_batches(slice.into_bytes(), at)?, next }))
 }
 
-/// Visits records that any producer may have written, while `visit` returns true. Those of transactions, and what
-/// can't be read, come with an empty key. Returns the offset at which to go on.
+/// Visits records that any producer may have written, while `visit` returns true. Those of transactions, and
+/// what can't be read, come with an empty key. Returns the offset at which to go on.
 pub(super) fn visit_foreign(slice: Slice, at: i64, mut visit: impl FnMut(&LogRecord) -> bool) -> i64 {
     let next = slice.headers().last().map_or(at.saturating_add(1), |batch| batch.next_offset());
     let mut goes_on = true;

@@ -265,8 +265,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// For values of one type. `oneOf` refuses a value that fits twice, but objects of different shapes count as
-    /// distinct: otherwise no topic could get a further kind of event.
+    /// For values of one type. `oneOf` refuses a value that fits twice, but objects of different shapes count
+    /// as distinct: otherwise no topic could get a further kind of event.
     fn has_alternative(&mut self, keyword: &str, reader: Node<'a>, writer: Node<'a>) -> Verdict {
         let mut possible = Vec::new();
         for part in reader.parts(keyword) {

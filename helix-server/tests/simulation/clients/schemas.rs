@@ -1,5 +1,5 @@
-//! Clients that register, read and delete schemas through all nodes. An id never has two meanings, and every node
-//! knows of a change as soon as it is acknowledged.
+//! Clients that register, read and delete schemas through all nodes. An id never has two meanings, and every
+//! node knows of a change as soon as it is acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
