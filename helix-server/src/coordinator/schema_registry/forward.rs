@@ -53,7 +53,7 @@ impl SchemaRegistry {
                     }
                     // A first change is decided several times, which is no waiting for a leader.
                     Some(None) if work == Work::Change => {
-                        until = (until + begun.elapsed()).min(arrived + SLOW_TIME)
+                        until = (until + begun.elapsed()).min(arrived + SLOW_TIME);
                     }
                     Some(None) => {}
                     _ => may_have_changed = work == Work::Change,
