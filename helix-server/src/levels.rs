@@ -45,8 +45,10 @@ impl Level {
     pub const TIERING: Self = Self(13);
     /// Adds the schema registry.
     pub const SCHEMAS: Self = Self(14);
+    /// Adds share groups.
+    pub const SHARE_GROUPS: Self = Self(15);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::SCHEMAS;
+    pub const NEWEST: Self = Self::SHARE_GROUPS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

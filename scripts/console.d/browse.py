@@ -46,6 +46,7 @@ WITH_CONSUMERS: list[Callable[[User], None]] = [
     cluster_pages.keep_selection_scrolling_and_focus,
     cluster_pages.task_see_what_changed_in_a_schema,
     cluster_pages.use_a_phone,
+    consumers.see_who_holds_the_messages_of_a_share_group,
     consumers.abort_a_transaction,
     consumers.task_find_the_stuck_consumer_and_its_record,
 ]

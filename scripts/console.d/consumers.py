@@ -46,6 +46,24 @@ def begin_transactions(cluster: Cluster) -> None:
     cluster.ask("reset-offsets", {"group": "bank", "topic": "payments", "to": {"offset": 1}})
 
 
+def see_who_holds_the_messages_of_a_share_group(user: User) -> None:
+    cluster = user.cluster
+    Writer(cluster, "jobs").write(0, batch([(b"k", b"v" * 100_000)] * 3))
+    cluster.command("configs", "set", "--group", "workers", "share.auto.offset.reset=earliest")
+    command = [cluster.server, "consume", "jobs", "--share-group", "workers", "-b", cluster.bootstrap()]
+    # It holds the messages while its pipe is full.
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as member:
+        assert member.stdout
+        member.stdout.read(1)
+        user.go("#/groups/workers")
+        expect(user.page.get_by_role("row", name="jobs-0: 0 to 2")).to_contain_text("s more")
+        user.keep("share-group", 720)
+        member.stdout.read()
+    expect(user.page.get_by_text("No member holds a message.")).to_be_visible()
+    cluster.command("groups", "delete", "workers")
+    cluster.command("topics", "delete", "jobs")
+
+
 def see_the_lag_of_a_partition_without_a_commit(user: User) -> None:
     user.go("#/groups")
     expect(user.page.locator("#groups tbody tr").first).to_contain_text(re.compile("^billing750"))

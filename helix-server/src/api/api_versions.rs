@@ -14,8 +14,11 @@ use crate::levels::{HELIX_VERSION, Level, Levels};
 
 /// Kafka's features from which clients learn what they may use: name, level, and the level of `helix.version`
 /// that brings it.
-pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 2] =
-    [("group.version", 1, Level::CONSUMER_PROTOCOL), ("transaction.version", 2, Level::TRANSACTIONS)];
+pub(super) const KAFKA_FEATURES: [(&str, i16, Level); 3] = [
+    ("group.version", 1, Level::CONSUMER_PROTOCOL),
+    ("share.version", 2, Level::SHARE_GROUPS),
+    ("transaction.version", 2, Level::TRANSACTIONS),
+];
 
 /// Answers a request of a served version.
 pub(super) async fn handle(context: &mut Context, request: ApiVersionsRequest) -> ApiVersionsResponse {

@@ -6,11 +6,12 @@ use std::fmt::Display;
 use kafka_protocol::messages::alter_client_quotas_request::EntityData;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest,
-    CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
-    CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
-    DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+    CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest,
+    DeleteGroupsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, OffsetDeleteRequest,
     OffsetDeleteResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
     UpdateFeaturesResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
@@ -355,6 +356,41 @@ impl Administrative for OffsetDeleteRequest {
                 client,
                 "offsets of a consumer group deleted",
                 consumer_group = shortened(&self.group_id),
+                topics = listed(topics)
+            );
+        }
+    }
+}
+
+impl Administrative for AlterShareGroupOffsetsRequest {
+    type Response = AlterShareGroupOffsetsResponse;
+
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, _: &ClusterImage) {
+        let changed =
+            response.responses.iter().filter(|topic| topic.partitions.iter().any(|it| it.error_code == 0));
+        let topics = Vec::from_iter(changed.map(|it| it.topic_name.as_str()));
+        if !topics.is_empty() {
+            log!(
+                client,
+                "offsets of a share group set",
+                share_group = shortened(&self.group_id),
+                topics = listed(topics)
+            );
+        }
+    }
+}
+
+impl Administrative for DeleteShareGroupOffsetsRequest {
+    type Response = DeleteShareGroupOffsetsResponse;
+
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, _: &ClusterImage) {
+        let changed = response.responses.iter().filter(|topic| topic.error_code == 0);
+        let topics = Vec::from_iter(changed.map(|it| it.topic_name.as_str()));
+        if !topics.is_empty() {
+            log!(
+                client,
+                "offsets of a share group deleted",
+                share_group = shortened(&self.group_id),
                 topics = listed(topics)
             );
         }

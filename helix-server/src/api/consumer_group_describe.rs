@@ -60,8 +60,8 @@ async fn describe(groups: &GroupCoordinators, id: GroupId, version: i16, allowed
         Ok(Ok(group)) => shape(group, &groups.broker().image(), version)
             .with_group_id(id)
             .with_authorized_operations(allowed),
-        Ok(Err(error)) => refused(id, &ApiError::new((&error).into(), error.to_string())),
-        Err(error) => refused(id, &ApiError::new(error.into(), error.to_string())),
+        Ok(Err(error)) => refused(id, &(&error).into()),
+        Err(error) => refused(id, &error.into()),
     }
 }
 

@@ -22,7 +22,7 @@ use crate::security::acl::{Operation, ResourceKind};
 /// First version whose clients choose their own member id (KIP-1082).
 const OWN_ID_FROM: i16 = 1;
 /// The longest text in a record, less the room that a classic group needs.
-const MAX_TEXT_BYTES: usize = i16::MAX as usize - 40;
+pub(super) const MAX_TEXT_BYTES: usize = i16::MAX as usize - 40;
 
 pub(super) async fn handle(
     context: &mut Context,
@@ -49,8 +49,8 @@ async fn beat(
     call.matched = match_new_pattern(&call, context).await?.map(Box::new);
     let (group, member) = (call.group.clone(), call.member.clone());
     let answer = context.groups().call(&group, |reply| GroupCall::ConsumerHeartbeat(call, reply)).await;
-    let beat = answer.map_err(|error| ApiError::new(error.into(), error.to_string()))?;
-    Ok(shape(beat.map_err(|error| ApiError::new((&error).into(), error.to_string()))?, member))
+
+    Ok(shape(answer?.map_err(|error| ApiError::from(&error))?, member))
 }
 
 fn check(request: &ConsumerGroupHeartbeatRequest, context: &Context) -> Result<(), &'static str> {
@@ -141,7 +141,7 @@ async fn match_new_pattern(call: &ConsumerHeartbeat, context: &Context) -> Resul
         .groups()
         .call(&group, |reply| GroupCall::HasPattern(group.clone(), pattern.clone(), reply))
         .await;
-    if is_known.map_err(|error| ApiError::new(error.into(), error.to_string()))? {
+    if is_known? {
         return Ok(None);
     }
     let expression = Arc::new(Expression::new(&pattern.text, Alphabet::Ascii));
@@ -153,7 +153,7 @@ async fn match_new_pattern(call: &ConsumerHeartbeat, context: &Context) -> Resul
     }
 }
 
-fn sight(context: &Context) -> Sight {
+pub(super) fn sight(context: &Context) -> Sight {
     let metadata_index = context.broker().metadata_index();
     let rights = Rights::of(&context.services.broker, &context.session);
     let sees = move |topic: &str| {

@@ -14,6 +14,7 @@ use crate::config::listeners::SecurityProtocol;
 use crate::coordinator::connections::Sender;
 use crate::coordinator::matcher::Matcher;
 use crate::coordinator::schema_registry::SchemaRegistry;
+use crate::coordinator::share::service::Shares;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::ops::journal::{Event, Happening, Journal};
 use crate::security::principal::Principal;
@@ -27,6 +28,7 @@ pub struct Services {
     pub(crate) groups: Arc<GroupCoordinators>,
     pub(crate) transactions: Arc<TransactionCoordinators>,
     pub(crate) schemas: SchemaRegistry,
+    pub(crate) shares: Arc<Shares>,
     pub(crate) matcher: Arc<Matcher>,
     /// The users of the users file.
     pub(crate) users: Arc<UserDirectory>,

@@ -151,9 +151,10 @@ impl From<&GroupError> for ResponseError {
                 Self::GroupMaxSizeReached
             }
             GroupError::NonEmptyGroup => Self::NonEmptyGroup,
-            GroupError::GroupIdNotFound | GroupError::ClassicGroup | GroupError::NotConverted(_) => {
-                Self::GroupIdNotFound
-            }
+            GroupError::GroupIdNotFound
+            | GroupError::ClassicGroup
+            | GroupError::OtherType(_)
+            | GroupError::NotConverted(_) => Self::GroupIdNotFound,
             GroupError::FencedMemberEpoch => Self::FencedMemberEpoch,
             GroupError::StaleMemberEpoch => Self::StaleMemberEpoch,
             GroupError::UnreleasedInstanceId => Self::UnreleasedInstanceId,
@@ -172,5 +173,17 @@ impl From<&GroupError> for ResponseError {
             | GroupError::OutdatedConnection
             | GroupError::NoRoom { is_final: false, .. } => Self::CoordinatorNotAvailable,
         }
+    }
+}
+
+impl From<&GroupError> for ApiError {
+    fn from(error: &GroupError) -> Self {
+        Self::new(error.into(), error.to_string())
+    }
+}
+
+impl From<CoordinatorError> for ApiError {
+    fn from(error: CoordinatorError) -> Self {
+        Self::new(error.into(), error.to_string())
     }
 }

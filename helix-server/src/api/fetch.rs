@@ -48,7 +48,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 /// The most unknown or forbidden partitions in a session. Each is in every response, however small the
 /// request.
-const MAX_UNKNOWN_IN_SESSION: usize = 1000;
+pub(super) const MAX_UNKNOWN_IN_SESSION: usize = 1000;
 /// First version whose responses name the current leader (KIP-951).
 const LEADER_HINT_VERSION: i16 = 16;
 
@@ -110,7 +110,7 @@ pub(super) fn start(services: Arc<Services>, request: Request) -> Started {
 }
 
 /// Returns when the connection has stopped reading, or other requests need the memory of this one.
-async fn interrupted(mut reading: watch::Receiver<()>, memory: Option<&Permit>) {
+pub(super) async fn interrupted(mut reading: watch::Receiver<()>, memory: Option<&Permit>) {
     let needed = async {
         let Some(memory) = memory else { return std::future::pending().await };
         tokio::time::sleep(MIN_LARGE_WAIT).await;

@@ -3,11 +3,12 @@
 //! Layout: `FetchResponse.json` of Apache Kafka, versions 4 to 17. A test decodes it with the
 //! `kafka-protocol` crate.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::TopicName;
 use uuid::Uuid;
 
 use super::leader_endpoints::LeaderEndpoint;
+use super::response_writer::Writer;
 use crate::broker::fetch_sessions::PartitionSummary;
 use crate::budget::Permit;
 use crate::cluster::leaders::CurrentLeader;
@@ -58,8 +59,7 @@ impl FetchReply {
 
     /// Encodes the body as consecutive chunks.
     pub(super) fn encode(self, version: i16) -> (Vec<Bytes>, Option<Permit>) {
-        let mut out =
-            Writer { flexible: version >= FLEXIBLE_VERSION, buffer: BytesMut::new(), chunks: Vec::new() };
+        let mut out = Writer::new(version >= FLEXIBLE_VERSION);
         out.buffer.put_i32(0); // throttle_time_ms
         if version >= 7 {
             out.buffer.put_i16(self.error_code);
@@ -111,12 +111,6 @@ impl FetchedPartition {
     }
 }
 
-struct Writer {
-    flexible: bool,
-    buffer: BytesMut,
-    chunks: Vec<Bytes>,
-}
-
 impl Writer {
     fn partition(&mut self, partition: FetchedPartition, version: i16) {
         self.buffer.put_i32(partition.partition);
@@ -160,77 +154,17 @@ impl Writer {
         }
     }
 
-    fn records(&mut self, records: Slice) {
-        if self.flexible {
-            self.varint(records.bytes as u32 + 1);
-        } else {
-            self.buffer.put_i32(records.bytes as i32);
-        }
-        if records.bytes > 0 {
-            self.chunks.push(self.buffer.split().freeze());
-            self.chunks.extend(records.chunks);
-        }
-    }
-
     fn endpoints(&mut self, endpoints: &[LeaderEndpoint], version: i16) {
         if version < 16 || endpoints.is_empty() {
             self.no_tags();
             return;
         }
-        let mut field = Writer { flexible: true, buffer: BytesMut::new(), chunks: Vec::new() };
-        field.array_len(endpoints.len());
-        for endpoint in endpoints {
-            field.buffer.put_i32(endpoint.node.0);
-            field.string(&endpoint.host);
-            field.buffer.put_i32(i32::from(endpoint.port));
-            match &endpoint.rack {
-                Some(rack) => field.string(rack),
-                None => field.varint(0),
-            }
-            field.no_tags();
-        }
+        let mut field = Writer::new(true);
+        field.leaders(endpoints);
         self.varint(1); // one tagged field
         self.varint(0); // node_endpoints
         self.varint(field.buffer.len() as u32);
         self.buffer.extend_from_slice(&field.buffer);
-    }
-
-    fn string(&mut self, text: &str) {
-        if self.flexible {
-            self.varint(text.len() as u32 + 1);
-        } else {
-            self.buffer.put_i16(text.len() as i16);
-        }
-        self.buffer.put_slice(text.as_bytes());
-    }
-
-    fn array_len(&mut self, len: usize) {
-        if self.flexible {
-            self.varint(len as u32 + 1);
-        } else {
-            self.buffer.put_i32(len as i32);
-        }
-    }
-
-    fn no_tags(&mut self) {
-        if self.flexible {
-            self.varint(0);
-        }
-    }
-
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.buffer.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.buffer.put_u8(value as u8);
-    }
-
-    fn finish(mut self) -> Vec<Bytes> {
-        if !self.buffer.is_empty() {
-            self.chunks.push(self.buffer.freeze());
-        }
-        self.chunks
     }
 }
 

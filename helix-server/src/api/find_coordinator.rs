@@ -76,8 +76,7 @@ async fn find(context: &Context, key: &str, key_type: i8) -> Result<BrokerRegist
             context.transactions().find(key).await
         }
         _ => {
-            let reason =
-                "this broker coordinates consumer groups and transactions; share groups are not served";
+            let reason = "use key type 0 for a group, also a share group, and 1 for a transaction";
             return Err(ApiError::new(ResponseError::InvalidRequest, reason));
         }
     };

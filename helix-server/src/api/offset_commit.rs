@@ -18,8 +18,10 @@ use crate::controller::image::TopicImage;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{CommitOffsets, NewOffset, OffsetKey};
+use crate::coordinator::groups::share::call::ShareCall;
 use crate::coordinator::{CoordinatorError, GroupCoordinators};
 use crate::ops::mirror_fields::{OffsetCopy, is_tagged, tag_value};
+use crate::ops::share_offsets::SHARE_MARK;
 
 /// Last version in which clients set the retention of offsets.
 const RETENTION_UNTIL: i16 = 4;
@@ -91,7 +93,15 @@ async fn commit(
     version: i16,
 ) -> Result<BTreeMap<OffsetKey, i16>, ResponseError> {
     let group = call.group.clone();
-    let pending = groups.call(&group, |reply| GroupCall::CommitOffsets(call, reply));
+    let is_shared =
+        call.offsets.iter().all(|it| it.copy.is_some() && it.metadata == SHARE_MARK && it.offset >= 0);
+    if is_shared && !groups.broker().has_share_groups() {
+        return Err(ResponseError::UnsupportedVersion);
+    }
+    let pending = groups.call(&group, |reply| match is_shared {
+        true => GroupCall::Share(group.clone(), ShareCall::Reset(call, reply)),
+        false => GroupCall::CommitOffsets(call, reply),
+    });
     let limit = Duration::from_millis(groups.broker().config().offsets_commit_timeout_ms);
     // The commit may still succeed after the timeout. On this code, as in Kafka, clients look up the
     // coordinator and retry.

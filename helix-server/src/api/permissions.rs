@@ -1,14 +1,15 @@
 //! The rights that each request needs, as in Kafka. Requests are checked before their handlers see them:
 //! what a client may not do is taken out, and added to the response with an error.
 //!
-//! Produce and Fetch check each partition themselves. Every other request has an entry here, or its API
-//! does not compile.
+//! Handlers that encode their own responses, such as Produce and Fetch, check each partition themselves. Every
+//! other request has an entry here, or its API does not compile.
 
 mod cluster;
 mod configurations;
 mod groups;
 mod offsets;
 mod producers;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -21,7 +22,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::rights::Rights;
 
-const DENIED: &str = "Authorization failed.";
+pub(super) const DENIED: &str = "Authorization failed.";
 
 /// Changes a response: adds what was taken out of the request, or removes what the client may not see.
 pub(super) type Amendment<R> = Box<dyn FnOnce(&mut R) + Send>;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::context::Services;
 use crate::broker::Broker;
-use crate::config::topic::{REGISTRY, SCHEMA_VALIDATION};
+use crate::config::topic::{REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS};
 use crate::controller::image::TopicImage;
 use crate::levels::Level;
 use crate::partition::append_request::AppendError;
@@ -38,13 +38,16 @@ pub(super) fn check_configs(
             "the topic of the schema registry is always compacted and synced: leave {name} as it is"
         ));
     }
-    if broker.image().levels().helix() < Level::SCHEMAS
-        && SCHEMA_VALIDATION.iter().any(|it| after.contains_key(*it))
-    {
-        return Err(format!(
-            "schema validation needs feature level {}: see `helix-server cluster raise-level`",
-            Level::SCHEMAS
-        ));
+    let needs = SCHEMA_VALIDATION
+        .map(|name| (name, Level::SCHEMAS))
+        .into_iter()
+        .chain([(TAKES_DEAD_LETTERS, Level::SHARE_GROUPS)]);
+    for (name, level) in needs {
+        if after.contains_key(name) && broker.image().levels().helix() < level {
+            return Err(format!(
+                "{name} needs feature level {level}: see `helix-server cluster raise-level`"
+            ));
+        }
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::permissions::{self, Amendment, Checked};
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use crate::wire::guard::{
     Body, GuardError, GuardLimits, GuardReport, Schema, cluster, configs, describe, groups, log, security,
-    topics, transactions,
+    share, topics, transactions,
 };
 
 /// Where a response tells its client for how long it is held back.
@@ -348,6 +348,34 @@ pub static SERVED: &[ServedApi] = &[
         &describe::DESCRIBE_TOPIC_PARTITIONS,
         answer!(describe_topic_partitions),
     ),
+    api(ApiKey::ShareGroupHeartbeat, 1, 1, First(0), &share::HEARTBEAT, answer!(share_group_heartbeat)),
+    api(ApiKey::ShareGroupDescribe, 1, 1, First(0), &share::DESCRIBE, answer!(share_group_describe)),
+    api(ApiKey::ShareFetch, 1, 2, First(0), &share::FETCH, super::share_fetch::start),
+    api(ApiKey::ShareAcknowledge, 1, 2, First(0), &share::ACKNOWLEDGE, super::share_acknowledge::start),
+    api(
+        ApiKey::DescribeShareGroupOffsets,
+        0,
+        1,
+        First(0),
+        &share::DESCRIBE_OFFSETS,
+        super::describe_share_group_offsets::start,
+    ),
+    api(
+        ApiKey::AlterShareGroupOffsets,
+        0,
+        0,
+        First(0),
+        &share::ALTER_OFFSETS,
+        audited!(alter_share_group_offsets),
+    ),
+    api(
+        ApiKey::DeleteShareGroupOffsets,
+        0,
+        0,
+        First(0),
+        &share::DELETE_OFFSETS,
+        audited!(delete_share_group_offsets),
+    ),
 ];
 
 /// The row of an API, if it is served.
@@ -405,7 +433,11 @@ mod tests {
     fn the_decoder_supports_all_served_versions() {
         for api in SERVED {
             let known = api.key.valid_versions();
-            assert!(known.min <= api.min && api.max <= known.max, "{:?}", api.key);
+            let has_own_codec = matches!(
+                api.key,
+                ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets
+            );
+            assert!(known.min <= api.min && (api.max <= known.max || has_own_codec), "{:?}", api.key);
             assert!(api.advertised_min <= api.min);
         }
     }

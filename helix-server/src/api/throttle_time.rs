@@ -60,7 +60,7 @@ mod tests {
     fn check<T: Default + Encodable>(api: ApiKey, told: Option<T>) -> ApiKey {
         let served = served(api as i16).unwrap();
         assert_eq!(served.throttle_time == ThrottleTime::Absent, told.is_none(), "{api:?}");
-        for version in served.min..=served.max {
+        for version in served.min..=served.max.min(api.valid_versions().max) {
             let encode = |response: &T| Reply::new(api, version, 7).whole(response);
             let is_first = |told: &&T| {
                 let mut body = Vec::new();
@@ -130,6 +130,13 @@ mod tests {
             TxnOffsetCommit TxnOffsetCommitResponse,
             ConsumerGroupHeartbeat ConsumerGroupHeartbeatResponse,
             ConsumerGroupDescribe ConsumerGroupDescribeResponse,
+            ShareGroupHeartbeat ShareGroupHeartbeatResponse,
+            ShareGroupDescribe ShareGroupDescribeResponse,
+            ShareFetch ShareFetchResponse,
+            ShareAcknowledge ShareAcknowledgeResponse,
+            DescribeShareGroupOffsets DescribeShareGroupOffsetsResponse,
+            AlterShareGroupOffsets AlterShareGroupOffsetsResponse,
+            DeleteShareGroupOffsets DeleteShareGroupOffsetsResponse,
             ListConfigResources ListConfigResourcesResponse,
             DescribeTopicPartitions DescribeTopicPartitionsResponse
         };

@@ -24,8 +24,7 @@ impl Read {
     pub(super) async fn of(site: &mut Site, listing: &Listing) -> Self {
         let mut read = Self::default();
         for listed in offsets::list(site, listing, &mut read.errors).await.chunks(GROUPS_PER_REQUEST) {
-            let coordinators = listed.iter().map(|(node, it)| (it.group_id.clone(), *node)).collect();
-            for (group, committed) in offsets::fetch(site, coordinators).await {
+            for (group, committed) in offsets::fetch_listed(site, listed).await {
                 let added = committed.and_then(|committed| {
                     for ((topic, index), it) in committed {
                         site.side.check(it.error_code, None)?;

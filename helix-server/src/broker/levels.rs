@@ -29,6 +29,11 @@ impl Broker {
         self.image().levels().helix() >= Level::MIRRORS
     }
 
+    /// Whether the level in force has share groups.
+    pub(crate) fn has_share_groups(&self) -> bool {
+        self.image().levels().helix() >= Level::SHARE_GROUPS
+    }
+
     /// Raises feature levels, or only checks whether that is possible.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ pub mod producer_ids;
 mod quotas;
 mod rebalance;
 pub(crate) mod replica_selector;
+mod share_groups;
 pub(crate) mod tiering;
 pub mod topics;
 pub(crate) mod user_calls;

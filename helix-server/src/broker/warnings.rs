@@ -24,6 +24,7 @@ impl Broker {
             all = vec![Warning { title: "Nodes differ in their settings".to_owned(), advice }];
         }
         all.extend(self.shared_address(&image));
+        all.extend(self.unfit_dead_letter_topics(sees_configs));
         for (name, users) in [(GROUPS_TOPIC, "Consumer groups"), (TRANSACTIONS_TOPIC, "Transactions")] {
             let title = format!("{users} can't write to {name}");
             all.extend(self.internal_obstacle(name).map(|advice| Warning { title, advice }));

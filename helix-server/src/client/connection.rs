@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ShareFetchRequest, ShareFetchResponse,
+};
 use kafka_protocol::protocol::{StrBytes, encode_request_header_into_buffer};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -20,6 +22,7 @@ use super::{login, tls};
 use crate::config::HostPort;
 use crate::security::http_client::Stream;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
+use crate::wire::share_request;
 
 /// How long a connection, with TLS and login, may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -114,6 +117,16 @@ impl Connection {
         Ok(response)
     }
 
+    /// Acquires no more than `max_records`. The encoder lacks that version, whose response is unchanged.
+    pub(super) async fn fetch_exactly(
+        &mut self,
+        request: &ShareFetchRequest,
+    ) -> Result<ShareFetchResponse, ClientError> {
+        self.version(ApiKey::ShareFetch as i16, &(2..=2))?;
+        let body = self.exchange_as(1, request, |frame| share_request::make_exact(request, frame)).await?;
+        self.decode::<ShareFetchRequest>(1, body)
+    }
+
     fn version(&self, key: i16, ours: &RangeInclusive<i16>) -> Result<i16, ClientError> {
         let served = self.about.api_keys.iter().find(|served| served.api_key == key);
         let common = served.map(|served| served.max_version.min(*ours.end())).filter(|common| {
@@ -127,10 +140,20 @@ impl Connection {
 
     /// Sends a request, and returns the response without its header.
     async fn exchange<R: Guarded>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
+        self.exchange_as(version, request, |_| ()).await
+    }
+
+    async fn exchange_as<R: Guarded>(
+        &mut self,
+        version: i16,
+        request: &R,
+        edit: impl FnOnce(&mut BytesMut),
+    ) -> Result<Bytes, ClientError> {
         let id = self.next_correlation_id;
         self.next_correlation_id = id.wrapping_add(1);
-        let frame = encode(version, request, id)
+        let mut frame = encode(version, request, id)
             .map_err(|reason| ClientError::Usage(format!("the request can't be sent: {reason}")))?;
+        edit(&mut frame);
         let exchanged = timeout(RESPONSE_TIMEOUT, async {
             self.stream.write_all(&frame).await?;
             self.stream.flush().await?;
@@ -205,7 +228,7 @@ fn max_response_bytes(key: i16) -> usize {
     match ApiKey::try_from(key) {
         Ok(ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => 1 << 20,
         // A broker sends the first batch whole, whatever limit the request has.
-        Ok(ApiKey::Fetch) => 1 << 30,
+        Ok(ApiKey::Fetch | ApiKey::ShareFetch) => 1 << 30,
         _ => 256 << 20,
     }
 }

@@ -130,7 +130,7 @@ fn reason(error: ResponseError) -> String {
             "the group has members again: stop its consumers first"
         }
         ResponseError::InconsistentGroupProtocol => {
-            "its members don't assign partitions by `range`: stop them, or use another group"
+            "it is a share group, or its members don't assign partitions by `range`: use --share-group, stop them, or use another group"
         }
         ResponseError::GroupIdNotFound => "there is no such group",
         ResponseError::SecurityDisabled => "the cluster has no authorizer, so everyone may do everything",

@@ -22,6 +22,8 @@ mod rights;
 pub(crate) mod schemas;
 mod scram;
 pub(crate) mod settings;
+pub(crate) mod share_consumer;
+pub(crate) mod share_offsets;
 mod tls;
 pub(crate) mod token;
 pub(crate) mod topics;

@@ -65,7 +65,7 @@ struct Of {
     /// The topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// The group. Its configurations apply to members with group.protocol=consumer
+    /// The group. Its configurations apply to share groups and group.protocol=consumer
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
     /// The broker: its id, or `all`

@@ -2,7 +2,7 @@
 //! overrides.
 
 use super::BrokerConfig;
-use super::group::{GROUP_PROPERTIES, GroupProperty};
+use super::group_table::{GROUP_PROPERTIES, GroupProperty, Values};
 use super::kind::ConfigKind;
 use super::live::{Altered, LiveConfig, Overrides, Shown, find, shown};
 use super::topic::{DefaultValue, OF_MIRRORS, REGISTRY, TOPIC_PROPERTIES, TopicConfig, TopicProperty};
@@ -129,17 +129,26 @@ pub fn group(live: &LiveConfig, own: &Overrides, altered: Altered<'_>) -> Vec<Co
     let entry = |property: &GroupProperty| {
         let (name, source) = (property.name, ConfigSource::DynamicGroup);
         let given = own.get(name).map(|value| ConfigSynonym { name, value: value.clone(), source });
-        let synonyms: Vec<_> =
-            given.into_iter().chain(broker_synonyms(live, property.of_broker, altered)).collect();
+        let (kind, doc, inherited) = match property.values {
+            Values::Number { of_broker, .. } => (
+                ConfigKind::Int,
+                find(of_broker).map_or("", |shown| shown.doc()),
+                broker_synonyms(live, of_broker, altered),
+            ),
+            Values::Text { kind, doc, default, .. } => (
+                kind,
+                doc,
+                vec![ConfigSynonym { name, value: default.to_owned(), source: ConfigSource::Default }],
+            ),
+        };
+        let synonyms: Vec<_> = given.into_iter().chain(inherited).collect();
         ConfigEntry {
             name,
-            value: Some(
-                own.get(name).cloned().unwrap_or_else(|| (property.values_ms)(&config).0.to_string()),
-            ),
-            kind: ConfigKind::Int,
+            value: Some(property.in_force(&config, own)),
+            kind,
             source: synonyms.first().map_or(ConfigSource::Default, |first| first.source),
             read_only: false,
-            doc: find(property.of_broker).map_or("", |shown| shown.doc()),
+            doc,
             synonyms,
         }
     };

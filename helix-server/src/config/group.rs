@@ -1,11 +1,12 @@
-//! The settings of groups whose partitions the broker assigns (KIP-848).
+//! The settings of groups whose partitions the broker assigns (KIP-848, KIP-932).
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::BrokerConfig;
 use super::assignment::{Assignor, MigrationPolicy};
+use super::group_table::{self as table, GROUP_PROPERTIES, GroupProperty};
+use super::offset_reset::OffsetReset;
 
 /// What holds for one group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,53 +21,17 @@ pub(crate) struct GroupSettings {
     pub(crate) migration: MigrationPolicy,
 }
 
-/// A configuration of a single group.
-pub(super) struct GroupProperty {
-    pub(super) name: &'static str,
-    /// The property that gives its default.
-    pub(super) of_broker: &'static str,
-    /// Its default, and the values that may be set.
-    pub(super) values_ms: fn(&BrokerConfig) -> (u32, RangeInclusive<u32>),
-    /// What to do for other values.
-    limits: &'static str,
-}
-
-const SESSION_TIMEOUT: GroupProperty = GroupProperty {
-    name: "consumer.session.timeout.ms",
-    of_broker: "group.consumer.session.timeout.ms",
-    values_ms: |it| {
-        (
-            it.group_consumer_session_timeout_ms,
-            it.group_consumer_min_session_timeout_ms..=it.group_consumer_max_session_timeout_ms,
-        )
-    },
-    limits: ", or change group.consumer.min.session.timeout.ms or group.consumer.max.session.timeout.ms",
-};
-const HEARTBEAT_INTERVAL: GroupProperty = GroupProperty {
-    name: "consumer.heartbeat.interval.ms",
-    of_broker: "group.consumer.heartbeat.interval.ms",
-    values_ms: |it| {
-        (
-            it.group_consumer_heartbeat_interval_ms,
-            it.group_consumer_min_heartbeat_interval_ms..=it.group_consumer_max_heartbeat_interval_ms,
-        )
-    },
-    limits: ", or change group.consumer.min.heartbeat.interval.ms or group.consumer.max.heartbeat.interval.ms",
-};
-const ASSIGNMENT_INTERVAL: GroupProperty = GroupProperty {
-    name: "consumer.assignment.interval.ms",
-    of_broker: "group.consumer.assignment.interval.ms",
-    values_ms: |it| (it.group_consumer_assignment_interval_ms, 0..=15_000),
-    limits: "",
-};
-pub(super) const GROUP_PROPERTIES: [GroupProperty; 3] =
-    [ASSIGNMENT_INTERVAL, HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
-
-impl GroupProperty {
-    fn in_force(&self, config: &BrokerConfig, own: &BTreeMap<String, String>) -> Duration {
-        let own_ms = own.get(self.name).and_then(|value| value.parse().ok());
-        Duration::from_millis(own_ms.unwrap_or((self.values_ms)(config).0).into())
-    }
+/// How a share group gets its records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ShareSettings {
+    pub(crate) lock_duration: Duration,
+    pub(crate) delivery_limit: u8,
+    pub(crate) max_locks: i64,
+    pub(crate) offset_reset: OffsetReset,
+    pub(crate) reads_committed: bool,
+    pub(crate) may_renew: bool,
+    pub(crate) dead_letter_topic: Option<String>,
+    pub(crate) copies_records: bool,
 }
 
 /// Checks a value for a group; `None` removes it.
@@ -78,25 +43,52 @@ pub(crate) fn check(config: &BrokerConfig, name: &str, value: Option<&str>) -> R
         let names = GROUP_PROPERTIES.map(|property| property.name);
         return Err(format!("a group has no configuration '{name}', only {}", names.join(", ")));
     };
-    let (_, range) = (property.values_ms)(config);
-    if value.is_none_or(|value| value.parse().is_ok_and(|ms| range.contains(&ms))) {
-        return Ok(());
-    }
-    Err(format!("set {name} to a whole number from {} to {}{}", range.start(), range.end(), property.limits))
+    value.map_or(Ok(()), |value| property.check(config, value))
 }
 
 impl GroupSettings {
     /// `own` has the values that were set for the group.
     pub(crate) fn of(config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
-        let session_timeout = SESSION_TIMEOUT.in_force(config, own);
+        Self::with(
+            [table::SESSION_TIMEOUT, table::HEARTBEAT_INTERVAL, table::ASSIGNMENT_INTERVAL],
+            config,
+            own,
+        )
+    }
+
+    pub(crate) fn of_share_group(config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
+        let times =
+            [table::SHARE_SESSION_TIMEOUT, table::SHARE_HEARTBEAT_INTERVAL, table::SHARE_ASSIGNMENT_INTERVAL];
+        Self { max_size: config.number("group.share.max.size"), ..Self::with(times, config, own) }
+    }
+
+    fn with(times: [GroupProperty; 3], config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
+        let [session_timeout, heartbeat_interval, assignment_interval] =
+            times.map(|it| Duration::from_millis(it.number(config, own).into()));
         Self {
             session_timeout,
             // Whatever is set, a member must survive one lost heartbeat.
-            heartbeat_interval: HEARTBEAT_INTERVAL.in_force(config, own).min(session_timeout / 3),
-            assignment_interval: ASSIGNMENT_INTERVAL.in_force(config, own),
+            heartbeat_interval: heartbeat_interval.min(session_timeout / 3),
+            assignment_interval,
             max_size: config.group_consumer_max_size,
             assignor: config.group_consumer_assignors.0.first().copied().unwrap_or_default(),
             migration: config.group_consumer_migration_policy,
+        }
+    }
+}
+
+impl ShareSettings {
+    pub(crate) fn of(config: &BrokerConfig, own: &BTreeMap<String, String>) -> Self {
+        let text = |property: GroupProperty| property.in_force(config, own);
+        Self {
+            lock_duration: Duration::from_millis(table::LOCK_DURATION.number(config, own).into()),
+            delivery_limit: table::DELIVERY_LIMIT.number(config, own) as u8,
+            max_locks: table::MAX_LOCKS.number(config, own).into(),
+            offset_reset: OffsetReset::parse(&text(table::OFFSET_RESET)).unwrap_or(OffsetReset::Earliest),
+            reads_committed: text(table::ISOLATION) == "read_committed",
+            may_renew: text(table::RENEWALS).eq_ignore_ascii_case("true"),
+            dead_letter_topic: Some(text(table::DEAD_LETTER_TOPIC)).filter(|name| !name.is_empty()),
+            copies_records: text(table::COPY_RECORD).eq_ignore_ascii_case("true"),
         }
     }
 }

@@ -96,7 +96,10 @@ macro_rules! properties {
     ($(
         $(#[doc = $doc:literal])+
         $name:literal => $field:ident: $type:ty = $default:expr, $unit:literal, $range:expr $(, $dynamic:ident)?;
-    )+ limits { $($(#[doc = $limit_doc:literal])+ $limit:literal;)+ }) => {
+    )+ limits { $($(#[doc = $limit_doc:literal])+ $limit:literal;)+ } numbers {$(
+        $(#[doc = $number_doc:literal])+
+        $number:literal = $usual:literal, $number_unit:literal, $number_range:expr;
+    )+}) => {
         /// The behaviour of a node. Each field is the property of the same name.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub struct BrokerConfig {
@@ -112,6 +115,16 @@ macro_rules! properties {
         impl Default for BrokerConfig {
             fn default() -> Self {
                 Self { $($field: $default,)+ topic_defaults: TopicDefaults::default() }
+            }
+        }
+
+        impl BrokerConfig {
+            /// The value of a number that has no field.
+            pub(super) fn number(&self, name: &str) -> usize {
+                self.topic_defaults.limits.get(name).copied().unwrap_or_else(|| match name {
+                    $($number => $usual,)+
+                    _ => unreachable!("{name} is not among the numbers"),
+                })
             }
         }
 
@@ -148,6 +161,24 @@ macro_rules! properties {
                 },
                 show: |config| config.topic_defaults.limits.get($limit).copied().show(),
             },)+
+            $(Property {
+                name: $number,
+                doc: concat!($($number_doc),+),
+                type_name: <i32 as Value>::TYPE,
+                unit: $number_unit,
+                range: Some($number_range),
+                narrow_kind: ConfigKind::Int,
+                dynamic: false,
+                set: |config, text, range| {
+                    match usize::read(text, range)? {
+                        $usual => config.topic_defaults.limits.remove($number),
+                        other => config.topic_defaults.limits.insert($number, other),
+                    };
+                    Ok(())
+                },
+                show: |config| config.number($number).show(),
+            },)+
+            DEAD_LETTER_PREFIX,
             SCRUB_INTERVAL,
             HEAL_AFTER,
             TRANSACTIONS_MIN_ISR,
@@ -158,6 +189,22 @@ macro_rules! properties {
         ];
     };
 }
+
+const USUAL_PREFIX: &str = "dlq.";
+const DEAD_LETTER_PREFIX: Property = Property {
+    name: "errors.deadletterqueue.topic.name.prefix",
+    doc: "The names of [dead-letter topics](share-groups.md#dead-letters) must begin with this.",
+    type_name: "a text",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    dynamic: true,
+    set: |config, text, _| {
+        config.topic_defaults.dead_letter_prefix = (text != USUAL_PREFIX).then(|| text.to_owned());
+        Ok(())
+    },
+    show: |config| config.dead_letter_prefix().to_owned(),
+};
 
 const SCRUB_INTERVAL_MS: i64 = 14 * 86_400_000;
 const SCRUB_INTERVAL: Property = Property {
@@ -580,10 +627,59 @@ properties! {
         /// Memory for the schemas of the [registry](schemas.md). Above it, new ones are refused. By default
         /// 64 MiB.
         "helix.registry.max.bytes";
+        /// Memory for the share sessions and record locks on this node. By default a quarter as much as
+        /// `helix.memory.bytes`.
+        "helix.share.locks.max.bytes";
+    }
+    numbers {
+        /// A member of a [share group](share-groups.md) is removed after this time without a heartbeat.
+        "group.share.session.timeout.ms" = 45_000, "ms", 1..=I32_MAX;
+        /// Lowest `share.session.timeout.ms` that can be set for a group.
+        "group.share.min.session.timeout.ms" = 45_000, "ms", 1..=I32_MAX;
+        /// Highest `share.session.timeout.ms` that can be set for a group.
+        "group.share.max.session.timeout.ms" = 60_000, "ms", 1..=I32_MAX;
+        /// The time between the heartbeats of such a member.
+        "group.share.heartbeat.interval.ms" = 5000, "ms", 1..=I32_MAX;
+        /// Lowest `share.heartbeat.interval.ms` that can be set for a group.
+        "group.share.min.heartbeat.interval.ms" = 5000, "ms", 1..=I32_MAX;
+        /// Highest `share.heartbeat.interval.ms` that can be set for a group.
+        "group.share.max.heartbeat.interval.ms" = 15_000, "ms", 1..=I32_MAX;
+        /// The least time between two assignments of a share group.
+        "group.share.assignment.interval.ms" = 1000, "ms", 0..=I32_MAX;
+        /// Lowest `share.assignment.interval.ms` that can be set for a group.
+        "group.share.min.assignment.interval.ms" = 0, "ms", 0..=I32_MAX;
+        /// Highest `share.assignment.interval.ms` that can be set for a group.
+        "group.share.max.assignment.interval.ms" = 15_000, "ms", 0..=I32_MAX;
+        /// A member has this time to acknowledge a record, or to renew its lock.
+        "group.share.record.lock.duration.ms" = 30_000, "ms", 1000..=3_600_000;
+        /// Lowest `share.record.lock.duration.ms` that can be set for a group.
+        "group.share.min.record.lock.duration.ms" = 15_000, "ms", 1000..=3_600_000;
+        /// Highest `share.record.lock.duration.ms` that can be set for a group.
+        "group.share.max.record.lock.duration.ms" = 60_000, "ms", 1000..=3_600_000;
+        /// A share group gives a record up after so many failed deliveries.
+        "group.share.delivery.count.limit" = 5, "", 2..=25;
+        /// Lowest `share.delivery.count.limit` that can be set for a group.
+        "group.share.min.delivery.count.limit" = 2, "", 2..=25;
+        /// Highest `share.delivery.count.limit` that can be set for a group.
+        "group.share.max.delivery.count.limit" = 10, "", 2..=25;
+        /// A share group gets no new records of a partition while so many are delivered and not done.
+        "group.share.partition.max.record.locks" = 2000, "", 100..=10_000;
+        /// Lowest `share.partition.max.record.locks` that can be set for a group.
+        "group.share.min.partition.max.record.locks" = 100, "", 100..=10_000;
+        /// Highest `share.partition.max.record.locks` that can be set for a group.
+        "group.share.max.partition.max.record.locks" = 4000, "", 100..=10_000;
+        /// Maximum number of members of a share group.
+        "group.share.max.size" = 200, "", 1..=I32_MAX;
+        /// Maximum number of members of all share groups that fetch from this node.
+        "group.share.max.share.sessions" = 2000, "", 1..=I32_MAX;
     }
 }
 
 impl BrokerConfig {
+    pub(crate) fn dead_letter_prefix(&self) -> &str {
+        self.topic_defaults.dead_letter_prefix.as_deref().unwrap_or(USUAL_PREFIX)
+    }
+
     /// How long records are kept unless the topic overrides it; -1 means forever.
     pub fn retention_ms(&self) -> i64 {
         let scaled = |amount: i32, unit_ms: i64| if amount < 0 { -1 } else { i64::from(amount) * unit_ms };

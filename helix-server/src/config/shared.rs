@@ -46,6 +46,7 @@ pub(super) const SHARED: &[(Rule, &[&str])] = &[
             "helix.heal.after.ms",
             "transaction.state.log.min.isr",
             "helix.levels.raise.after.ms",
+            "group.share.delivery.count.limit",
         ],
     ),
     (Rule::Lowest, &["log.flush.interval.messages"]),
@@ -91,6 +92,26 @@ pub(super) const SHARED: &[(Rule, &[&str])] = &[
             "group.consumer.max.size",
             "group.consumer.assignors",
             "group.consumer.migration.policy",
+            "group.share.session.timeout.ms",
+            "group.share.min.session.timeout.ms",
+            "group.share.max.session.timeout.ms",
+            "group.share.heartbeat.interval.ms",
+            "group.share.min.heartbeat.interval.ms",
+            "group.share.max.heartbeat.interval.ms",
+            "group.share.assignment.interval.ms",
+            "group.share.min.assignment.interval.ms",
+            "group.share.max.assignment.interval.ms",
+            "group.share.record.lock.duration.ms",
+            "group.share.min.record.lock.duration.ms",
+            "group.share.max.record.lock.duration.ms",
+            "group.share.min.delivery.count.limit",
+            "group.share.max.delivery.count.limit",
+            "group.share.partition.max.record.locks",
+            "group.share.min.partition.max.record.locks",
+            "group.share.max.partition.max.record.locks",
+            "group.share.max.size",
+            "group.share.max.share.sessions",
+            "errors.deadletterqueue.topic.name.prefix",
         ],
     ),
     (
@@ -152,7 +173,7 @@ mod tests {
         follower.replication helix.compaction helix.coordinator helix.batch helix.memory helix.produce helix.request \
         helix.peer helix.fetch helix.tail helix.shards helix.move helix.leader helix.commit helix.wal helix.disk \
         helix.http helix.console helix.users helix.metrics helix.group helix.transactional.ids.max.bytes \
-        helix.transactions.open helix.remote helix.registry remote.log.manager log.local";
+        helix.transactions.open helix.remote helix.registry helix.share remote.log.manager log.local";
     /// Parts of `log.retention.ms`, and one of the guards.
     const ELSEWHERE: [&str; 3] = ["log.retention.minutes", "log.retention.hours", "authorizer.class.name"];
 

@@ -22,6 +22,14 @@ impl BrokerConfig {
         self.limit("helix.registry.max.bytes", 64 << 20)
     }
 
+    pub(crate) fn share_locks_limit(&self) -> Limit {
+        self.limit("helix.share.locks.max.bytes", self.memory_bytes / 4)
+    }
+
+    pub(crate) fn max_share_sessions(&self) -> usize {
+        self.number("group.share.max.share.sessions")
+    }
+
     pub(crate) fn group_limit(&self) -> Limit {
         self.limit("helix.group.max.bytes", self.all_groups_limit().bytes / 2)
     }
@@ -41,6 +49,7 @@ fn each_limit_follows_the_property_that_it_names() {
         BrokerConfig::all_groups_limit,
         BrokerConfig::group_limit,
         BrokerConfig::registry_limit,
+        BrokerConfig::share_locks_limit,
         BrokerConfig::transactional_ids_limit,
         BrokerConfig::open_transactions_limit,
     ] {

@@ -24,6 +24,8 @@ pub(crate) const OF_MIRRORS: [&str; 2] = [MIRROR, MIRROR_OWN_CONFIGS];
 
 /// Says that Helix's registry owns a topic, and how often its ids must have skipped possible losses.
 pub(crate) const REGISTRY: &str = "helix.registry";
+/// Whether share groups may write dead letters to a topic.
+pub(crate) const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// Whether keys, and whether values, need a schema id.
 pub(crate) const SCHEMA_VALIDATION: [&str; 2] =
     ["confluent.key.schema.validation", "confluent.value.schema.validation"];

@@ -46,6 +46,8 @@ pub struct TopicDefaults {
     pub(super) remote: Remote,
     /// `--registry-listen`, for the same reason.
     pub(super) registry_listen: Option<HostPort>,
+    /// `errors.deadletterqueue.topic.name.prefix`, for the same reason.
+    pub(super) dead_letter_prefix: Option<String>,
 }
 
 impl TopicDefaults {

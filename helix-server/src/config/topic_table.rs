@@ -6,7 +6,9 @@ use super::kind::Valid::{Any, AtLeast, Between, BetweenOr, Replicas, Words};
 use super::tiering::is_true;
 use super::topic::DefaultValue::{Broker, Literal, Retired};
 use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
-use super::topic::{MIRROR, MIRROR_OWN_CONFIGS, REGISTRY, SCHEMA_VALIDATION, TopicProperty};
+use super::topic::{
+    MIRROR, MIRROR_OWN_CONFIGS, REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS, TopicProperty,
+};
 use super::topic_defaults::OnBrokers::{NotSet, Nothing, Same};
 use super::value::{CompressionType, GzipLevel, TimestampType};
 use crate::config::value::WriteDurability;
@@ -63,6 +65,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         default: Literal { value: "86400000", brokers: Same("log.cleaner.delete.retention.ms") },
         doc: "Minimum time that a tombstone stays after compaction has removed the older values of its key.",
         effect: Number(|draft, ms| draft.config.compaction.delete_retention_ms = ms),
+    },
+    TopicProperty {
+        name: TAKES_DEAD_LETTERS,
+        kind: ConfigKind::Boolean,
+        valid: Any,
+        default: Literal { value: "false", brokers: Nothing },
+        doc: "Whether share groups may write their [dead letters](share-groups.md#dead-letters) here.",
+        effect: Text(|_, _| ()),
     },
     TopicProperty {
         name: "file.delete.delay.ms",

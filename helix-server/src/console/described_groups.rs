@@ -1,9 +1,11 @@
-//! The state and the members of groups of either protocol.
+//! The state and the members of groups of any type.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
@@ -16,6 +18,7 @@ use crate::wire::described::{self, Assigned, DEAD, Group, Topics};
 
 const CLASSIC_VERSION: i16 = 5;
 const CONSUMER_VERSION: i16 = 1;
+const SHARE_VERSION: i16 = 1;
 
 #[derive(Debug)]
 pub(super) struct Described {
@@ -90,6 +93,14 @@ pub(super) async fn describe(
             found.map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_consumer(&group)))),
         );
     }
+    let dead = all.iter().filter(|(_, it)| it.as_ref().is_ok_and(Described::is_dead));
+    let request = ShareGroupDescribeRequest::default()
+        .with_group_ids(dead.map(|(id, _)| GroupId(id.clone().into())).collect());
+    if !request.group_ids.is_empty() && viewer.broker().has_share_groups() {
+        let groups = viewer.call_on(node, SHARE_VERSION, &request).await?.groups.into_iter();
+        let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
+        all.extend(found.map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_share(&group)))));
+    }
     Ok(all)
 }
 
@@ -97,6 +108,9 @@ pub(super) async fn describe(
 fn member_bytes(member: &described::Member<'_>) -> usize {
     let partitions = match member.assigned {
         Assigned::ByLeader(bytes) => members::assignment_bytes(bytes),
+        Assigned::Shared(topics) => {
+            topics.iter().map(|it| members::topic_bytes(&it.topic_name, it.partitions.len())).sum()
+        }
         Assigned::ByBroker { current, target } => {
             let topics = current.iter().chain(target);
             topics.map(|it| members::topic_bytes(&it.topic_name, it.partitions.len())).sum()
@@ -120,6 +134,10 @@ fn shown(viewer: &Viewer, group: &Group<'_>) -> Result<Described, Refusal> {
     let members = group.members().map(|member| {
         let (assignment, target) = match member.assigned {
             Assigned::ByLeader(bytes) => (members::assignment(bytes), None),
+            Assigned::Shared(topics) => (
+                Some(topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect()),
+                None,
+            ),
             Assigned::ByBroker { current, target } => (Some(by_topic(current)), Some(by_topic(target))),
         };
         Member {

@@ -7,12 +7,13 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest};
 
 use super::described_groups::{Described, describe};
-use super::lag::{Commits, Extent, Extents};
+use super::lag::{Commit, Commits, Extent, Extents};
 use super::offsets::{self, Partitions, Spot};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ids::NodeId;
+use crate::ops::share_offsets::Backlog;
 
 const LIST_VERSION: i16 = 4;
 const OFFSETS_VERSION: i16 = 8;
@@ -114,7 +115,15 @@ async fn committed(viewer: &Viewer, node: NodeId, ids: &[String]) -> ByGroup<BTr
     let groups = viewer.call_on(node, OFFSETS_VERSION, &request).await?.groups.into_iter().map(|group| {
         let topics = group.topics.iter().map(|topic| {
             let committed = topic.partitions.iter().filter(|partition| partition.committed_offset >= 0);
-            let commits = committed.map(|partition| (partition.partition_index, partition.committed_offset));
+            let commits = committed.map(|it| {
+                (
+                    it.partition_index,
+                    Commit {
+                        offset: it.committed_offset,
+                        backlog: it.metadata.as_deref().and_then(Backlog::parse),
+                    },
+                )
+            });
             (topic.name.to_string(), commits.collect())
         });
         (group.group_id.to_string(), Refusal::check(group.error_code, None).map(|()| topics.collect()))

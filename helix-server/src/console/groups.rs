@@ -8,14 +8,17 @@ use serde::{Deserialize, Serialize};
 use super::alarms::Alarm;
 use super::described_groups::{Described, Member};
 use super::group_survey::{self, Surveyed};
+use super::held;
 use super::lag::{Commits, Extents, Lag};
 use super::pages::{Order, Page, Wanted};
 use super::refusal::Refusal;
 use super::stuck::Stuck;
 use super::viewer::Viewer;
 use super::{stuck, transactions};
+use crate::coordinator::share::held::Held;
 use crate::ids::NodeId;
 use crate::security::acl::Operation;
+use crate::wire::described::SHARE;
 
 /// The groups that the user may see.
 #[derive(Debug, Serialize)]
@@ -59,6 +62,8 @@ pub(super) struct Group {
     topics: Vec<String>,
     /// Where it is stuck, and transactions that hold up the topics that it reads.
     alarms: Vec<Alarm>,
+    /// Only in a share group.
+    held: Option<Held>,
 }
 
 #[derive(Debug, Serialize)]
@@ -190,8 +195,15 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
         rows.sort_by_key(|row| Reverse((row.is_stuck, row.lag.unwrap_or(i64::MAX))));
     }
     let offsets = Page::of(rows, question.page).map(|row| row.with_reader(&described));
+    let (held, unfinished) = if described.protocol == SHARE {
+        Some(held::find(viewer, &id, extents.keys().cloned().collect()).await)
+    } else {
+        None
+    }
+    .unzip();
     Ok(Group {
-        alarms: [stuck::alarms(&stalls), blocking].concat(),
+        held,
+        alarms: [stuck::alarms(&stalls), blocking, unfinished.unwrap_or_default()].concat(),
         state: described.state,
         is_stuck: !stalls.is_empty(),
         protocol: described.protocol,
@@ -208,14 +220,15 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
 /// A row for every partition of a topic, with or without a commit.
 fn offset_rows(topic: &str, commits: &Commits, extents: &Extents, stalls: &[Stuck]) -> Vec<OffsetRow> {
     let rows = (0..).zip(&extents.partitions).map(|(partition, extent)| {
-        let committed = commits.get(&partition).copied();
+        let commit = commits.get(&partition).copied();
+        let committed = commit.map(|it| it.offset);
         OffsetRow {
             topic: topic.to_owned(),
             partition,
             committed,
             next: extent.map(|extent| extent.oldest.max(committed.unwrap_or(0))),
             newest: extent.map(|extent| extent.newest),
-            lag: extent.map(|extent| extent.lag(committed)),
+            lag: extent.map(|extent| extent.lag(commit)),
             is_stuck: stalls
                 .iter()
                 .any(|Stuck { stall, .. }| stall.partition == partition && stall.topic == topic),

@@ -4,8 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::ops::share_offsets::Backlog;
+
 /// The committed offsets of a group in one topic, by partition.
-pub(super) type Commits = BTreeMap<i32, i64>;
+pub(super) type Commits = BTreeMap<i32, Commit>;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Commit {
+    pub(super) offset: i64,
+    /// Only in a share group.
+    pub(super) backlog: Option<Backlog>,
+}
 
 /// The offsets of a partition.
 #[derive(Debug, Clone, Copy)]
@@ -18,8 +27,12 @@ pub(super) struct Extent {
 
 impl Extent {
     /// Without a commit, a group may not have read anything.
-    pub(super) fn lag(self, committed: Option<i64>) -> i64 {
-        (self.end - committed.unwrap_or(self.oldest)).max(0)
+    pub(super) fn lag(self, committed: Option<Commit>) -> i64 {
+        Backlog::lag(
+            committed.and_then(|it| it.backlog),
+            committed.map_or(self.oldest, |it| it.offset),
+            self.end,
+        )
     }
 }
 
@@ -80,9 +93,10 @@ mod tests {
     fn partitions_without_a_commit_count_and_unknown_ones_are_named() {
         let extent = |oldest, end| Some(Extent { oldest, newest: end, end });
         let topic = Extents::new(vec![extent(0, 40), extent(5, 720), extent(0, 8), None]);
-        let lag = topic.lag(&[(0, 5), (2, 9), (3, 1)].into());
+        let at = |offset| Commit { offset, backlog: None };
+        let lag = topic.lag(&[(0, at(5)), (2, at(9)), (3, at(1))].into());
         assert_eq!(lag, Lag { lag: Some(750), uncommitted: 715, unknown: 1 });
-        let unknown = Extents::new(vec![None]).lag(&[(0, 5)].into());
+        let unknown = Extents::new(vec![None]).lag(&[(0, at(5))].into());
         assert_eq!(unknown, Lag { lag: None, uncommitted: 0, unknown: 1 });
         assert_eq!(lag.plus(unknown), Lag { unknown: 2, ..lag });
     }

@@ -19,6 +19,7 @@ mod events;
 mod group_survey;
 mod groups;
 mod health;
+mod held;
 mod history;
 mod lag;
 mod login;

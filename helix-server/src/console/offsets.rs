@@ -13,8 +13,8 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::broker::lookup;
 use crate::controller::image::TopicImage;
+use crate::coordinator::lag;
 use crate::ids::NodeId;
-use crate::monitor::lag;
 use crate::partition::view::PartitionView;
 
 const LIST_OFFSETS_VERSION: i16 = 6;

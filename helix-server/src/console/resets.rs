@@ -19,6 +19,8 @@ use super::viewer::Viewer;
 use crate::api::audit;
 use crate::ids::NodeId;
 use crate::security::acl::Operation;
+use crate::wire::described::SHARE;
+use crate::wire::share_starts;
 
 const COMMIT_VERSION: i16 = 7;
 const DELETE_VERSION: i16 = 2;
@@ -66,15 +68,17 @@ fn has_members() -> Refusal {
 
 /// What a reset would do.
 pub(super) async fn preview(viewer: &Viewer, reset: &Reset) -> Result<Vec<Step>, Refusal> {
-    Ok(plan(viewer, reset).await?.1)
+    Ok(plan(viewer, reset).await?.2)
 }
 
-async fn plan(viewer: &Viewer, reset: &Reset) -> Result<(NodeId, Vec<Step>), Refusal> {
+/// With the coordinator, and the protocol of the group.
+async fn plan(viewer: &Viewer, reset: &Reset) -> Result<(NodeId, &'static str, Vec<Step>), Refusal> {
     viewer.check_changes()?;
     let topic = viewer.topic(Operation::Read, &reset.topic)?;
     let mut numbers = offsets::chosen(&topic, reset.partition)?;
     let group = group_survey::group(viewer, &reset.group).await?;
-    if !group.described?.members.is_empty() {
+    let described = group.described?;
+    if !described.members.is_empty() {
         return Err(has_members());
     }
     let commits: Commits = group.commits?.remove(&topic.name).unwrap_or_default();
@@ -91,7 +95,7 @@ async fn plan(viewer: &Viewer, reset: &Reset) -> Result<(NodeId, Vec<Step>), Ref
         Target::Offsets(given) => given.clone(),
     };
     let step = |number: &i32| {
-        let (first, from) = (*oldest.get(number)?, commits.get(number).copied());
+        let (first, from) = (*oldest.get(number)?, commits.get(number).map(|it| it.offset));
         // An offset outside of a partition becomes its beginning or end.
         let to = (*targets.get(number)?).min(*newest.get(number)?).max(first);
         Some(Step { partition: *number, from, to, skipped: to - from.unwrap_or(first).max(first) })
@@ -99,11 +103,22 @@ async fn plan(viewer: &Viewer, reset: &Reset) -> Result<(NodeId, Vec<Step>), Ref
     let steps = numbers.iter().map(step).collect::<Option<Vec<Step>>>();
     let unknown =
         || Refusal::unavailable("the offsets of some partitions are unknown at the moment: try again");
-    Ok((group.coordinator, steps.ok_or_else(unknown)?))
+    Ok((group.coordinator, described.protocol, steps.ok_or_else(unknown)?))
 }
 
-pub(super) async fn reset(viewer: &Viewer, reset: &Reset) -> Result<Commits, Refusal> {
-    let (coordinator, steps) = plan(viewer, reset).await?;
+pub(super) async fn reset(viewer: &Viewer, reset: &Reset) -> Result<BTreeMap<i32, i64>, Refusal> {
+    let (coordinator, protocol, steps) = plan(viewer, reset).await?;
+    if protocol == SHARE {
+        let starts = Vec::from_iter(steps.iter().map(|step| (reset.topic.as_str(), step.partition, step.to)));
+        let response = viewer.call_on(coordinator, 0, &share_starts::alter(&reset.group, &starts)).await?;
+        Refusal::check(share_starts::alter_code(&response), response.error_message.as_deref())?;
+    } else {
+        commit(viewer, reset, coordinator, &steps).await?;
+    }
+    Ok(steps.iter().map(|step| (step.partition, step.to)).collect())
+}
+
+async fn commit(viewer: &Viewer, reset: &Reset, coordinator: NodeId, steps: &[Step]) -> Result<(), Refusal> {
     let partition = |step: &Step| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(step.partition)
@@ -127,7 +142,7 @@ pub(super) async fn reset(viewer: &Viewer, reset: &Reset) -> Result<Commits, Ref
     // The coordinator can't tell a reset from the commit of a consumer, so this node logs it.
     let moves = steps.iter().map(|step| (step.partition, step.from, step.to));
     audit::offsets_reset(&viewer.services, viewer.client.session(), &reset.group, &reset.topic, moves);
-    Ok(steps.iter().map(|step| (step.partition, step.to)).collect())
+    Ok(())
 }
 
 /// Names a group.

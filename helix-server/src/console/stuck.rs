@@ -71,10 +71,11 @@ fn lasts(stall: &Stall, group: &Surveyed) -> bool {
         (Ok(described), Ok(commits)) => (described, commits),
         (Err(refusal), _) | (_, Err(refusal)) => return refusal.status != StatusCode::FORBIDDEN,
     };
-    let offset = commits.get(&stall.topic).and_then(|it| it.get(&stall.partition)).unwrap_or(&NO_COMMIT);
+    let offset =
+        commits.get(&stall.topic).and_then(|it| it.get(&stall.partition)).map_or(NO_COMMIT, |it| it.offset);
     let is_unassigned =
         described.topics().next().is_none() && !described.has_hidden_topics && !described.is_dead();
-    *offset == stall.offset && (is_unassigned || described.reader(&stall.topic, stall.partition).is_some())
+    offset == stall.offset && (is_unassigned || described.reader(&stall.topic, stall.partition).is_some())
 }
 
 /// An alarm for each of the groups that have been stuck longest.

@@ -47,5 +47,6 @@ impl GroupCoordinators {
 fn cluster(broker: &Broker, group: &str) -> Cluster {
     let (metadata_index, image) = (broker.metadata_index(), broker.image());
     let settings = GroupSettings::of(&broker.config(), image.group_configs().of(group));
-    Cluster { metadata_index, image, settings }
+    let share_settings = GroupSettings::of_share_group(&broker.config(), image.group_configs().of(group));
+    Cluster { metadata_index, image, settings, share_settings }
 }

@@ -1,4 +1,4 @@
-//! What nodes ask each other about transactions and schemas, and for the console.
+//! What nodes ask each other about transactions, schemas and share groups, and for the console.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -9,7 +9,9 @@ use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::groups::share::call::{LeaderCall, LeaderResponse};
 use super::schema_registry::Forwarded;
+use super::share::held::Held;
 use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
 use crate::broker::Broker;
@@ -55,6 +57,14 @@ pub(crate) enum NodeCall {
     Unread(BTreeSet<GroupId>),
     /// To the leader of `_schemas`. Only some may be repeated.
     Schemas(Forwarded),
+    /// From a partition's leader to the coordinator of this share group.
+    Progress(String, Member, LeaderCall),
+    /// A batch for the leader of this partition. The response says why it may not be written.
+    DeadLetters(Member, Vec<u8>),
+    /// For the open records of this share group in these topics.
+    Held(String, BTreeSet<String>),
+    /// For the offsets after the last records of those of these partitions that the node leads.
+    RecordsEnds(Vec<GroupId>),
 }
 
 /// The response to [`NodeCall::Unread`].
@@ -120,6 +130,27 @@ impl<'a> Callee<'a> {
     pub(super) async fn schemas(self, call: Forwarded, limit: Duration) -> Option<Option<RestResponse>> {
         let body = versioned::encode(&NodeCall::Schemas(call)).into();
         versioned::decode(&self.broker.call_node_within(self.node, body, limit).await?).ok()
+    }
+
+    pub(super) async fn progress(
+        self,
+        group: &str,
+        partition: Member,
+        call: LeaderCall,
+    ) -> Option<LeaderResponse> {
+        self.ask(NodeCall::Progress(group.to_owned(), partition, call)).await
+    }
+
+    pub(super) async fn dead_letters(self, partition: Member, batch: Vec<u8>) -> Option<Result<(), String>> {
+        self.ask(NodeCall::DeadLetters(partition, batch)).await
+    }
+
+    pub(crate) async fn held(self, group: &str, topics: BTreeSet<String>) -> Option<Held> {
+        self.ask(NodeCall::Held(group.to_owned(), topics)).await
+    }
+
+    pub(crate) async fn records_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, i64)>> {
+        self.ask(NodeCall::RecordsEnds(groups)).await
     }
 
     /// Still encoded: `monitor::reports` has the types, and a function for each.

@@ -11,7 +11,8 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::{
-    FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ApiVersionsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
+    OffsetFetchRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -24,6 +25,9 @@ use crate::client::cluster::topic_name;
 use crate::client::topics::TopicPartition;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::{OffsetCopy, tag_value, tagged};
+use crate::ops::share_offsets::SHARE_MARK;
+use crate::wire::described::SHARE;
+use crate::wire::share_starts;
 
 pub(crate) const GROUPS_PER_REQUEST: usize = 20;
 /// A copy is written again after this time, so that it doesn't expire.
@@ -91,10 +95,13 @@ impl Round<'_> {
             return groups;
         }
         let mut listed = list(&mut sites.source, self.source, &mut groups.errors).await;
-        // Share groups have no offsets.
-        listed.retain(|(_, group)| {
-            (self.selects)(&group.group_id) && !group.group_type.eq_ignore_ascii_case("share")
-        });
+        listed.retain(|(_, group)| (self.selects)(&group.group_id));
+        if listed.iter().any(|(_, it)| is_shared(it))
+            && has_share_groups(&mut sites.helix).await.map_err(|error| groups.errors.insert(error))
+                != Ok(true)
+        {
+            listed.retain(|(_, it)| !is_shared(it));
+        }
         for some in listed.chunks(GROUPS_PER_REQUEST) {
             if let Err(error) = self.follow(sites, some, &mut groups).await {
                 groups.errors.insert(error);
@@ -114,9 +121,7 @@ impl Round<'_> {
         let coordinators = coordinators(&mut sites.helix, keys).await?;
         // In this order, a slow copier expects an offset that a faster one has replaced.
         let mut here = fetch(&mut sites.helix, coordinators.clone()).await;
-        let mut there =
-            fetch(&mut sites.source, listed.iter().map(|(node, it)| (it.group_id.clone(), *node)).collect())
-                .await;
+        let mut there = fetch_listed(&mut sites.source, listed).await;
         for (_, group) in listed {
             let id = &group.group_id;
             let followed = async {
@@ -217,6 +222,48 @@ pub(crate) fn copy_of(
     OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition])
 }
 
+fn is_shared(group: &ListedGroup) -> bool {
+    group.group_type.eq_ignore_ascii_case(SHARE)
+}
+
+pub(crate) async fn has_share_groups(helix: &mut Site) -> Result<bool, String> {
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name("helix".into())
+        .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+    Ok(helix
+        .any(&request, 3..=3)
+        .await?
+        .finalized_features
+        .iter()
+        .any(|it| it.name.as_str() == "share.version"))
+}
+
+/// The offsets of groups of any type. Those of a share group get the metadata that makes one of their copies.
+pub(crate) async fn fetch_listed(
+    site: &mut Site,
+    listed: &[(i32, ListedGroup)],
+) -> BTreeMap<GroupId, Result<Committed, String>> {
+    let (shared, others): (Vec<_>, Vec<_>) = listed.iter().partition(|(_, it)| is_shared(it));
+    let mut found =
+        fetch(site, others.into_iter().map(|(node, it)| (it.group_id.clone(), *node)).collect()).await;
+    let marked = |(key, start)| {
+        (
+            key,
+            OffsetFetchResponsePartitions::default()
+                .with_committed_offset(start)
+                .with_metadata(Some(SHARE_MARK.into())),
+        )
+    };
+    for (node, ListedGroup { group_id, .. }) in shared {
+        for (_, response) in site.each([(*node, share_starts::describe(group_id))].into(), 0..=0).await {
+            let checked =
+                response.and_then(|it| site.side.check(share_starts::describe_code(&it), None).map(|()| it));
+            found.insert(group_id.clone(), checked.map(|it| share_starts::starts(&it).map(marked).collect()));
+        }
+    }
+    found
+}
+
 pub(crate) async fn fetch(
     site: &mut Site,
     coordinators: BTreeMap<GroupId, i32>,
@@ -264,7 +311,18 @@ pub(crate) async fn commit(
     let requests = BTreeMap::from_iter((!request.topics.is_empty()).then_some((coordinator, request)));
     for (_, response) in helix.each(requests, 8..=8).await {
         let codes = response?.topics.into_iter().flat_map(|topic| topic.partitions).map(|it| it.error_code);
-        codes.filter(|code| !overtaken.contains(code)).try_for_each(|code| Side::Helix.check(code, None))?;
+        for code in codes.filter(|code| !overtaken.contains(code)) {
+            if [ResponseError::IllegalGeneration.code(), ResponseError::GroupIdNotFound.code()]
+                .contains(&code)
+            {
+                return Err(Side::Helix.says("a group of another type has this id: delete it"));
+            }
+            if code == ResponseError::UnsupportedVersion.code() {
+                return Err(Side::Helix
+                    .says("share groups need feature level 15: see `helix-server cluster raise-level`"));
+            }
+            Side::Helix.check(code, None)?;
+        }
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Collects the figures that the metrics and the console show, from this node and from the others.
 
 mod affected;
-pub(crate) mod lag;
+
 pub(crate) mod open_transactions;
 pub(crate) mod recorder;
 pub(crate) mod reports;

@@ -52,7 +52,11 @@ impl Measured {
         let charge =
             |key, amount| self.broker.charge(key, &self.session.principal, &self.session.client_id, amount);
         let wait = charge(QuotaKey::RequestTime, 100.0 * busy.as_secs_f64());
-        if self.api == ApiKey::Fetch { wait.max(charge(QuotaKey::FetchedBytes, bytes as f64)) } else { wait }
+        if matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch) {
+            wait.max(charge(QuotaKey::FetchedBytes, bytes as f64))
+        } else {
+            wait
+        }
     }
 }
 

@@ -9,8 +9,9 @@ use crate::broker::user_calls::Caller;
 use crate::coordinator::markers;
 use crate::coordinator::node_call::NodeCall;
 use crate::coordinator::transactions::call::Origin;
+use crate::coordinator::{lag, share};
 use crate::ids::NodeId;
-use crate::monitor::{lag, open_transactions, reports, unread};
+use crate::monitor::{open_transactions, reports, unread};
 use crate::versioned;
 
 /// Answers a request for the node `to`. It holds none of the memory for messages of nodes, which its own
@@ -57,6 +58,16 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         }
         NodeCall::Unread(groups) => versioned::encode(&unread::find_here(services, &groups).await),
         NodeCall::Schemas(call) => versioned::encode(&services.schemas.lead(call).await),
+        NodeCall::Progress(group, partition, call) => {
+            versioned::encode(&share::ask_here(&services.groups, &group, partition, call).await)
+        }
+        NodeCall::DeadLetters(partition, batch) => {
+            versioned::encode(&share::letters::write_here(&services.broker, &partition, batch.into()).await)
+        }
+        NodeCall::Held(group, topics) => versioned::encode(&services.shares.held(&group, &topics)),
+        NodeCall::RecordsEnds(groups) => {
+            versioned::encode(&lag::records_ends_here(&services.broker, &groups).await)
+        }
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into())

@@ -23,6 +23,8 @@ const ANSWERED: &[ApiKey] = &[
     ApiKey::OffsetFetch,
     ApiKey::DescribeGroups,
     ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::AlterShareGroupOffsets,
     ApiKey::ListGroups,
     ApiKey::DeleteGroups,
     ApiKey::DescribeLogDirs,

@@ -17,6 +17,7 @@ use crate::budget::Budget;
 use crate::cluster::ClusterLink;
 use crate::coordinator::matcher::Matcher;
 use crate::coordinator::schema_registry::SchemaRegistry;
+use crate::coordinator::share::service::Shares;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
 use crate::monitor::survey::Surveyor;
@@ -50,6 +51,7 @@ pub(super) fn services(broker: Arc<Broker>, security: &Security) -> Arc<Services
     let transactions = Arc::new(TransactionCoordinators::for_transactions(Arc::clone(&groups)));
     Arc::new(Services {
         schemas: SchemaRegistry::new(Arc::clone(&broker)),
+        shares: Arc::new(Shares::new(Arc::clone(&groups))),
         broker,
         groups,
         transactions,
@@ -68,8 +70,10 @@ pub(super) fn coordinate(
     let groups = Arc::clone(&services.groups).follow_leadership(stop.clone());
     let schemas = Arc::clone(&services.schemas.coordinators).follow_leadership(stop.clone());
     let transactions = Arc::clone(&services.transactions).follow_leadership(stop);
-    async {
+    let shares = Arc::clone(&services.shares);
+    async move {
         futures_util::future::join3(groups, transactions, schemas).await;
+        shares.stop().await;
     }
 }
 
@@ -157,9 +161,13 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     });
     parts.metrics.watch_wal(move || wal.stats());
     let budgets = broker.budgets().clone();
-    let of_coordinators =
-        [services.groups.budgets(), services.transactions.budgets(), services.schemas.coordinators.budgets()]
-            .concat();
+    let of_coordinators = [
+        services.groups.budgets(),
+        services.transactions.budgets(),
+        services.schemas.coordinators.budgets(),
+        &[services.shares.budget()],
+    ]
+    .concat();
     let sessions = Arc::clone(broker.fetch_sessions());
     let (partitions, cluster) = (Arc::clone(&parts.partitions), cluster.clone());
     let peer_limit = parts.config.broker.memory().peer_bytes;

@@ -353,10 +353,8 @@ async fn serve(
     };
     let engine = engine::start(parts, disk, peers, mailboxes)?;
     let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
-    let broker = Arc::new(Broker {
-        parts: broker_parts::gather(parts, &engine, producer_ids, &wal, Arc::clone(&founded)),
-    });
-    let services = broker_parts::services(broker, &security);
+    let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, &wal, founded.clone()) };
+    let services = broker_parts::services(Arc::new(broker), &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
     broker_parts::watch_metrics(parts, &services, &engine.cluster);
     joined_cluster(parts, &console, &engine, &services);
@@ -387,6 +385,7 @@ async fn serve(
         let outcome = until_the_end(parts, stop).await;
         phase.send_replace(Phase::Stopping);
         upkeep.abort();
+        services.shares.note_closing();
         if outcome.is_ok() {
             hand_over(parts).await;
             // Group members may wait for each other much longer than the node waits for its connections.

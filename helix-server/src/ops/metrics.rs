@@ -109,6 +109,7 @@ struct NodeMetrics {
     logins_failed: Counter,
     access_denied: Counter,
     clients_throttled: Counter,
+    share_records_exhausted: Counter,
     bad_requests: Counter,
     produce_held: Counter,
     produce_refused: Counter,
@@ -357,6 +358,10 @@ impl Metrics {
         self.node.clients_throttled.inc();
     }
 
+    pub(crate) fn delivery_limit_reached(&self) {
+        self.node.share_records_exhausted.inc();
+    }
+
     /// Counts a connection that was closed because of an invalid request.
     pub fn connection_refused_request(&self) {
         self.node.bad_requests.inc();
@@ -523,7 +528,7 @@ impl NodeMetrics {
         node.register_moves(registry);
         let help = "Damaged places of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
-        let counters: [(&str, &str, &Counter); 17] = [
+        let counters: [(&str, &str, &Counter); 18] = [
             ("connections_opened", "Client connections accepted", &node.connections_opened),
             (
                 "connections_rejected",
@@ -540,6 +545,11 @@ impl NodeMetrics {
                 "clients_throttled",
                 "Requests after which a client had to wait, because it had used up a quota",
                 &node.clients_throttled,
+            ),
+            (
+                "share_records_exhausted",
+                "Records that a share group gave up after too many deliveries",
+                &node.share_records_exhausted,
             ),
             ("bad_requests", "Connections closed because of an invalid request", &node.bad_requests),
             (

@@ -16,5 +16,6 @@ pub mod missing_acls;
 pub mod move_report;
 pub(crate) mod origin_check;
 pub mod readiness;
+pub(crate) mod share_offsets;
 pub(crate) mod tier_report;
 pub mod transaction_report;

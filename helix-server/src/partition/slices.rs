@@ -52,6 +52,22 @@ impl Slice {
         Self { chunks, bytes, cut: false }
     }
 
+    /// With only those batches that `is_kept` accepts.
+    pub(crate) fn only(&self, mut is_kept: impl FnMut(&BatchHeader) -> bool) -> Self {
+        let batches = Vec::from_iter(self.headers().map(|it| (is_kept(&it), it.total_bytes())));
+        let (mut cursor, mut kept) = (ChunkCursor::new(&self.chunks), Self::default());
+        for run in batches.chunk_by(|one, next| one.0 == next.0) {
+            let bytes = run.iter().map(|(_, bytes)| bytes).sum();
+            if run[0].0 {
+                cursor.take(bytes, &mut kept.chunks);
+                kept.bytes += bytes;
+            } else {
+                cursor.skip(bytes);
+            }
+        }
+        kept
+    }
+
     /// The bytes as one chunk; copies only if there is more than one.
     pub fn into_bytes(mut self) -> Bytes {
         if self.chunks.len() > 1 {

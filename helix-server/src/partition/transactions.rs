@@ -106,7 +106,7 @@ impl ProducerTransactions {
 pub(crate) struct Aborted {
     pub(crate) producer_id: i64,
     pub(crate) first_offset: i64,
-    pub(super) marker_offset: i64,
+    pub(crate) marker_offset: i64,
     /// The last stable offset after the marker. Transactions with later markers have no records below it.
     stable_offset: i64,
 }

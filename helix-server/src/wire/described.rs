@@ -1,6 +1,7 @@
-//! One view of the groups in the responses to DescribeGroups and ConsumerGroupDescribe. It only borrows, so
-//! a caller can check the size of a group before it copies anything.
+//! One view of the groups in the responses to DescribeGroups, ConsumerGroupDescribe and ShareGroupDescribe.
+//! It only borrows, so a caller can check the size of a group before it copies anything.
 
+use kafka_protocol::messages::share_group_describe_response as share;
 use kafka_protocol::messages::{
     consumer_group_describe_response as consumer, describe_groups_response as classic,
 };
@@ -10,6 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 pub(crate) const DEAD: &str = "Dead";
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+pub(crate) const SHARE: &str = "share";
 
 pub(crate) struct Group<'a> {
     pub(crate) id: &'a str,
@@ -19,6 +21,7 @@ pub(crate) struct Group<'a> {
     pub(crate) protocol: &'static str,
     classic: &'a [classic::DescribedGroupMember],
     consumer: &'a [consumer::Member],
+    share: &'a [share::Member],
 }
 
 pub(crate) struct Member<'a> {
@@ -38,6 +41,8 @@ pub(crate) enum Assigned<'a> {
     ByLeader(&'a [u8]),
     /// What the member has, and what the broker wants it to have.
     ByBroker { current: Topics<'a>, target: Topics<'a> },
+    /// Other members may have the same partitions.
+    Shared(&'a [share::TopicPartitions]),
 }
 
 impl<'a> Group<'a> {
@@ -50,6 +55,7 @@ impl<'a> Group<'a> {
             protocol: CLASSIC,
             classic: &group.members,
             consumer: &[],
+            share: &[],
         }
     }
 
@@ -62,6 +68,20 @@ impl<'a> Group<'a> {
             protocol: CONSUMER,
             classic: &[],
             consumer: &group.members,
+            share: &[],
+        }
+    }
+
+    pub(crate) fn of_share(group: &'a share::DescribedGroup) -> Self {
+        Self {
+            id: &group.group_id,
+            error_code: group.error_code,
+            error_message: group.error_message.as_ref(),
+            state: &group.group_state,
+            protocol: SHARE,
+            classic: &[],
+            consumer: &[],
+            share: &group.members,
         }
     }
 
@@ -74,7 +94,15 @@ impl<'a> Group<'a> {
             protocol: CLASSIC,
             assigned: Assigned::ByLeader(&member.member_assignment),
         });
-        classic.chain(self.consumer.iter().map(|member| Member {
+        let share = self.share.iter().map(|member| Member {
+            id: &member.member_id,
+            instance: None,
+            client: &member.client_id,
+            host: member.client_host.trim_start_matches('/'),
+            protocol: SHARE,
+            assigned: Assigned::Shared(&member.assignment.topic_partitions),
+        });
+        classic.chain(share).chain(self.consumer.iter().map(|member| Member {
             id: &member.member_id,
             instance: member.instance_id.as_deref(),
             client: &member.client_id,

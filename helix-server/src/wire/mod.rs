@@ -7,3 +7,5 @@ pub(crate) mod fields;
 pub mod frame;
 pub mod guard;
 pub mod reader;
+pub mod share_request;
+pub(crate) mod share_starts;

@@ -20,3 +20,4 @@ mod process;
 mod quotas;
 mod registry;
 mod security;
+mod share_groups;

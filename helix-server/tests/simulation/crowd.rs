@@ -13,7 +13,7 @@ use crate::clients::offsets::Offsets;
 use crate::clients::outputs::{Outputs, TOPICS};
 use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
-use crate::clients::{access, admin, mirror, mover, newcomers, schemas, transactor};
+use crate::clients::{access, admin, mirror, mover, newcomers, schemas, shares, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 
 /// The first lane number of topics that are created and deleted meanwhile.
@@ -135,6 +135,9 @@ impl Clients {
         }
         if plan.extras.schemas {
             tasks.spawn(schemas::run(nodes(), plan.few_replicas.is_some(), stop()));
+        }
+        if plan.extras.shares {
+            tasks.spawn(shares::run(nodes(), ledger(), stop()));
         }
         if plan.extras.mirror {
             tasks.spawn(mirror::run(nodes(), ledger(), stop()));

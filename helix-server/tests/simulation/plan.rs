@@ -141,6 +141,7 @@ pub(crate) struct Extras {
     pub(crate) acls: bool,
     pub(crate) mirror: bool,
     pub(crate) schemas: bool,
+    pub(crate) shares: bool,
     /// The seed of the store, if the nodes have one. Topics without compaction are tiered then.
     pub(crate) store: Option<u64>,
 }
@@ -190,6 +191,7 @@ impl Plan {
                 quotas: random.random_bool(0.25),
                 mirror: seed % 11 < 4,
                 schemas: seed % 17 < 7,
+                shares: seed % 19 < 9,
                 store: (seed % 13 < 6).then_some(seed),
                 acls,
             },

@@ -8,6 +8,7 @@ mod disks;
 mod moves;
 mod scaling;
 mod schemas;
+mod shares;
 mod tiering;
 
 use std::sync::Arc;

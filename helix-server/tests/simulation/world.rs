@@ -208,6 +208,8 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         "log.retention.check.interval.ms=700",
         "group.initial.rebalance.delay.ms=300",
         "group.min.session.timeout.ms=1000",
+        "group.share.record.lock.duration.ms=3000",
+        "group.share.delivery.count.limit=10",
         "group.consumer.session.timeout.ms=3000",
         "group.consumer.assignment.interval.ms=200",
         "helix.coordinator.log.bytes=3000",

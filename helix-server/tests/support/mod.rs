@@ -16,6 +16,8 @@ pub(crate) mod records;
 pub(crate) mod requests;
 pub(crate) mod group_requests;
 pub(crate) mod security_requests;
+pub(crate) mod share_requests;
+pub(crate) mod sharing;
 pub(crate) mod transaction_requests;
 pub(crate) mod transactional;
 pub(crate) mod writer;

@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use helix_server::api::table::{SERVED, check, with_valid_texts};
 use helix_server::wire::frame::head_version;
 use helix_server::wire::guard::GuardLimits;
+use helix_server::wire::share_request::ShareRequest;
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
@@ -24,19 +25,20 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterClientQuotasRequest, AlterConfigsRequest,
-    AlterPartitionReassignmentsRequest, AlterUserScramCredentialsRequest, ApiKey, ApiVersionsRequest,
-    BrokerId, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
-    DeleteRecordsRequest, DeleteTopicsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-    DescribeProducersRequest, DescribeQuorumRequest, DescribeTopicPartitionsRequest,
-    DescribeTransactionsRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest,
-    FetchRequest, FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest,
-    ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest,
-    MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, ProducerId, RequestHeader, SaslAuthenticateRequest,
-    SaslHandshakeRequest, SyncGroupRequest, TopicName, TransactionalId, TxnOffsetCommitRequest,
+    AlterPartitionReassignmentsRequest, AlterShareGroupOffsetsRequest, AlterUserScramCredentialsRequest,
+    ApiKey, ApiVersionsRequest, BrokerId, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+    CreateAclsRequest, CreatePartitionsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteGroupsRequest,
+    DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DeleteTopicsRequest, DescribeAclsRequest,
+    DescribeClientQuotasRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
+    DescribeLogDirsRequest, DescribeProducersRequest, DescribeQuorumRequest,
+    DescribeShareGroupOffsetsRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
+    DescribeUserScramCredentialsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    JoinGroupRequest, LeaveGroupRequest, ListConfigResourcesRequest, ListGroupsRequest, ListOffsetsRequest,
+    ListPartitionReassignmentsRequest, ListTransactionsRequest, MetadataRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, ProducerId,
+    RequestHeader, SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest,
+    ShareGroupHeartbeatRequest, SyncGroupRequest, TopicName, TransactionalId, TxnOffsetCommitRequest,
     UnregisterBrokerRequest, UpdateFeaturesRequest, WriteTxnMarkersRequest, alter_configs_request,
     describe_producers_request, describe_quorum_request, describe_topic_partitions_request,
     elect_leaders_request, incremental_alter_configs_request, update_features_request,
@@ -45,7 +47,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use uuid::Uuid;
 
 use super::allocations::counted;
-use super::{group_requests, security_requests, transaction_requests};
+use super::{group_requests, security_requests, share_requests, transaction_requests};
 
 /// All APIs and versions that are served.
 pub(crate) fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {
@@ -104,6 +106,7 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Bytes {
         ApiKey::DescribeTopicPartitions => encoded(&describe_topic_partitions(), version),
         _ => group_requests::sample(key, version)
             .or_else(|| security_requests::sample(key, version))
+            .or_else(|| share_requests::sample(key, version))
             .or_else(|| transaction_requests::sample(key, version))
             .expect("not served"),
     }
@@ -527,6 +530,14 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
         ApiKey::DescribeGroups => run::<DescribeGroupsRequest>(bytes, version),
         ApiKey::ConsumerGroupHeartbeat => run::<ConsumerGroupHeartbeatRequest>(bytes, version),
         ApiKey::ConsumerGroupDescribe => run::<ConsumerGroupDescribeRequest>(bytes, version),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            ShareRequest::decode(bytes, key == ApiKey::ShareFetch, version).is_ok()
+        }
+        ApiKey::DescribeShareGroupOffsets => run::<DescribeShareGroupOffsetsRequest>(bytes, 0),
+        ApiKey::ShareGroupHeartbeat => run::<ShareGroupHeartbeatRequest>(bytes, version),
+        ApiKey::ShareGroupDescribe => run::<ShareGroupDescribeRequest>(bytes, version),
+        ApiKey::AlterShareGroupOffsets => run::<AlterShareGroupOffsetsRequest>(bytes, version),
+        ApiKey::DeleteShareGroupOffsets => run::<DeleteShareGroupOffsetsRequest>(bytes, version),
         ApiKey::ListGroups => run::<ListGroupsRequest>(bytes, version),
         ApiKey::DeleteGroups => run::<DeleteGroupsRequest>(bytes, version),
         ApiKey::OffsetDelete => run::<OffsetDeleteRequest>(bytes, version),

@@ -20,7 +20,7 @@ use crate::wait::{self, TimedOut};
 const PRODUCERS: u32 = 2;
 /// The number of partitions of each topic. There are few, so that each one receives messages often at a
 /// moderate rate.
-const PARTITIONS: u32 = 6;
+pub(super) const PARTITIONS: u32 = 6;
 /// Each producer's window, in seconds at its rate. It is longer than an election, so that a partition without
 /// a leader does not block the others.
 const WINDOW_SECONDS: u32 = 15;

@@ -5,7 +5,7 @@
 //! [`tail`] reads, members of consumer [`groups`] join and leave, a new producer begins in each fault, a
 //! compacted table is updated, and [`timeline`] records everything. On request, workers also copy inputs in
 //! [`transactions`]. These are the [`clients`]. Also on request, nodes join and leave and partitions change
-//! their nodes ([`moves`]).
+//! their nodes ([`moves`]). If the brokers have share groups, one of them reads too (`shares`).
 //!
 //! At the end all records are read back and checked
 //! ([`check`](crate::check)), the logs of the replicas are compared ([`replicas`]), and [`report`] and [`page`]
@@ -28,6 +28,7 @@ pub mod page;
 pub mod replicas;
 pub mod report;
 pub mod schedule;
+mod shares;
 pub mod small_disk;
 pub mod tail;
 pub mod timeline;
@@ -53,6 +54,7 @@ use moves::Mover;
 use newcomers::Newcomers;
 use report::Report;
 use schedule::{Plan, PlannedFault, Schedule};
+use shares::ShareGroup;
 use tail::Tail;
 use timeline::{Episode, Timeline, Totals};
 
@@ -89,6 +91,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
     let bootstrap = cluster.nodes().bootstrap();
     let newcomers = Newcomers::create_topics(&bootstrap)?;
     let clients = Clients::start(&bootstrap, &options.clients())?;
+    let shares = ShareGroup::start(&bootstrap, options.seed)?;
     let Clients { loads, tails, compacted, .. } = &clients;
     let mut mover = options.moves.then(|| Mover::new(options));
     let stage = progress.timed_stage("chaos", options.duration);
@@ -111,7 +114,7 @@ pub fn run(options: &ChaosOptions, progress: Progress) -> Result<Report, ChaosEr
         done.store(true, Ordering::Relaxed);
     });
     stage.finish();
-    let report = conclude(options, &mut cluster, (clients, mover), timeline, progress)?;
+    let report = conclude(options, &mut cluster, (clients, shares, mover), timeline, progress)?;
     if report.violations.is_empty() {
         return Ok(report);
     }
@@ -352,12 +355,16 @@ fn particulars(planned: &PlannedFault) -> String {
 fn conclude(
     options: &ChaosOptions,
     cluster: &mut ChaosCluster,
-    (clients, mover): (Clients, Option<Mover>),
+    (clients, shares, mover): (Clients, ShareGroup, Option<Mover>),
     timeline: Timeline,
     progress: Progress,
 ) -> Result<Report, ChaosError> {
     let seconds = timeline.now_s();
     let results = clients.finish(cluster.nodes(), progress);
+    let (summary, found) = shares.finish();
+    progress.note(&summary);
+    timeline.note(&summary);
+    found.into_iter().for_each(|text| timeline.violation(text));
     let (moves, still_moving) = mover.map(|mover| mover.finish(cluster.nodes())).unzip();
     results.violations.into_iter().chain(still_moving.flatten()).for_each(|text| timeline.violation(text));
     if let Err(died) = cluster.check_alive() {

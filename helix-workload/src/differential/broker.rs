@@ -75,6 +75,7 @@ impl Broker {
 
     /// Runs a case.
     pub(super) fn run(&mut self, case: &Case) -> Outcome {
+        std::thread::sleep(case.pause);
         let started = Instant::now();
         loop {
             let outcome = self.run_once(case);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
@@ -31,6 +32,8 @@ pub(super) enum Exchange {
 }
 
 type Encode = Box<dyn Fn(&Variables, &mut BytesMut) -> Result<(), RequestError>>;
+/// Decodes the body of a response in a version.
+type Decode = fn(&mut Bytes, i16) -> Result<Value, String>;
 
 /// A request could not be sent.
 #[derive(Debug, thiserror::Error)]
@@ -58,8 +61,10 @@ pub(super) struct Case {
     pub(super) passing: Vec<(String, String)>,
     /// The address of this machine from which a new connection sends only this request.
     pub(super) source: Option<IpAddr>,
+    /// How long to wait before the request.
+    pub(super) pause: Duration,
     encode: Encode,
-    decode: fn(Bytes, ApiKey, i16) -> Result<Value, String>,
+    decode: Decode,
     response_version: i16,
 }
 
@@ -84,8 +89,9 @@ impl Case {
             until: Vec::new(),
             passing: Vec::new(),
             source: None,
+            pause: Duration::ZERO,
             encode,
-            decode: decode::<R::Response>,
+            decode: decode_body::<R::Response>,
             response_version: version,
         }
     }
@@ -138,6 +144,30 @@ impl Case {
         self
     }
 
+    /// Sends the request in a version that the library lacks, which inserts `fields` at a position of the
+    /// body. The response is still decoded in the earlier version.
+    pub(super) fn in_next_version(self, at: usize, fields: Vec<u8>) -> Self {
+        let earlier = self.encode;
+        let encode: Encode = Box::new(move |vars, body| {
+            earlier(vars, body)?;
+            let rest = body.split_off(at);
+            body.put(&fields[..]);
+            body.put(rest);
+            Ok(())
+        });
+        Self { version: self.version + 1, encode, ..self }
+    }
+
+    /// Waits first, for background work that no response shows.
+    pub(super) fn after(self, pause: Duration) -> Self {
+        Self { pause, ..self }
+    }
+
+    /// Decodes the response without the library.
+    pub(super) fn decoded_by(self, decode: Decode) -> Self {
+        Self { decode, ..self }
+    }
+
     /// Encodes the request.
     pub(super) fn request(&self, vars: &Variables, correlation_id: i32) -> Result<Bytes, RequestError> {
         let mut body = BytesMut::new();
@@ -152,8 +182,11 @@ impl Case {
     }
 
     /// Decodes a response.
-    pub(super) fn decode_response(&self, bytes: Bytes) -> Result<Value, String> {
-        (self.decode)(bytes, self.api, self.response_version)
+    pub(super) fn decode_response(&self, mut bytes: Bytes) -> Result<Value, String> {
+        ResponseHeader::decode(&mut bytes, self.api.response_header_version(self.response_version))
+            .map_err(|error| format!("can't decode the response header: {error:#}"))?;
+        let response = (self.decode)(&mut bytes, self.response_version)?;
+        if bytes.is_empty() { Ok(response) } else { Err(format!("{} bytes after the response", bytes.len())) }
     }
 }
 
@@ -203,14 +236,12 @@ fn encode_body(request: &impl Encodable, buffer: &mut BytesMut, version: i16) ->
     request.encode(buffer, version).map_err(|error| RequestError::Encode(format!("{error:#}")))
 }
 
-fn decode<T: Decodable + fmt::Debug>(mut bytes: Bytes, api: ApiKey, version: i16) -> Result<Value, String> {
-    ResponseHeader::decode(&mut bytes, api.response_header_version(version))
-        .map_err(|error| format!("can't decode the response header: {error:#}"))?;
+pub(super) fn decode_body<T: Decodable + fmt::Debug>(
+    bytes: &mut Bytes,
+    version: i16,
+) -> Result<Value, String> {
     let response =
-        T::decode(&mut bytes, version).map_err(|error| format!("can't decode the response: {error:#}"))?;
-    if !bytes.is_empty() {
-        return Err(format!("{} bytes after the response", bytes.len()));
-    }
+        T::decode(bytes, version).map_err(|error| format!("can't decode the response: {error:#}"))?;
     Value::from_debug(&format!("{response:?}"))
 }
 

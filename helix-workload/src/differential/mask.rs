@@ -44,7 +44,8 @@ const SIZES: &[&str] = &["partition_size", "total_bytes", "usable_bytes"];
 const METADATA_MEMBERS: &str = "current_voters";
 /// Configurations with addresses and directories.
 const PLACES: &[&str] = &["advertised.listeners", "listeners", "log.dirs"];
-const MESSAGES: &[&str] = &["error_message", "batch_index_error_message", "documentation"];
+const MESSAGES: &[&str] =
+    &["error_message", "acknowledge_error_message", "batch_index_error_message", "documentation"];
 /// The size of a record batch's header.
 const BATCH_HEADER_BYTES: usize = 61;
 /// The part of a batch that its length field does not count.

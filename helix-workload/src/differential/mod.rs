@@ -39,6 +39,7 @@ use value::Value;
 const SETTINGS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.consumer.assignment.interval.ms", "0"),
+    ("group.share.assignment.interval.ms", "0"),
     ("offsets.topic.num.partitions", "2"),
     ("num.partitions", "1"),
     ("transaction.state.log.num.partitions", "2"),
@@ -52,8 +53,15 @@ const HELIX_SETTINGS: &[(&str, &str)] = &[
     ("min.insync.replicas", "1"),
     ("offsets.topic.replication.factor", "1"),
 ];
-/// Makes Apache Kafka compute a target within the heartbeat that needs it, as Helix does.
-const KAFKA_SETTINGS: &[(&str, &str)] = &[("group.consumer.assignor.offload.enable", "false")];
+/// Makes Apache Kafka compute a target within the heartbeat that needs it, as Helix does, and lets a single
+/// node store the progress of share groups.
+const KAFKA_SETTINGS: &[(&str, &str)] = &[
+    ("group.consumer.assignor.offload.enable", "false"),
+    ("group.share.assignor.offload.enable", "false"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.state.topic.replication.factor", "1"),
+    ("share.coordinator.state.topic.min.isr", "1"),
+];
 /// Settings of brokers that enforce ACLs. The first ones can be created by anyone.
 const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -121,6 +129,8 @@ pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, 
         pair.run(&script::grant_rights());
         pair.run_apis(&chosen(script::CONSUMER_RIGHTS, &options.apis), &supported, &times);
         pair.run_apis(&chosen(script::TRANSACTION_RIGHTS, &options.apis), &supported, &times);
+        pair.run(&script::before_shares(&times));
+        pair.run_apis(&chosen(script::SHARE_RIGHTS, &options.apis), &supported, &times);
         pair.helix.connect_from(WITHOUT_RIGHTS);
         pair.kafka.connect_from(WITHOUT_RIGHTS);
     }
@@ -132,6 +142,8 @@ pub fn run(options: &DifferentialOptions, progress: Progress) -> Result<Report, 
         pair.helix.reconnect();
         pair.kafka.reconnect();
         pair.run_apis(&chosen(script::TRANSACTIONS, &options.apis), &supported, &times);
+        pair.run(&script::before_shares(&times));
+        pair.run_apis(&chosen(script::SHARES, &options.apis), &supported, &times);
     }
     let mut report = Report::new(pair.differences, explanations);
     report.kafka_version = kafka.version();

@@ -579,6 +579,12 @@ func Run(name, version string, make func(bootstrap []string) (Client, error)) {
 	if command == "consumer-protocol" {
 		checks.consumerProtocol()
 	}
+	if command == "share" {
+		checks.shares()
+	}
+	if command == "share-restart" {
+		checks.checkShares(command, (*shares).restart)
+	}
 	if command == "keep-committing" {
 		checks.checkTransactional(command, transactionChecks.keepCommitting)
 	}

@@ -1,7 +1,7 @@
 # What the checks of command line tools have in common; README.md beside it says how they report. Sourced after lib.sh.
 # shellcheck shell=bash
 
-# usage: PROGRAM check|consumer-protocol|moves|login|read BOOTSTRAP RUN [WRITER=CODEC,...]
+# usage: PROGRAM check|consumer-protocol|share|moves|login|read BOOTSTRAP RUN [WRITER=CODEC,...]
 mode=$1 bootstrap=$2 prefix=$3-$(basename "$(dirname "$0")") run=$3
 shift 3
 codecs=(none gzip snappy lz4 zstd)

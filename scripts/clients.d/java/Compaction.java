@@ -32,7 +32,7 @@ final class Compaction {
         Harness.expectEqual(renewal.exitValue(), 0, "the status of the renewal");
     }
 
-    private static Process control(String command) throws Exception {
+    static Process control(String command) throws Exception {
         ProcessBuilder builder = new ProcessBuilder(System.getenv("HELIX_CLIENTS_CONTROL"), command);
         return builder.redirectOutput(ProcessBuilder.Redirect.DISCARD).redirectError(ProcessBuilder.Redirect.INHERIT).start();
     }

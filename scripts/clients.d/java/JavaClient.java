@@ -376,6 +376,11 @@ public final class JavaClient implements Harness.Client {
 
     public static void main(String[] arguments) throws Exception {
         Admin admin = Admin.create(Harness.connection(arguments[1]));
-        Harness.run("java", new JavaClient(arguments[1], admin, "classic"), arguments);
+        JavaClient client = new JavaClient(arguments[1], admin, "classic");
+        if (arguments[0].startsWith("share")) {
+            Shares.run(client, admin, arguments);
+        } else {
+            Harness.run("java", client, arguments);
+        }
     }
 }

@@ -1,8 +1,10 @@
 //! `consume --group`. It commits a record only after printing it, so a failure may repeat records but loses
 //! none.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::select;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
@@ -15,7 +17,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::warn;
 
 /// How long the last commit may delay the end, and so may leaving.
-const FAREWELL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const FAREWELL_TIMEOUT: Duration = Duration::from_secs(3);
 const REPEATED: &str = "the last offsets may not be committed, so the group may read some records again";
 
 pub(super) async fn read(
@@ -24,19 +26,25 @@ pub(super) async fn read(
     topics: &[String],
     reader: Reader<'_>,
 ) -> Result<(), Failure> {
-    let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("can't handle signals: {error}")));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let stop = stop_signal()?;
     let membership = Membership::new(group, topics);
     let mut member = Member { group, membership, reader, committed: None };
     let outcome = tokio::select! {
         biased;
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
+        () = stop => Ok(()),
         outcome = member.read(cluster) => outcome,
     };
     let is_committed = matches!(timeout(FAREWELL_TIMEOUT, member.commit(cluster)).await, Ok(Ok(true)));
     let _left = timeout(FAREWELL_TIMEOUT, member.membership.leave(cluster)).await;
     outcome.and(if is_committed { Ok(()) } else { Err(Failure::new(REPEATED)) })
+}
+
+pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("can't handle signals: {error}")));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    Ok(async move {
+        select(pin!(interrupt.recv()), pin!(terminate.recv())).await;
+    })
 }
 
 struct Member<'a> {

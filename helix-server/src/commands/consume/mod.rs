@@ -3,6 +3,7 @@
 mod decoder;
 mod held_back;
 mod in_group;
+mod in_share_group;
 mod printer;
 mod reader;
 
@@ -15,6 +16,7 @@ use super::position::Position;
 use super::record_format::Field;
 use super::time;
 use crate::client::offsets::{Isolation, Offsets};
+use crate::client::share_consumer::ShareConsumer;
 use crate::config::RegistryUrl;
 use crate::decoding::{Decoding, Decodings};
 use decoder::Decoder;
@@ -49,6 +51,11 @@ pub struct ConsumeArgs {
     /// Read as a member of this group, and commit what is printed. Its offsets override --from
     #[arg(long, short, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Take records from this share group's queue, and accept what is printed. Without --follow, stop when
+    /// none has come for two seconds
+    #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["group", "partition", "from", "until_ms", "uncommitted"])]
+    share_group: Option<String>,
     /// What to print of each record, separated by tabs. With --json, records have all fields
     #[arg(long, value_name = "FIELD,...", value_enum, value_delimiter = ',', default_value = "value")]
     print: Vec<Field>,
@@ -89,6 +96,12 @@ impl ConsumeArgs {
             Some(self.connection.registry(self.schema_registry.as_ref())?),
         );
         let printer = Printer::new(self.connection.json, &self.print, &self.null, decoder);
+        if let Some(group) = &self.share_group {
+            let (consumer, left) = (ShareConsumer::new(group, &self.topics), self.count.unwrap_or(u64::MAX));
+            return in_share_group::Member { consumer, printer, left, follows: self.follow }
+                .run(&mut cluster, group, &self.topics)
+                .await;
+        }
         let mut reader = Reader::new(range, self.count, printer);
         if let Some(group) = &self.group {
             return in_group::read(&mut cluster, group, &self.topics, reader).await;

@@ -6,8 +6,10 @@ use kafka_protocol::messages::offset_delete_request::{
 };
 use kafka_protocol::messages::{GroupId, OffsetDeleteRequest, OffsetDeleteResponse};
 
+use super::members;
 use crate::client::cluster::{Cluster, text, topic_name};
 use crate::client::error::check;
+use crate::client::share_offsets;
 use crate::client::topics::partition_list;
 use crate::commands::arguments::topic_partitions;
 use crate::commands::confirm::Confirmation;
@@ -28,6 +30,9 @@ pub(super) struct DeleteOffsetsArgs {
 
 impl DeleteOffsetsArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        if members::describe(cluster, &self.group).await.is_ok_and(|it| it.is_shared()) {
+            return self.of_share_group(cluster, output).await;
+        }
         let mut topics = Vec::new();
         for (name, wanted) in &self.topic {
             let partitions = cluster.partitions(name, wanted).await?.into_iter();
@@ -57,6 +62,27 @@ impl DeleteOffsetsArgs {
                     Ok(()) => changes.push(Change { name, text: "offset deleted".to_owned() }),
                     Err(error) => errors.push(error),
                 }
+            }
+        }
+        output.changes(&changes)?;
+        Failure::of_all(&errors)
+    }
+
+    async fn of_share_group(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
+        if self.topic.iter().any(|(_, partitions)| !partitions.is_empty()) {
+            return Err(Failure::new("a share group forgets whole topics: leave out the partitions"));
+        }
+        let topics = Vec::from_iter(self.topic.iter().map(|(name, _)| name.as_str()));
+        self.confirmation.ask(&format!(
+            "This deletes the offsets of share group {} for {}.",
+            self.group,
+            topics.join(", ")
+        ))?;
+        let (mut changes, mut errors) = (Vec::new(), Vec::new());
+        for topic in topics {
+            match share_offsets::delete(cluster, &self.group, topic).await {
+                Ok(()) => changes.push(Change { name: topic.to_owned(), text: "offsets deleted".to_owned() }),
+                Err(error) => errors.push(error),
             }
         }
         output.changes(&changes)?;

@@ -1,5 +1,6 @@
 //! `groups describe`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use clap::Args;
@@ -98,6 +99,7 @@ impl Described {
         json!({
             "group": self.group.name,
             "state": self.group.state.state,
+            "is_share_group": self.group.state.is_shared(),
             "members": self.group.state.members.len(),
             "offsets": self.offsets.to_json(),
             "open_transactions": self.transactions.to_json(),
@@ -110,7 +112,8 @@ impl fmt::Display for Described {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let GroupState { state, members, .. } = &self.group.state;
         let name = self.group.name.replace(char::is_control, "?");
-        write!(f, "{name}: {state}, members: {}\n{}", members.len(), self.offsets)?;
+        let kind = if self.group.state.is_shared() { " (share group)" } else { "" };
+        write!(f, "{name}{kind}: {state}, members: {}\n{}", members.len(), self.offsets)?;
         if self.transactions.is_empty() && self.pending.is_empty() {
             return Ok(());
         }
@@ -132,6 +135,9 @@ fn offsets(
 ) -> Table {
     const COLUMNS: &[&str] =
         &["topic", "partition", "offset", "end", "lag", "client", "host", "member", "target"];
+    if let Some(sharers) = &state.sharers {
+        return starts(partitions, [committed, next, lags], sharers);
+    }
     let shown = COLUMNS.len() - usize::from(state.targets.is_none());
     let mut table = Table::new(&COLUMNS[..shown]);
     for key in partitions {
@@ -151,6 +157,27 @@ fn offsets(
             target.map(|member| member.id.clone()).into(),
         ];
         table.row(cells.into_iter().take(shown));
+    }
+    table
+}
+
+/// The same for a share group. All records before its offset are done.
+fn starts(
+    partitions: &[TopicPartition],
+    columns: [&Offsets; 3],
+    sharers: &BTreeMap<TopicPartition, usize>,
+) -> Table {
+    let mut table = Table::new(&["topic", "partition", "offset", "end", "lag", "members"]);
+    for key in partitions {
+        let [start, end, lag] = columns.map(|it| it.get(key).copied());
+        table.row([
+            key.0.clone().into(),
+            key.1.into(),
+            start.into(),
+            end.into(),
+            start.and(lag).into(),
+            sharers.get(key).copied().unwrap_or(0).into(),
+        ]);
     }
     table
 }

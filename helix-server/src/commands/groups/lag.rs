@@ -7,14 +7,17 @@ use crate::client::cluster::Cluster;
 use crate::client::committed;
 use crate::client::error::ClientError;
 use crate::client::offsets::Offsets;
+use crate::client::share_offsets::{self, Backlogs};
 use crate::client::topics::{Topic, TopicPartition, exists};
 use crate::commands::position::limits_now;
+use crate::ops::share_offsets::Backlog;
 
 /// What its coordinator knows of a group.
 pub(super) struct Group {
     pub(super) name: String,
     pub(super) state: GroupState,
     pub(super) committed: Offsets,
+    backlogs: Backlogs,
     /// Those with an offset or a member, in order.
     pub(super) partitions: Vec<TopicPartition>,
 }
@@ -30,10 +33,15 @@ impl Group {
         name: String,
         state: GroupState,
     ) -> Result<Self, ClientError> {
-        let committed = committed::read(cluster, &name).await?;
+        let (committed, backlogs) = match state.is_shared() {
+            true => {
+                (share_offsets::read(cluster, &name).await?, share_offsets::backlogs(cluster, &name).await?)
+            }
+            false => (committed::read(cluster, &name).await?, Backlogs::new()),
+        };
         let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
         let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
-        Ok(Self { name, state, committed, partitions: Vec::from_iter(partitions) })
+        Ok(Self { name, state, committed, backlogs, partitions: Vec::from_iter(partitions) })
     }
 
     /// The first unread offset of each partition. Without a commit, that is its start.
@@ -78,7 +86,23 @@ impl Extents {
     pub(super) fn lags(&self, group: &Group) -> Offsets {
         group
             .unread(&self.starts)
-            .filter_map(|(key, from)| Some((key.clone(), (self.records_ends.get(key)? - from).max(0))))
+            .filter_map(|(key, from)| {
+                Some((
+                    key.clone(),
+                    Backlog::lag(group.backlogs.get(key).copied(), from, *self.records_ends.get(key)?),
+                ))
+            })
             .collect()
     }
+}
+
+/// The known lag of a group in some topics.
+pub(in crate::commands) async fn lag_in(
+    cluster: &mut Cluster,
+    group: &str,
+    topics: &[String],
+) -> Result<i64, ClientError> {
+    let (mut groups, all) = ([Group::read(cluster, group.to_owned()).await?], cluster.all_topics().await?);
+    groups[0].partitions.retain(|(topic, _)| topics.contains(topic));
+    Ok(Extents::find(cluster, &all, &groups, &mut Vec::new()).await.lags(&groups[0]).values().sum())
 }

@@ -14,6 +14,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
 use crate::controller::internal_topics::GROUPS_TOPIC;
+use crate::wire::described::SHARE;
 
 const PARTIAL: &str = "the list is partial; start the nodes that are down, or try again";
 
@@ -37,7 +38,9 @@ async fn lags(cluster: &mut Cluster, listed: &BTreeMap<String, ListedGroup>) -> 
     let (mut groups, mut sums, mut errors) = (Vec::new(), BTreeMap::new(), Vec::new());
     for (name, group) in listed {
         let read = match group.group_state.as_str() {
-            "Empty" => Group::with_state(cluster, name.clone(), GroupState::default()).await,
+            "Empty" if !group.group_type.eq_ignore_ascii_case(SHARE) => {
+                Group::with_state(cluster, name.clone(), GroupState::default()).await
+            }
             _ => Group::read(cluster, name.clone()).await,
         };
         match read {

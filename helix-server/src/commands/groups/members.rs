@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, GroupId,
+    DescribeGroupsResponse, GroupId, ShareGroupDescribeRequest,
 };
 
 use crate::client::assignment::MemberReader;
@@ -36,12 +36,18 @@ pub(in crate::commands) struct GroupState {
     pub(in crate::commands) readers: BTreeMap<TopicPartition, usize>,
     /// The same for the member that is to read it, if the broker assigns the partitions.
     pub(super) targets: Option<BTreeMap<TopicPartition, usize>>,
+    /// In a share group, the number of members that read each partition.
+    pub(super) sharers: Option<BTreeMap<TopicPartition, usize>>,
 }
 
 impl GroupState {
     /// Whether the group does not exist, as far as this protocol knows.
     pub(super) fn is_dead(&self) -> bool {
         self.state == DEAD
+    }
+
+    pub(super) fn is_shared(&self) -> bool {
+        self.sharers.is_some()
     }
 
     fn add(&mut self, name: &str, group: &Group<'_>, reader: &mut MemberReader) -> Result<(), ClientError> {
@@ -53,6 +59,16 @@ impl GroupState {
             match member.assigned {
                 Assigned::ByLeader(bytes) => {
                     self.readers.extend(reader.assignment(bytes)?.into_iter().map(place));
+                }
+                Assigned::Shared(topics) => {
+                    for topic in topics {
+                        for key in
+                            topic.partitions.iter().map(|number| (topic.topic_name.to_string(), *number))
+                        {
+                            *self.sharers.get_or_insert_default().entry(key.clone()).or_default() += 1;
+                            self.readers.insert(key, at);
+                        }
+                    }
                 }
                 Assigned::ByBroker { current, target } => {
                     self.readers.extend(partitions_of(current).map(place));
@@ -66,7 +82,7 @@ impl GroupState {
     }
 }
 
-/// Asks for a group of either protocol.
+/// Asks for a group of any type.
 pub(in crate::commands) async fn describe(
     cluster: &mut Cluster,
     group: &str,
@@ -91,7 +107,7 @@ pub(in crate::commands) async fn describe(
     Ok(state)
 }
 
-/// Asks for a group of the protocol of KIP-848.
+/// Asks for a group of the protocol of KIP-848, and else for a share group.
 async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<GroupState>, ClientError> {
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
     let code = |response: &ConsumerGroupDescribeResponse| {
@@ -101,11 +117,23 @@ async fn describe_newer(cluster: &mut Cluster, group: &str) -> Result<Option<Gro
     let mut state = GroupState { targets: Some(BTreeMap::new()), ..GroupState::default() };
     for described in &response.groups {
         if [GROUP_ID_NOT_FOUND, UNSUPPORTED_VERSION].contains(&described.error_code) {
-            return Ok(None);
+            return describe_shared(cluster, group).await;
         }
         state.add(group, &Group::of_consumer(described), &mut MemberReader::default())?;
     }
     Ok(Some(state))
+}
+
+async fn describe_shared(cluster: &mut Cluster, group: &str) -> Result<Option<GroupState>, ClientError> {
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
+    let response =
+        cluster.group(group, &request, 1..=1, |it| it.groups.first().map_or(0, |it| it.error_code)).await?;
+    let found =
+        response.groups.iter().find(|it| ![GROUP_ID_NOT_FOUND, UNSUPPORTED_VERSION].contains(&it.error_code));
+    let mut state = GroupState { sharers: Some(BTreeMap::new()), ..GroupState::default() };
+    found
+        .map(|it| state.add(group, &Group::of_share(it), &mut MemberReader::default()).map(|()| state))
+        .transpose()
 }
 
 fn partitions_of(topics: Topics<'_>) -> impl Iterator<Item = TopicPartition> {

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::Output;
+pub(super) use lag::lag_in;
 pub(super) use list::warn_if_unknown;
 
 /// The arguments of `groups`.

@@ -9,6 +9,7 @@ use super::{list, members};
 use crate::client::cluster::Cluster;
 use crate::client::committed;
 use crate::client::offsets::Offsets;
+use crate::client::share_offsets;
 use crate::client::topics::{TopicPartition, exists, partition_list};
 use crate::commands::arguments::topic_partitions;
 use crate::commands::confirm::Confirmation;
@@ -36,6 +37,9 @@ pub(super) struct ResetOffsetsArgs {
     /// All topics for which the group has offsets
     #[arg(long)]
     all_topics: bool,
+    /// If the group does not exist yet, create a share group
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
@@ -52,8 +56,19 @@ impl ResetOffsetsArgs {
                 self.group, state.state
             )));
         }
-        let committed = committed::read(cluster, &self.group).await?;
-        if state.is_dead() && committed.is_empty() {
+        if self.share && !state.is_dead() && !state.is_shared() {
+            return Err(Failure::new(format!(
+                "{} is a consumer group: leave out --share, or choose another name",
+                self.group
+            )));
+        }
+        let is_shared = self.share || state.is_shared();
+        let committed = if is_shared {
+            share_offsets::read(cluster, &self.group).await?
+        } else {
+            committed::read(cluster, &self.group).await?
+        };
+        if state.is_dead() && committed.is_empty() && !self.share {
             list::warn_if_unknown(cluster, &self.group).await;
         }
         let partitions = self.partitions(cluster, &committed).await?;
@@ -78,7 +93,11 @@ impl ResetOffsetsArgs {
         }
         if self.execute {
             self.confirmation.ask(&format!("This moves group {}:\n{table}", self.group))?;
-            committed::write(cluster, &self.group, None, &new).await?;
+            if is_shared {
+                share_offsets::write(cluster, &self.group, &new).await?;
+            } else {
+                committed::write(cluster, &self.group, None, &new).await?;
+            }
         }
         output.table(&table)?;
         if !self.execute {

@@ -139,6 +139,15 @@ async fn check_groups(
             "" | "classic" | "consumer" => {
                 findings.add("ok", "group", id, "any offsets that it has for these topics would be copied");
             }
+            "share" if offsets::has_share_groups(&mut sites.helix).await? => {
+                findings.add(
+                    "ok",
+                    "group",
+                    id,
+                    "any start offsets for these topics would be copied; later records are delivered again",
+                );
+            }
+            "share" => findings.add("warning", "group", id, "share groups can move from feature level 15 on"),
             "streams" => findings.add(
                 "warning",
                 "group",
@@ -152,7 +161,7 @@ async fn check_groups(
                 &format!("Helix serves no {kind} groups, so it can't move"),
             ),
         }
-        if kind == "consumer" {
+        if kind == "consumer" || kind == "share" {
             let configs = sites.source.cluster().await?.configs(&Resource::Group(id.to_owned())).await;
             for config in configs.iter().flatten().filter(|config| config.is_own) {
                 findings.add(

@@ -199,6 +199,16 @@ export interface Group extends Lag {
   offsets: List<OffsetRow>;
   topics: string[];
   alarms: Alarm[];
+  held: { runs: HeldRun[]; total: number } | null;
+}
+export interface HeldRun {
+  topic: string;
+  partition: number;
+  first: number;
+  last: number;
+  deliveries: number;
+  is_dead: boolean;
+  lock: { member: string; client: string; left_ms: number } | null;
 }
 export interface Step {
   partition: number;

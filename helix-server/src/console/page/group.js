@@ -1,6 +1,6 @@
 // One consumer group: its members, offsets and lag.
 
-/** @import { Assignment, Group, Member, OffsetRow } from "./answers.js" */
+/** @import { Assignment, Group, HeldRun, Member, OffsetRow } from "./answers.js" */
 /** @import { Page } from "./page.js" */
 /** @import { Column } from "./tables.js" */
 
@@ -77,6 +77,39 @@ const OFFSETS = [
   { title: "Read by", kind: "minor", cell: (row) => row.reader ?? marked("soft", "no member") },
 ];
 
+/** In a share group, all messages before the offset are done, and a partition has many members. */
+const STARTS = OFFSETS.slice(0, -1).map((it) => (it.cell === next ? { ...it, title: "Start" } : it));
+
+/** @param {HeldRun} row */
+function holder({ lock, is_dead: isDead }) {
+  if (lock) return `${lock.client}, for ${Math.ceil(lock.left_ms / 1000)} s more`;
+  return isDead ? marked("warning", "waits for its dead letter") : marked("soft", "waits for a member");
+}
+
+/** @param {HeldRun} row */
+function run({ topic, partition, first, last }) {
+  const offsets = first === last ? count(first) : `${count(first)} to ${count(last)}`;
+  const href = messageLink(topic, { partition, offset: first });
+  return h("a", { href }, `${topic}-${partition}: ${offsets}`);
+}
+
+/** @type {Column<HeldRun>[]} */
+const HELD = [
+  { title: "Offsets", kind: "head", cell: run },
+  { title: "Deliveries", kind: "number", cell: (row) => count(row.deliveries) },
+  { title: "Held by", cell: holder },
+  { title: "Member ID", kind: "minor", cell: (row) => row.lock?.member ?? "" },
+];
+
+/** @param {NonNullable<Group["held"]>} held */
+const openMessages = ({ runs, total }) => [
+  table("Open messages", HELD, runs, {
+    key: (row) => `${row.topic} ${row.partition} ${row.first}`,
+    empty: "No member holds a message.",
+  }),
+  total > runs.length && h("p", { class: "soft" }, `The most delivered of ${plural(total, "range")}.`),
+];
+
 /** @param {Group} group */
 const facts = (group) =>
   Object.entries({
@@ -112,7 +145,8 @@ export function group(main, page, name) {
     h("p", { class: "soft" }),
     h("div", { class: "tools" }),
   ];
-  const [members, offsets] = [card("members"), card("offsets")];
+  const [members, offsets, held] = [card("members"), card("offsets"), card("held")];
+  const sharing = h("section", { hidden: true }, h("h2", null, "Open messages"), held);
   const graph = new Graph("Lag since you opened this page", count, page.signal);
   /** @param {Partial<typeof wanted>} change */
   const want = (change) => {
@@ -135,7 +169,7 @@ export function group(main, page, name) {
       );
       const order = { by: wanted.sort, choose: (/** @type {string} */ sort) => want({ sort }) };
       const empty = "The group has no offsets.";
-      const rows = table("Offsets", OFFSETS, now.offsets.rows, {
+      const rows = table("Offsets", now.held ? STARTS : OFFSETS, now.offsets.rows, {
         key: (row) => `${row.topic} ${row.partition}`,
         empty,
         order,
@@ -145,6 +179,8 @@ export function group(main, page, name) {
         rows,
         pager(now.offsets, (number) => want({ page: number })),
       );
+      sharing.hidden = !now.held;
+      show(held, now.held && openMessages(now.held));
       const columns = memberColumns(now.protocol === "consumer");
       show(
         members,
@@ -166,7 +202,7 @@ export function group(main, page, name) {
     h("p", { class: "path" }, h("a", { href: "#/groups" }, "Consumer groups")),
     h("h1", null, name),
     [summary, note, warnings, tools],
-    [h("h2", null, "Offsets"), offsets],
+    [h("h2", null, "Offsets"), offsets, sharing],
     [h("h2", null, "Members"), members],
     h("div", { class: "graphs alone" }, graph.element),
   );

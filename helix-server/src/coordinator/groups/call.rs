@@ -7,11 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, OffsetKey};
+use super::committed::{CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, OffsetKey, refuse};
 use super::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers, Matched};
 use super::consumer::member::Pattern;
+use super::share::call::ShareCall;
 pub(crate) use crate::coordinator::machine::Reply;
 use crate::coordinator::machine::WriteError;
+use crate::ops::share_offsets::Backlog;
 use crate::partition::append_request::AppendError;
 use crate::partition::batch::Marker;
 
@@ -35,6 +37,7 @@ pub(crate) enum GroupCall {
     /// `None` unless it is a group of the classic protocol.
     Describe(String, Reply<Option<DescribedGroup>>),
     DescribeConsumers(String, Reply<Result<DescribedConsumers, GroupError>>),
+    Share(String, ShareCall),
     List(Reply<Vec<ListedGroup>>),
     /// All groups with their committed offsets, for metrics.
     Survey(Reply<Vec<GroupMetrics>>),
@@ -48,6 +51,24 @@ pub(crate) enum GroupCall {
 }
 
 impl GroupCall {
+    /// Fails a call for a group of another type. Returns a call that is not about one group.
+    pub(super) fn refuse(self, error: GroupError) -> Option<Self> {
+        match self {
+            Self::Join(_, reply) => reply.send(Err(JoinRefused { error, member: String::new() })),
+            Self::Sync(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
+            Self::Heartbeat(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
+            Self::Leave(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
+            Self::ConsumerHeartbeat(_, reply) => reply.send(Err(error)),
+            Self::CommitOffsets(request, reply) => refuse(request, reply, &error),
+            Self::FetchOffsets(_, reply) => reply.send(Err(error)),
+            Self::DeleteOffsets(_, reply) => reply.send(Err(error)),
+            Self::Delete(_, reply) => reply.send(Err(error)),
+            Self::Share(_, call) => call.refuse(error),
+            other => return Some(other),
+        }
+        None
+    }
+
     /// The group that the call changes or depends on; `None` if it is about all groups, or only shows some.
     pub(super) fn group(&self) -> Option<&str> {
         match self {
@@ -59,7 +80,7 @@ impl GroupCall {
             Self::CommitOffsets(request, _) => Some(&request.group),
             Self::FetchOffsets(request, _) => Some(&request.group),
             Self::DeleteOffsets(request, _) => Some(&request.group),
-            Self::Delete(group, _) => Some(group),
+            Self::Delete(group, _) | Self::Share(group, _) => Some(group),
             Self::Matched(matched) => Some(&matched.matching.group),
             Self::Describe(..)
             | Self::HasPattern(..)
@@ -103,6 +124,8 @@ pub(crate) enum GroupError {
     UnreleasedInstanceId,
     #[error("the group has the classic protocol")]
     ClassicGroup,
+    #[error("this is the id of {0}: choose another group.id, or delete that group")]
+    OtherType(&'static str),
     #[error("the subscription is larger than 4 MiB: subscribe by pattern")]
     SubscriptionTooLarge,
     #[error("the group's patterns match more than 12 MiB of names: use fewer different patterns")]
@@ -111,7 +134,7 @@ pub(crate) enum GroupError {
         "the group has members of the classic protocol, and can't change to the consumer protocol: {0}. Stop them first, or set group.protocol=classic"
     )]
     NotConverted(String),
-    #[error("the group is full: raise group.max.size or group.consumer.max.size")]
+    #[error("the group is full: raise group.max.size, group.consumer.max.size or group.share.max.size")]
     GroupMaxSizeReached,
     #[error("the coordinator has no memory for more members, subscriptions or offsets: raise {property}")]
     NoRoom {
@@ -292,7 +315,7 @@ pub(crate) struct ListedGroup {
     pub(crate) id: String,
     pub(crate) protocol_type: String,
     pub(crate) state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `share`.
     pub(crate) kind: &'static str,
 }
 
@@ -312,6 +335,8 @@ pub(crate) struct GroupMetrics {
 pub(crate) struct OffsetMetrics {
     pub(crate) key: OffsetKey,
     pub(crate) offset: i64,
+    /// Only in a share group.
+    pub(crate) backlog: Option<Backlog>,
 }
 
 /// Converts milliseconds of a request; negative values count as 0.

@@ -44,6 +44,10 @@ pub(crate) struct CommittedOffset {
 pub(super) const COPY_TAG: u32 = 10_001;
 
 impl CommittedOffset {
+    fn bytes(&self, key: &OffsetKey) -> usize {
+        key.bytes_with(&self.metadata) + self.other_fields.values().map(Bytes::len).sum::<usize>()
+    }
+
     pub(crate) fn is_copy(&self) -> bool {
         self.other_fields.contains_key(&COPY_TAG)
     }
@@ -70,13 +74,13 @@ pub(super) struct Offsets {
 
 impl Offsets {
     pub(super) fn insert(&mut self, key: OffsetKey, offset: CommittedOffset) {
-        self.bytes += key.bytes_with(&offset.metadata);
-        self.bytes -= self.get(&key).map_or(0, |before| key.bytes_with(&before.metadata));
+        self.bytes += offset.bytes(&key);
+        self.bytes -= self.get(&key).map_or(0, |before| before.bytes(&key));
         self.all.insert(key, offset);
     }
 
     pub(super) fn remove(&mut self, key: &OffsetKey) {
-        self.bytes -= self.all.remove(key).map_or(0, |before| key.bytes_with(&before.metadata));
+        self.bytes -= self.all.remove(key).map_or(0, |before| before.bytes(key));
     }
 }
 
@@ -200,4 +204,9 @@ impl DeleteReply {
     pub(super) fn refused(self, error: &GroupError) {
         self.reply.send(Err(error.clone()));
     }
+}
+
+pub(super) fn refuse(request: CommitOffsets, reply: Reply<OffsetResults>, error: &GroupError) {
+    let refused = |new: NewOffset| (new.key, Some(error.clone()));
+    reply.send(request.offsets.into_iter().map(refused).collect());
 }

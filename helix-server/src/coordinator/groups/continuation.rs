@@ -31,6 +31,8 @@ pub(super) enum Action {
     MembersStored,
     /// Answer an OffsetCommit.
     OffsetsCommitted(CommitReply),
+    /// Tell the leader of a partition that a share group reads.
+    ProgressStored(Reply<bool>),
     /// Answer a DeleteGroups.
     GroupDeleted(Reply<Result<(), GroupError>>),
     /// Go on with a DeleteGroups that needs several writes.

@@ -13,12 +13,14 @@ use super::consumer::members::Members;
 use super::continuation::{Action, Effects};
 use super::offsets::{admit_tombstones, keep_one_write};
 use super::undecided::Change;
+use crate::ops::share_offsets::Backlog;
 
 /// Kafka's name for the state of a group that it cannot tell.
 const UNKNOWN_STATE: &str = "Unknown";
 /// The types of group.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+const SHARE: &str = "share";
 
 /// Members may name any number of topics.
 const MAX_SURVEYED_TOPICS: usize = 1000;
@@ -60,6 +62,7 @@ impl Groups {
             self.groups.values().filter(|group| group.is_visible() && !self.later.has_group(&group.id));
         let known = known.map(|group| {
             let (kind, protocol_type, state) = match &group.consumers.members {
+                Some(members) if group.is_share_group() => (SHARE, Some(SHARE), members.state()),
                 Some(members) => (CONSUMER, Some(CONSUMER), members.state()),
                 None => (CLASSIC, group.classic.protocol_type.as_deref(), group.classic.state.name()),
             };
@@ -94,7 +97,11 @@ impl Groups {
                 id: group.id.clone(),
                 members: group.consumers.members.as_ref().map_or(group.classic.members.len(), Members::len),
                 offsets: offsets
-                    .map(|(key, committed)| OffsetMetrics { key: key.clone(), offset: committed.offset })
+                    .map(|(key, committed)| OffsetMetrics {
+                        key: key.clone(),
+                        offset: committed.offset,
+                        backlog: Backlog::parse(&committed.metadata),
+                    })
                     .collect(),
             }
         });

@@ -1,20 +1,29 @@
 //! Lets the fuzzer reach the parsers of groups.
 
+use std::hint::black_box;
+
 use super::consumer::embedded;
 use super::consumer::records::Stored;
 use super::records::{self, Key};
+use super::share::progress::Owned;
 use crate::controller::image::ClusterImage;
+use crate::ops::share_offsets::Backlog;
 
 /// Reads a record of `__consumer_offsets`, and also takes its value for a consumer's subscription and for its
 /// assignment. Returns which of the three it is.
 #[must_use]
 pub fn read_group_bytes(key: &[u8], value: &[u8]) -> [bool; 3] {
     let is_record = match records::decode_key(key) {
-        Ok(Key::Offset(..)) => records::decode_offset(value).is_ok(),
+        Ok(Key::Offset(..)) => records::decode_offset(value)
+            .inspect(|it| {
+                black_box(Backlog::parse(&it.metadata));
+            })
+            .is_ok(),
         Ok(Key::Group(_)) => records::decode_group(value).is_ok(),
         Ok(Key::Consumers(_, part)) => Stored::default().replay(part, Some(value)).is_ok(),
         Ok(Key::Unknown) | Err(_) => false,
     };
+    black_box(Owned::decode(value).map(|it| it.progress.backlog()));
     let image = ClusterImage::empty();
     [
         is_record,

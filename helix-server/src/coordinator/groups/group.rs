@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use helix_raft::GroupId;
 use tokio::time::Instant;
 
 use super::classic::membership::Membership;
@@ -35,6 +36,8 @@ pub(super) struct Group {
     /// Whether clients see the group even if it has no members and no offsets: from the first JoinGroup, or
     /// from its first record, until a record deletes it.
     pub(super) exists: bool,
+    /// In a share group, the partition that may give suspects their last delivery, and until when.
+    pub(super) turn: Option<(GroupId, Instant)>,
     /// Writes in flight.
     pub(super) undecided: Undecided,
     /// Its entry in [`super::Groups::wake`].
@@ -55,6 +58,7 @@ impl Group {
             pending: PendingOffsets::default(),
             exists: false,
             undecided: Undecided::default(),
+            turn: None,
             wake_at: None,
             counted: None,
         }
@@ -121,6 +125,10 @@ impl Group {
             Some(members) => members.next_deadline(),
             None => self.classic.next_deadline(),
         }
+    }
+
+    pub(super) fn is_share_group(&self) -> bool {
+        self.consumers.stored.is_share_group()
     }
 
     /// Whether clients see the group.

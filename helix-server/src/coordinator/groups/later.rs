@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::call::{GroupCall, GroupError, JoinRefused};
-use super::{Groups, offsets, records};
+use super::call::{GroupCall, GroupError};
+use super::{Groups, records};
 use crate::coordinator::machine::LogRecord;
 
 /// The latest record of each key, if this release cannot read it.
@@ -76,19 +76,6 @@ impl Groups {
         if !call.group().is_some_and(|group| self.later.has_group(group)) {
             return Some(call);
         }
-        let error = GroupError::LaterRelease;
-        match call {
-            GroupCall::Join(_, reply) => reply.send(Err(JoinRefused { error, member: String::new() })),
-            GroupCall::Sync(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
-            GroupCall::Heartbeat(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
-            GroupCall::Leave(_, reply) => reply.send(Err(GroupError::UnknownMemberId)),
-            GroupCall::ConsumerHeartbeat(_, reply) => reply.send(Err(error)),
-            GroupCall::CommitOffsets(request, reply) => offsets::refuse(request, reply, &error),
-            GroupCall::FetchOffsets(_, reply) => reply.send(Err(error)),
-            GroupCall::DeleteOffsets(_, reply) => reply.send(Err(error)),
-            GroupCall::Delete(_, reply) => reply.send(Err(error)),
-            other => return Some(other),
-        }
-        None
+        call.refuse(GroupError::LaterRelease)
     }
 }

@@ -18,6 +18,7 @@ mod later;
 mod offsets;
 mod pending;
 mod records;
+pub(crate) mod share;
 pub(crate) mod shown;
 pub(super) mod space;
 mod transactions;
@@ -226,9 +227,15 @@ impl Groups {
         replayed
     }
 
+    /// With the settings for the group's type.
+    fn cluster_of(&self, group: &Group) -> Cluster {
+        let cluster = (self.cluster)(&group.id);
+        if group.is_share_group() { Cluster { settings: cluster.share_settings, ..cluster } } else { cluster }
+    }
+
     /// Restores the members from the log. Each has a full session timeout to send a heartbeat.
     fn restore(&self, group: &mut Group, now: Now, effects: &mut Effects) {
-        let settings = (self.cluster)(&group.id).settings;
+        let settings = self.cluster_of(group).settings;
         group.consumers.members = Members::restore(&group.consumers.stored, &settings, now);
         if let Some(stored) = group.stored.clone() {
             group.classic.restore(stored, now);
@@ -244,6 +251,7 @@ impl Groups {
 
     fn take_call(&mut self, call: GroupCall, now: Now, effects: &mut Effects) {
         let Some(call) = self.refuse_later(call) else { return };
+        let Some(call) = self.refuse_for_share_group(call) else { return };
         let Some(call) = self.take_for_consumers(call, now, effects) else { return };
         match call {
             GroupCall::Join(request, reply) => self.join(request, reply, now, effects),
@@ -262,6 +270,7 @@ impl Groups {
             }
             // Its members have gone.
             GroupCall::Matched(_) => {}
+            GroupCall::Share(group, call) => self.take_share_call(&group, call, now, effects),
             GroupCall::List(reply) => reply.send(self.list()),
             GroupCall::ActiveOffsets(topics, reply) => reply.send(self.active_offsets(&topics)),
             GroupCall::Survey(reply) => reply.send(self.survey()),
@@ -312,6 +321,7 @@ impl Groups {
                 ids.iter().for_each(|id| group.replacement_refused(id, &error));
             }
             (Action::MembersStored, error) => self.members_written(group, error.as_ref(), now, effects),
+            (Action::ProgressStored(reply), error) => reply.send(error.is_none()),
             (Action::OffsetsCommitted(reply), None) => reply.committed(),
             (Action::OffsetsCommitted(reply), Some(error)) => reply.refused(&error),
             (Action::PartDeleted(reply), None) => {

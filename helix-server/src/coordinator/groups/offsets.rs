@@ -10,7 +10,7 @@ use super::call::{GroupError, OffsetResults, Reply};
 use super::classic::membership::State;
 use super::committed::{
     COPY_TAG, CommitOffsets, CommitReply, CommittedOffset, DeleteOffsets, DeleteReply, FetchOffsets,
-    FetchedOffset, FetchedOffsets, InTransaction, NewOffset, OffsetKey,
+    FetchedOffset, FetchedOffsets, InTransaction, NewOffset, OffsetKey, refuse,
 };
 use super::continuation::{Action, Effects};
 use super::group::Group;
@@ -74,7 +74,7 @@ impl Groups {
         Ok(())
     }
 
-    fn commit_in(
+    pub(super) fn commit_in(
         &self,
         group: &mut Group,
         request: CommitOffsets,
@@ -226,11 +226,9 @@ impl Groups {
     /// Deletes offsets that have not been used for `offsets.retention.minutes` (KIP-211), and groups without
     /// members and offsets. A write in flight may change either, so this leaves them to the next check.
     pub(super) fn expire_offsets(&mut self, now: Now, effects: &mut Effects) {
-        for group in self
-            .groups
-            .values_mut()
-            .filter(|group| !self.later.has_group(&group.id) && !group.consumers.is_converting)
-        {
+        for group in self.groups.values_mut().filter(|group| {
+            !self.later.has_group(&group.id) && !group.consumers.is_converting && !group.is_share_group()
+        }) {
             let mut expired = expired(group, self.config.offsets_retention_ms, now);
             keep_one_write(&group.id, &mut expired);
             let nothing_left = group.is_empty()
@@ -292,11 +290,6 @@ pub(super) fn keep_one_write(group: &str, keys: &mut Vec<&OffsetKey>) {
         bytes += tombstone_bytes(group, key);
         bytes <= EXPIRY_BYTES
     });
-}
-
-pub(super) fn refuse(request: CommitOffsets, reply: Reply<OffsetResults>, error: &GroupError) {
-    let refused = |new: NewOffset| (new.key, Some(error.clone()));
-    reply.send(request.offsets.into_iter().map(refused).collect());
 }
 
 fn has_expired(since_ms: i64, retention_ms: i64, now: Now) -> bool {

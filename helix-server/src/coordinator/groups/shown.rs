@@ -15,6 +15,7 @@ pub(crate) fn key(bytes: &[u8]) -> Result<Value, String> {
         }
         Key::Group(group) => json!({"type": "group", "group": group}),
         Key::Consumers(group, Part::Epochs) => json!({"type": "epochs", "group": group}),
+        Key::Consumers(group, Part::ShareGroup) => json!({"type": "share group", "group": group}),
         Key::Consumers(group, Part::Matches) => json!({"type": "patterns", "group": group}),
         Key::Consumers(group, Part::Subscription(id)) => {
             json!({"type": "subscription", "group": group, "member": id})

@@ -20,14 +20,15 @@ use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
+use crate::coordinator::lag::{self, EmptyEnds};
 use crate::coordinator::node_call::Place;
 use crate::coordinator::transactions::call::TransactionCall;
-use crate::monitor::lag::{self, EmptyEnds};
 use crate::monitor::open_transactions;
 use crate::ops::journal::NO_COMMIT;
 use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
 };
+use crate::ops::share_offsets::Backlog;
 use crate::partition::reader::{by_time, dirt};
 use crate::partition::view::PartitionView;
 use remote::Growth;
@@ -116,12 +117,13 @@ impl Surveyor {
         high_watermarks: &HashMap<GroupId, Option<i64>>,
     ) -> BTreeSet<Place> {
         let (image, memory) = (broker.image(), self.memory.lock());
-        let unread =
-            groups.iter().flat_map(|group| &group.offsets).filter_map(|OffsetMetrics { key, offset }| {
+        let unread = groups.iter().flat_map(|group| &group.offsets).filter_map(
+            |OffsetMetrics { key, offset, .. }| {
                 let group = remote::group_of(&image, &key.topic, key.partition)?;
                 let next = memory.next_records.get(&(group, *offset)).unwrap_or(offset);
                 (*high_watermarks.get(&group)? > Some(*next)).then_some((group, *next))
-            });
+            },
+        );
         unread.collect()
     }
 }
@@ -254,7 +256,7 @@ impl<'a> Survey<'a> {
 
     /// The lag of a committed offset; `None` if the partition no longer exists.
     fn offset(&mut self, committed: OffsetMetrics) -> Option<OffsetSample> {
-        let OffsetMetrics { key, offset } = committed;
+        let OffsetMetrics { key, offset, backlog } = committed;
         let topic = self.image.topic_named(&key.topic)?;
         let group = topic.partitions.get(usize::try_from(key.partition).ok()?)?.group;
         let view = remote::current_replica(self.broker, group);
@@ -274,7 +276,7 @@ impl<'a> Survey<'a> {
             (NO_COMMIT, None) => self.remote_written_ms.contains_key(&(group, offset)).then_some(0),
             _ => Some(offset),
         };
-        let lag = records_end.zip(unread).map(|(end, unread)| u64::try_from(end - unread).unwrap_or(0));
+        let lag = records_end.zip(unread).map(|(end, unread)| Backlog::lag(backlog, unread, end) as u64);
         let next = self.next_record(group, offset);
         let written_ms = match (lag, &view) {
             (None | Some(0), _) => None,

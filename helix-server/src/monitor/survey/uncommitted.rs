@@ -18,7 +18,11 @@ pub(super) fn add(image: &ClusterImage, groups: &mut [GroupMetrics]) {
             (0..).take(partitions).map(|partition| OffsetKey { topic: Arc::clone(topic), partition })
         });
         let lacking = read.filter(|key| group.offsets.binary_search_by(|it| it.key.cmp(key)).is_err());
-        let lacking = Vec::from_iter(lacking.take(room).map(|key| OffsetMetrics { key, offset: NO_COMMIT }));
+        let lacking = Vec::from_iter(lacking.take(room).map(|key| OffsetMetrics {
+            key,
+            offset: NO_COMMIT,
+            backlog: None,
+        }));
         room -= lacking.len();
         group.offsets.extend(lacking);
     }

@@ -75,6 +75,10 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ),
             ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
             ("kafka_consumergroup_lag", "Shows which partitions are late. See [Lag](#lag)."),
+            (
+                "helix_share_records_exhausted_total",
+                "The log names them. See [Dead letters](share-groups.md#dead-letters).",
+            ),
             ("kafka_consumergroup_lag_sum", "For dashboards with many partitions."),
             (
                 "helix_consumergroup_unknown_lag_partitions",

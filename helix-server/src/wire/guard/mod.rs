@@ -14,6 +14,7 @@ pub(crate) mod log;
 pub(crate) mod responses;
 mod schema;
 pub(crate) mod security;
+pub(crate) mod share;
 mod texts;
 pub(crate) mod topics;
 pub(crate) mod transactions;

@@ -71,7 +71,7 @@ async fn unsupported_apis_are_not_listed() {
     let served: ApiVersionsResponse =
         call(connection, ApiKey::ApiVersions, 0, &ApiVersionsRequest::default()).await;
     let served = |api: ApiKey| served.api_keys.iter().any(|one| one.api_key == api as i16);
-    for api in [ApiKey::AddRaftVoter, ApiKey::ShareFetch, ApiKey::ShareGroupHeartbeat] {
+    for api in [ApiKey::AddRaftVoter, ApiKey::ReadShareGroupState, ApiKey::WriteShareGroupState] {
         assert!(!served(api), "{api:?}");
     }
     node.end().await;

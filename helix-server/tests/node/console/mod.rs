@@ -45,7 +45,7 @@ async fn ready(node: &Node) {
 }
 
 /// The answer to a question that the node must not refuse.
-async fn answered(node: &Node, call: &str, question: Value) -> Value {
+pub(crate) async fn answered(node: &Node, call: &str, question: Value) -> Value {
     let answer = ask(node, call, question).await;
     assert_eq!(answer.status, 200, "{call}: {}", answer.body);
     answer.json()

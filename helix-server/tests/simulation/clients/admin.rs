@@ -206,12 +206,27 @@ pub(crate) async fn configure(
     topic: Option<&'static str>,
     configs: &[(&'static str, &'static str)],
 ) {
+    configure_resource(
+        nodes,
+        if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE },
+        topic.unwrap_or_default(),
+        configs,
+    )
+    .await;
+}
+
+pub(crate) async fn configure_resource(
+    nodes: &Nodes,
+    kind: i8,
+    name: &'static str,
+    configs: &[(&'static str, &'static str)],
+) {
     let config = |&(name, value): &(&'static str, &'static str)| {
         AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()))
     };
     let resource = AlterConfigsResource::default()
-        .with_resource_type(if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE })
-        .with_resource_name(topic.unwrap_or_default().into())
+        .with_resource_type(kind)
+        .with_resource_name(name.into())
         .with_configs(configs.iter().map(config).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     loop {

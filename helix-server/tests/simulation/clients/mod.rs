@@ -23,6 +23,10 @@ pub(crate) mod outputs;
 pub(crate) mod producer;
 pub(crate) mod reader;
 pub(crate) mod schemas;
+pub(crate) mod share_member;
+pub(crate) mod shares;
+#[path = "../../support/sharing.rs"]
+pub(crate) mod sharing;
 mod stream;
 #[path = "../../support/transactional.rs"]
 pub(crate) mod transactional;

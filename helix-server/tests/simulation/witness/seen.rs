@@ -66,6 +66,8 @@ MetadataInstalled,
     StoreResponseLost,
     SweptUnderFaults,
     SchemaRegistered,
+    Redelivery,
+    DeadLetter,
 }
 
 /// How often each path was reached.

@@ -20,6 +20,7 @@ mod partitions;
 mod produce;
 mod records;
 mod security;
+mod shares;
 mod topics;
 mod transactions;
 
@@ -31,6 +32,7 @@ pub(super) use api::Api;
 pub(super) use common::Timestamps;
 pub(super) use consumers::APIS as CONSUMERS;
 pub(super) use consumers::rights::APIS as CONSUMER_RIGHTS;
+pub(super) use shares::{APIS as SHARES, RIGHTS as SHARE_RIGHTS, prepare as before_shares};
 pub(super) use transactions::APIS as TRANSACTIONS;
 pub(super) use transactions::rights::APIS as TRANSACTION_RIGHTS;
 
@@ -40,7 +42,7 @@ use api::api;
 pub(super) use api::name;
 use common::{await_leaders, create_topic, text};
 
-/// The APIs outside transactions and the consumer protocol, in the order in which they are tested.
+/// The APIs outside transactions, share groups and the consumer protocol, in the order of their tests.
 pub(super) const APIS: &[Api] = &[
     api(ApiKey::ApiVersions, cluster::api_versions),
     api(ApiKey::Metadata, cluster::metadata),
@@ -92,7 +94,7 @@ pub(super) const APIS: &[Api] = &[
 
 /// The names of all APIs that have cases.
 pub(super) fn names() -> BTreeSet<String> {
-    APIS.iter().chain(CONSUMERS).chain(TRANSACTIONS).map(Api::name).collect()
+    APIS.iter().chain(CONSUMERS).chain(TRANSACTIONS).chain(SHARES).map(Api::name).collect()
 }
 
 /// Requests the supported versions of all APIs.
@@ -144,8 +146,8 @@ mod tests {
     #[test]
     fn every_api_has_cases_with_distinct_names() {
         let times = Timestamps::beginning(2 * AGE_MS);
-        for api in [APIS, CONSUMERS, TRANSACTIONS, CONSUMER_RIGHTS, TRANSACTION_RIGHTS].into_iter().flatten()
-        {
+        let all = [APIS, CONSUMERS, TRANSACTIONS, SHARES, CONSUMER_RIGHTS, TRANSACTION_RIGHTS, SHARE_RIGHTS];
+        for api in all.into_iter().flatten() {
             let versions = api.key.valid_versions();
             for version in versions.min.max(api.first)..=versions.max {
                 let names: Vec<String> = (api.cases)(version, &times)

@@ -14,6 +14,7 @@ mod ledger;
 mod mirrored;
 mod moved;
 mod registered;
+mod shared;
 mod tiered;
 
 use std::fs;
@@ -43,7 +44,7 @@ fn data_of_every_earlier_version_can_be_opened() {
     let names = fs::read_dir(archives()).or_panic().map(|entry| entry.or_panic().file_name());
     let stored: Vec<String> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(stored.len() >= 28, "only {stored:?} in {:?}", archives());
+    assert!(stored.len() >= 30, "only {stored:?} in {:?}", archives());
     // Most of the time passes in waiting.
     std::thread::scope(|scope| {
         for some in stored.chunks(stored.len().div_ceil(3)) {
@@ -81,6 +82,9 @@ fn open(stored: &str) {
     if version >= registered::FROM {
         registered::check(&cluster);
     }
+    if version >= shared::FROM {
+        shared::check(&cluster);
+    }
     if version >= tiered::FROM {
         tiered::check(&cluster);
     }
@@ -103,6 +107,7 @@ fn data_of_this_version_can_be_opened() {
         mirrored::write(&cluster);
         tiered::write(&cluster);
         registered::write(&cluster);
+        shared::write(&cluster);
         moved::write(&cluster);
         assigned::write(&cluster);
         ledger::write(&cluster);
@@ -115,6 +120,7 @@ fn data_of_this_version_can_be_opened() {
         ledger::continue_and_check(&cluster);
         assigned::check(&cluster);
         moved::check(&cluster);
+        shared::check(&cluster);
         registered::check(&cluster);
         tiered::check(&cluster);
         mirrored::check(&cluster);

@@ -24,6 +24,8 @@ pub(crate) struct Cluster {
     pub(crate) metadata_index: u64,
     pub(crate) image: Arc<ClusterImage>,
     pub(crate) settings: GroupSettings,
+    /// The same if it is a share group.
+    pub(crate) share_settings: GroupSettings,
 }
 
 /// The topics that a client may see.

@@ -60,6 +60,8 @@ pub(super) struct Freshness {
 #[derive(Debug)]
 pub(in super::super) struct Members {
     pub(super) epochs: Epochs,
+    /// In a share group, a partition has several members, and none waits for another.
+    pub(super) are_sharing: bool,
     pub(super) patterns: Patterns,
     subscriptions: Subscriptions,
     /// The number of partitions in the last target.
@@ -89,6 +91,7 @@ impl Members {
     pub(super) fn new(epochs: Epochs, now: Now) -> Self {
         Self {
             epochs,
+            are_sharing: false,
             patterns: Patterns::default(),
             subscriptions: Subscriptions::default(),
             targeted: 0,
@@ -111,9 +114,18 @@ impl Members {
         }
     }
 
+    pub(in super::super) fn of_share_group(now: Now) -> Self {
+        Self {
+            are_sharing: true,
+            changed: [Part::Epochs, Part::ShareGroup].into(),
+            ..Self::new(Epochs { group: 1, target: 1, ..Epochs::default() }, now)
+        }
+    }
+
     /// Epochs and partitions stay, and all timeouts begin again. `None` for a group of the classic protocol.
     pub(in super::super) fn restore(stored: &Stored, settings: &GroupSettings, now: Now) -> Option<Self> {
         let mut members = Self::new(stored.get(&Part::Epochs)?, now);
+        members.are_sharing = stored.is_share_group();
         members.patterns = Patterns::restore(stored.get(&Part::Matches).unwrap_or_default());
         for (id, subscription, assignment) in stored.members() {
             let is_revoking = !assignment.revoking.is_empty();
@@ -188,7 +200,7 @@ impl Members {
         self.subscriptions.add(id, &mut subscription);
         let id: Arc<str> = id.into();
         self.instances.extend(subscription.instance.clone().map(|instance| (instance, Arc::clone(&id))));
-        self.held.extend(assignment.held());
+        self.held.extend(assignment.held().filter(|_| !self.are_sharing));
         self.classic += usize::from(subscription.classic.is_some());
         self.deadlines.insert((now.instant, Arc::clone(&id)));
         self.changed.extend([Part::Subscription(id.to_string()), Part::Assignment(id.to_string())]);
@@ -322,7 +334,7 @@ impl Members {
     pub(super) fn step(&mut self, id: &str, reported: (i32, Option<&Partitions>)) -> bool {
         let Some(member) = self.all.get_mut(id) else { return false };
         let mut own = Partitions::new();
-        let held = if planted("two-writes-at-once") && !self.writing.is_empty() {
+        let held = if self.are_sharing || (planted("two-writes-at-once") && !self.writing.is_empty()) {
             own.extend(member.assignment.held());
             &mut own
         } else {
@@ -347,6 +359,7 @@ impl Members {
     pub(super) fn take_changes(&mut self, group: &str) -> Vec<LogRecord> {
         (self.writing, self.subscribed_bytes) = (std::mem::take(&mut self.changed), 0);
         let value = |part: &Part| match part {
+            Part::ShareGroup => Some(records::encode(&())),
             Part::Epochs => Some(records::encode(&self.epochs)),
             Part::Matches => {
                 (!self.patterns.matches.is_empty()).then(|| records::encode(&self.patterns.matches))

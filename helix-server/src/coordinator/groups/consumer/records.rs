@@ -26,13 +26,15 @@ pub(in super::super) enum Part {
     Matches,
     Subscription(String),
     Assignment(String),
+    /// Its presence says that the members share their partitions.
+    ShareGroup,
 }
 
 impl Part {
     /// About what its record takes without a value.
     pub(super) fn key_bytes(&self, group: &str) -> usize {
         let member = match self {
-            Self::Epochs | Self::Matches => 0,
+            Self::Epochs | Self::Matches | Self::ShareGroup => 0,
             Self::Subscription(id) | Self::Assignment(id) => id.len(),
         };
         size_of::<Self>() + group.len() + member
@@ -77,6 +79,10 @@ impl Stored {
         self.0.is_empty()
     }
 
+    pub(in super::super) fn is_share_group(&self) -> bool {
+        self.0.contains_key(&Part::ShareGroup)
+    }
+
     pub(super) fn get<T: DeserializeOwned>(&self, part: &Part) -> Option<T> {
         decode(self.0.get(part)?).ok()
     }
@@ -118,6 +124,7 @@ fn decode<T: DeserializeOwned>(mut bytes: &[u8]) -> Result<T, String> {
 
 fn check(part: &Part, value: &[u8]) -> Result<(), String> {
     match part {
+        Part::ShareGroup => decode(value),
         Part::Epochs => decode::<Epochs>(value).map(drop),
         Part::Matches => decode::<Matches>(value).map(drop),
         Part::Subscription(_) => decode::<Subscription>(value).map(drop),
@@ -128,6 +135,7 @@ fn check(part: &Part, value: &[u8]) -> Result<(), String> {
 /// A value as JSON, for people.
 pub(in super::super) fn shown(part: &Part, value: &[u8]) -> Result<Value, String> {
     let json = match part {
+        Part::ShareGroup => Ok(json!({})),
         Part::Epochs => to_value(decode::<Epochs>(value)?),
         Part::Matches => to_value(Vec::from_iter(decode::<Matches>(value)?)),
         Part::Subscription(_) => to_value(decode::<Subscription>(value)?),

@@ -23,7 +23,9 @@ impl Groups {
         let is_involved = |id: &&str| {
             let consumers = self.groups.get(*id).map(|group| &group.consumers);
             matches!(call, GroupCall::ConsumerHeartbeat(..))
-                || consumers.is_some_and(|it| it.members.is_some() || it.is_converting)
+                || consumers.is_some_and(|it| {
+                    (it.members.is_some() && !matches!(call, GroupCall::Share(..))) || it.is_converting
+                })
         };
         let Some(id) = call.group().filter(is_involved).map(str::to_owned) else { return Some(call) };
         self.with_new(&id, now, |groups, group| groups.route(group, call, now, effects))
@@ -58,7 +60,7 @@ impl Groups {
         None
     }
 
-    fn serve(
+    pub(in super::super) fn serve(
         &self,
         group: &mut Group,
         call: GroupCall,
@@ -66,7 +68,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Option<GroupCall> {
         let space = group.space(&self.config.limits);
-        let (cluster, Some(members)) = ((self.cluster)(&group.id), &mut group.consumers.members) else {
+        let (cluster, Some(members)) = (self.cluster_of(group), &mut group.consumers.members) else {
             return Some(call);
         };
         let (is_stored, respond) = match call {

@@ -137,8 +137,15 @@ impl Members {
         self.drop_unused_patterns();
         let counts = problem.topics.iter().map(|topic| topic.partitions.len());
         self.targeted_topics = ids.iter().copied().zip(counts).filter(|(_, count)| *count > 0).collect();
-        self.targeted = self.targeted_topics.values().sum();
-        self.set_targets(&ids, assign::solve(self.assignor(&cluster.settings), &problem));
+        let targets = if self.are_sharing {
+            let before =
+                Vec::from_iter(self.in_order().into_iter().map(|id| &self.all[id].assignment.target));
+            assign::simple::solve(&ids, &problem, &before)
+        } else {
+            self.targets_of(&ids, assign::solve(self.assignor(&cluster.settings), &problem))
+        };
+        self.targeted = targets.iter().map(Partitions::len).sum();
+        self.set_targets(targets);
         let epochs = &mut self.epochs;
         (epochs.target, epochs.metadata_index, epochs.topics_checksum) =
             (epochs.group, cluster.metadata_index, topics_checksum);
@@ -165,13 +172,18 @@ impl Members {
     /// Leaves out new partitions until the group has room for them. The others are still assigned. Each
     /// committed offset stands for the room of one partition.
     fn fit(&mut self, ids: &[Uuid], problem: &mut Problem, space: &Space<'_>) {
-        let partitions: usize = problem.topics.iter().map(|topic| topic.partitions.len()).sum();
+        let copies = |topic: &assign::Topic| if self.are_sharing { topic.classes.len() } else { 1 };
+        let partitions: usize =
+            problem.topics.iter().map(|topic| topic.partitions.len() * copies(topic)).sum();
         let growth = partitions.saturating_sub(self.targeted.max(space.offsets)) * PARTITION_BYTES;
         self.freshness.lacks_room = space.admit(growth, true).is_err();
         if self.freshness.lacks_room {
             self.freshness.topics_index = None;
             for (id, topic) in ids.iter().zip(&mut problem.topics) {
                 topic.partitions.truncate(self.targeted_topics.get(id).copied().unwrap_or(0));
+                if self.are_sharing {
+                    topic.classes = topic.classes.first().copied().into_iter().collect();
+                }
             }
         }
     }
@@ -237,14 +249,18 @@ impl Members {
     }
 
     /// `owners` has the number of a member for each partition of each topic.
-    fn set_targets(&mut self, ids: &[Uuid], owners: Vec<Vec<usize>>) {
-        let order: Vec<String> = self.in_order().into_iter().map(str::to_owned).collect();
-        let mut targets = vec![Partitions::new(); order.len()];
+    fn targets_of(&self, ids: &[Uuid], owners: Vec<Vec<usize>>) -> Vec<Partitions> {
+        let mut targets = vec![Partitions::new(); self.all.len()];
         for (id, owners) in ids.iter().zip(owners) {
             for (partition, owner) in (0..).zip(owners) {
                 targets[owner].insert((*id, partition));
             }
         }
+        targets
+    }
+
+    fn set_targets(&mut self, targets: Vec<Partitions>) {
+        let order: Vec<String> = self.in_order().into_iter().map(str::to_owned).collect();
         for (id, target) in order.into_iter().zip(targets) {
             if let Some(member) = self.all.get_mut(id.as_str()).filter(|it| it.assignment.target != target) {
                 member.assignment.target = target;

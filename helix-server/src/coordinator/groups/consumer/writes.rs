@@ -14,6 +14,7 @@ use crate::coordinator::groups::call::{GroupCall, GroupError, JoinRefused};
 use crate::coordinator::groups::classic::membership::Membership;
 use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
+use crate::coordinator::groups::share::call::ShareCall;
 use crate::coordinator::groups::undecided::Change;
 use crate::coordinator::machine::Now;
 
@@ -27,7 +28,7 @@ impl Group {
     }
 
     /// Replaces the members of the classic protocol.
-    pub(super) fn convert(&mut self, mut members: Members, effects: &mut Effects) {
+    pub(in super::super) fn convert(&mut self, mut members: Members, effects: &mut Effects) {
         let mut change = Change::default().group(&self.id, None);
         change.reserved_bytes = members.bytes();
         change.extend(members.take_changes(&self.id));
@@ -83,10 +84,11 @@ impl Groups {
         now: Now,
         effects: &mut Effects,
     ) {
+        let settings = error.map(|_| self.cluster_of(group).settings);
         let consumers = &mut group.consumers;
-        if error.is_some() {
+        if let Some(settings) = settings {
             consumers.in_flight.append(&mut consumers.next);
-            consumers.members = Members::restore(&consumers.stored, &(self.cluster)(&group.id).settings, now);
+            consumers.members = Members::restore(&consumers.stored, &settings, now);
         }
         std::mem::take(&mut consumers.in_flight).into_iter().for_each(|respond| respond(error.cloned()));
         if let Some(members) = &mut consumers.members {
@@ -123,6 +125,9 @@ fn refuse_joining(call: GroupCall, error: &GroupError) -> Option<GroupCall> {
         GroupCall::ConsumerHeartbeat(_, reply) => reply.send(Err(error.clone())),
         GroupCall::Join(request, reply) => {
             reply.send(Err(JoinRefused { error: error.clone(), member: request.member }));
+        }
+        GroupCall::Share(_, call @ (ShareCall::Heartbeat(..) | ShareCall::Reset(..))) => {
+            call.refuse(error.clone());
         }
         other => return Some(other),
     }

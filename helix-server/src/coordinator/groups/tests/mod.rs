@@ -94,7 +94,8 @@ impl World {
         let gone = Arc::new(AtomicU64::new(0));
         let (image, settings) =
             (Arc::new(ClusterImage::empty()), GroupSettings::of(&BrokerConfig::default(), &BTreeMap::new()));
-        let cluster = Arc::new(Mutex::new(Cluster { metadata_index: 1, image, settings }));
+        let cluster =
+            Arc::new(Mutex::new(Cluster { metadata_index: 1, image, settings, share_settings: settings }));
         let mut groups = machine(config.clone(), Arc::clone(&gone), Arc::clone(&cluster));
         groups.loaded(now, &mut Effects::new());
         Self {

@@ -496,4 +496,76 @@ responses! {
             ]),
         ]),
     ];
+    ShareGroupHeartbeatRequest, share_group_heartbeat_response: [
+        int32("throttle_time_ms"), int16("error_code"), text("error_message").nullable(),
+        text("member_id").nullable(), int32("member_epoch"), int32("heartbeat_interval_ms"),
+        Field::new("assignment", Kind::OptionalStruct(schema!("assignment", [
+            many!("topic_partitions", TopicPartitions, [uuid("topic_id"), int32s("partitions")]),
+        ]))).nullable(),
+    ];
+    ShareGroupDescribeRequest, share_group_describe_response: [
+        int32("throttle_time_ms"),
+        many!("groups", DescribedGroup, [
+            int16("error_code"), text("error_message").nullable(), text("group_id"), text("group_state"),
+            int32("group_epoch"), int32("assignment_epoch"), text("assignor_name"),
+            many!("members", Member, [
+                text("member_id"), text("rack_id").nullable(), int32("member_epoch"), text("client_id"),
+                text("client_host"), texts("subscribed_topic_names"),
+                one!("assignment", [
+                    many!("topic_partitions", TopicPartitions, [
+                        uuid("topic_id"), topic("topic_name"), int32s("partitions"),
+                    ]),
+                ]),
+            ]),
+            int32("authorized_operations"),
+        ]),
+    ];
+    ShareFetchRequest, share_fetch_response: [
+        int32("throttle_time_ms"), int16("error_code"), text("error_message").nullable(),
+        int32("acquisition_lock_timeout_ms"),
+        many!("responses", ShareFetchableTopicResponse, [
+            uuid("topic_id"),
+            many!("partitions", PartitionData, [
+                int32("partition_index"), int16("error_code"), text("error_message").nullable(),
+                int16("acknowledge_error_code"), text("acknowledge_error_message").nullable(),
+                one!("current_leader", [int32("leader_id"), int32("leader_epoch")]),
+                blob("records").nullable(),
+                many!("acquired_records", AcquiredRecords, [
+                    int64("first_offset"), int64("last_offset"), int16("delivery_count"),
+                ]),
+            ]),
+        ]),
+        many!("node_endpoints", NodeEndpoint, [
+            int32("node_id"), text("host"), int32("port"), text("rack").nullable(),
+        ]),
+    ];
+    DescribeShareGroupOffsetsRequest, describe_share_group_offsets_response: [
+        int32("throttle_time_ms"),
+        many!("groups", DescribeShareGroupOffsetsResponseGroup, [
+            text("group_id"),
+            many!("topics", DescribeShareGroupOffsetsResponseTopic, [
+                topic("topic_name"), uuid("topic_id"),
+                many!("partitions", DescribeShareGroupOffsetsResponsePartition, [
+                    int32("partition_index"), int64("start_offset"), int32("leader_epoch"),
+                    int16("error_code"), text("error_message").nullable(),
+                ]),
+            ]),
+            int16("error_code"), text("error_message").nullable(),
+        ]),
+    ];
+    AlterShareGroupOffsetsRequest, alter_share_group_offsets_response: [
+        int32("throttle_time_ms"), int16("error_code"), text("error_message").nullable(),
+        many!("responses", AlterShareGroupOffsetsResponseTopic, [
+            topic("topic_name"), uuid("topic_id"),
+            many!("partitions", AlterShareGroupOffsetsResponsePartition, [
+                int32("partition_index"), int16("error_code"), text("error_message").nullable(),
+            ]),
+        ]),
+    ];
+    DeleteShareGroupOffsetsRequest, delete_share_group_offsets_response: [
+        int32("throttle_time_ms"), int16("error_code"), text("error_message").nullable(),
+        many!("responses", DeleteShareGroupOffsetsResponseTopic, [
+            topic("topic_name"), uuid("topic_id"), int16("error_code"), text("error_message").nullable(),
+        ]),
+    ];
 }

@@ -11,7 +11,7 @@ use super::super::common::{group, text, topic};
 use super::super::membership::TIMEOUT_MS;
 
 /// The epochs with which a member leaves: for good, or to return with its instance id.
-pub(super) const LEAVES: i32 = -1;
+pub(in super::super) const LEAVES: i32 = -1;
 pub(super) const PAUSES: i32 = -2;
 /// The partitions of a group's topic.
 pub(super) const ALL: &[i32] = &[0, 1, 2];
@@ -45,7 +45,7 @@ impl Group {
         Member { group: self.clone(), id, instance: None, owned: None }
     }
 
-    pub(super) fn describe(&self) -> Case {
+    pub(in super::super) fn describe(&self) -> Case {
         self.describe_with("describe", describe_request(&[&self.id]))
     }
 
@@ -117,7 +117,7 @@ impl Member {
         case.save(&self.epoch_variable(), "member_epoch")
     }
 
-    pub(super) fn join(&self) -> Case {
+    pub(in super::super) fn join(&self) -> Case {
         self.join_with("joins", |request| request)
     }
 
@@ -145,7 +145,7 @@ impl Member {
         self.step(what, move |request, vars| Ok(change(request.with_member_epoch(this.epoch(vars)?))))
     }
 
-    pub(super) fn leave(&self, epoch: i32) -> Case {
+    pub(in super::super) fn leave(&self, epoch: i32) -> Case {
         self.claim_epoch(if epoch == PAUSES { "pauses" } else { "leaves" }, epoch)
     }
 

@@ -17,7 +17,7 @@ use super::{configs, inspection, offsets};
 
 const GUARDED_TOPIC: &str = "guarded-consumed";
 
-const CLIENTS: Clients = Clients {
+pub(in super::super) const CLIENTS: Clients = Clients {
     network: 2,
     lacks: &[
         ("Read on the group", &[(GROUP, READ)]),

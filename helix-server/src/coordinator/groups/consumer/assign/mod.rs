@@ -4,6 +4,7 @@
 
 mod racks;
 mod range;
+pub(super) mod simple;
 mod uniform;
 
 use std::collections::BTreeSet;

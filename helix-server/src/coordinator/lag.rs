@@ -62,6 +62,32 @@ pub(crate) async fn empty_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<
     found
 }
 
+/// The offsets after the last records of partitions, as far as their leaders tell in time.
+pub(crate) async fn records_ends(broker: &Broker, groups: BTreeSet<GroupId>) -> HashMap<GroupId, i64> {
+    let mut by_node: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+    for (leader, group) in groups.into_iter().filter_map(|it| Some((broker.live_leader(it)?, it))) {
+        by_node.entry(leader).or_default().push(group);
+    }
+    let ask = async |(node, groups): (NodeId, Vec<GroupId>)| match node == broker.node() {
+        true => Some(records_ends_here(broker, &groups).await),
+        false => timeout(3 * SEARCH_TIME, Callee::new(broker, node).records_ends(groups)).await.ok()?,
+    };
+    join_all(by_node.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
+}
+
+/// The same of those that this node leads.
+pub(crate) async fn records_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<(GroupId, i64)> {
+    let led = groups.iter().filter_map(|group| broker.partition(*group)).filter(|it| it.leadership().serving);
+    let mut ends = BTreeMap::from_iter(led.map(|it| (it.group, it.high_watermark())));
+    ends.extend(
+        empty_ends(broker, ends.keys().copied().collect())
+            .await
+            .into_iter()
+            .map(|(group, it)| (group, it.start)),
+    );
+    ends.into_iter().collect()
+}
+
 /// When the records at these places were written, as far as their leaders tell in time. Earlier releases
 /// don't.
 pub(crate) async fn written_at(broker: &Broker, places: BTreeSet<Place>) -> HashMap<Place, i64> {

@@ -1,0 +1,103 @@
+//! Encodes the responses that hold records, which are never copied, or that the `kafka-protocol` crate lacks.
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::errors::{self, ApiError};
+use super::leader_endpoints::LeaderEndpoint;
+use crate::partition::slices::Slice;
+use crate::wire::fields::put_varint;
+
+pub(super) struct Writer {
+    pub(super) flexible: bool,
+    pub(super) buffer: BytesMut,
+    chunks: Vec<Bytes>,
+}
+
+impl Writer {
+    pub(super) fn new(flexible: bool) -> Self {
+        Self { flexible, buffer: BytesMut::new(), chunks: Vec::new() }
+    }
+
+    /// An array of structures.
+    pub(super) fn each<T>(
+        &mut self,
+        all: impl IntoIterator<Item = T, IntoIter: ExactSizeIterator>,
+        mut write: impl FnMut(&mut Self, T),
+    ) {
+        let all = all.into_iter();
+        self.array_len(all.len());
+        for one in all {
+            write(self, one);
+            self.no_tags();
+        }
+    }
+
+    pub(super) fn leaders(&mut self, endpoints: &[LeaderEndpoint]) {
+        self.each(endpoints, |out, it| {
+            out.buffer.put_i32(it.node.0);
+            out.string(&it.host);
+            out.buffer.put_i32(it.port.into());
+            out.optional(it.rack.as_deref());
+        });
+    }
+
+    /// A code and a message.
+    pub(super) fn error(&mut self, error: Option<&ApiError>) {
+        self.buffer.put_i16(error.map_or(errors::NONE, |it| it.code));
+        self.optional(error.and_then(ApiError::text).as_deref());
+    }
+
+    fn optional(&mut self, text: Option<&str>) {
+        match text {
+            Some(text) => self.string(text),
+            None if self.flexible => self.varint(0),
+            None => self.buffer.put_i16(-1),
+        }
+    }
+
+    pub(super) fn records(&mut self, records: Slice) {
+        if self.flexible {
+            self.varint(records.bytes as u32 + 1);
+        } else {
+            self.buffer.put_i32(records.bytes as i32);
+        }
+        if records.bytes > 0 {
+            self.chunks.push(self.buffer.split().freeze());
+            self.chunks.extend(records.chunks);
+        }
+    }
+
+    pub(super) fn string(&mut self, text: &str) {
+        if self.flexible {
+            self.varint(text.len() as u32 + 1);
+        } else {
+            self.buffer.put_i16(text.len() as i16);
+        }
+        self.buffer.put_slice(text.as_bytes());
+    }
+
+    pub(super) fn array_len(&mut self, len: usize) {
+        if self.flexible {
+            self.varint(len as u32 + 1);
+        } else {
+            self.buffer.put_i32(len as i32);
+        }
+    }
+
+    pub(super) fn no_tags(&mut self) {
+        if self.flexible {
+            self.varint(0);
+        }
+    }
+
+    pub(super) fn varint(&mut self, value: u32) {
+        put_varint(&mut self.buffer, value);
+    }
+
+    pub(super) fn finish(mut self) -> Vec<Bytes> {
+        if !self.buffer.is_empty() {
+            self.chunks.push(self.buffer.freeze());
+        }
+        self.chunks
+    }
+}

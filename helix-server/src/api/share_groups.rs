@@ -1,0 +1,65 @@
+//! What the requests about share groups have in common.
+
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+
+use super::consumer_group_heartbeat::MAX_TEXT_BYTES;
+use super::context::Context;
+use super::errors::ApiError;
+use crate::broker::Broker;
+use crate::coordinator::CoordinatorError;
+use crate::coordinator::groups::GroupCall;
+use crate::coordinator::groups::call::Reply;
+use crate::coordinator::groups::share::call::ShareCall;
+
+/// `invalid` is the API's error for a bad id.
+pub(super) fn check(broker: &Broker, group: &str, invalid: ResponseError) -> Result<(), ApiError> {
+    if !broker.has_share_groups() {
+        let reason =
+            "share groups need feature level 15: upgrade all nodes, and wait until the level is raised";
+        return Err(ApiError::new(ResponseError::UnsupportedVersion, reason));
+    }
+    if group.trim().is_empty() || group.len() > MAX_TEXT_BYTES {
+        return Err(ApiError::new(invalid, "the group id is empty or too long: set group.id"));
+    }
+    Ok(())
+}
+
+/// Refuses a request for its first fault.
+pub(super) fn refuse_faults<const N: usize>(faults: [(bool, &str); N]) -> Result<(), ApiError> {
+    let fault = faults.into_iter().find(|(is_faulty, _)| *is_faulty);
+    fault.map_or(Ok(()), |(_, reason)| Err(ApiError::new(ResponseError::InvalidRequest, reason)))
+}
+
+/// Changes a group's offsets. That may still succeed after the timeout, on which clients retry.
+pub(super) async fn change<T: Send + 'static>(
+    context: &Context,
+    group: &str,
+    call: impl FnOnce(Reply<T>) -> ShareCall,
+) -> Result<T, ApiError> {
+    check(context.broker(), group, ResponseError::InvalidGroupId)?;
+    let pending = context.groups().call(group, |reply| GroupCall::Share(group.to_owned(), call(reply)));
+    let limit = Duration::from_millis(context.broker().config().offsets_commit_timeout_ms);
+    Ok(tokio::time::timeout(limit, pending).await.unwrap_or(Err(CoordinatorError::NotAvailable))?)
+}
+
+/// With the text that Java's consumer shows.
+pub(super) fn explained(error: ResponseError) -> ApiError {
+    let text = match error {
+        ResponseError::InvalidRecordState => {
+            "this member does not hold the records: acknowledge within share.record.lock.duration.ms"
+        }
+        ResponseError::InvalidRequest => {
+            "acknowledge ascending offsets, with one valid type for all or for each"
+        }
+        ResponseError::RequestTimedOut => {
+            "the group's coordinator is away: the records may be delivered again"
+        }
+        ResponseError::ShareSessionLimitReached => {
+            "raise group.share.max.share.sessions or helix.share.locks.max.bytes"
+        }
+        _ => return ApiError::new(error, error.to_string()),
+    };
+    ApiError::new(error, text)
+}

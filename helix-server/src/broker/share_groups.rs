@@ -1,0 +1,62 @@
+//! The settings of share groups, and whether their topics for dead letters are fit.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Broker;
+use crate::config::group::ShareSettings;
+use crate::config::topic::{SCHEMA_VALIDATION, TAKES_DEAD_LETTERS, TopicConfig};
+use crate::controller::image::TopicImage;
+use crate::ops::move_report::Warning;
+
+impl Broker {
+    pub(crate) fn share_settings(&self, group: &str) -> ShareSettings {
+        ShareSettings::of(&self.config(), self.image().group_configs().of(group))
+    }
+
+    /// Letters are written without a user's rights, so the topic itself has to allow them.
+    pub(crate) fn dead_letter_topic(&self, name: &str) -> Result<(Arc<TopicImage>, TopicConfig), String> {
+        let (image, config) = (self.image(), self.config());
+        let prefix = config.dead_letter_prefix();
+        if !name.starts_with(prefix) {
+            return Err(format!(
+                "change errors.deadletterqueue.topic.name from {name} to a name that begins with {prefix}"
+            ));
+        }
+        let topic = image
+            .topic_named(name)
+            .ok_or_else(|| format!("create the topic {name} with {TAKES_DEAD_LETTERS}=true"))?;
+        let is_on =
+            |key: &str| topic.configs.get(key).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+        if !is_on(TAKES_DEAD_LETTERS) {
+            return Err(format!("set {TAKES_DEAD_LETTERS}=true on the topic {name}"));
+        }
+        if topic.is_mirror() {
+            return Err(format!("promote the mirror {name}"));
+        }
+        if SCHEMA_VALIDATION.into_iter().any(is_on) {
+            return Err(format!("turn off schema validation on the topic {name}"));
+        }
+        let config = TopicConfig::resolve(&topic.configs, &config);
+        if config.compacts {
+            return Err(format!("set cleanup.policy=delete on the topic {name}"));
+        }
+        Ok((Arc::clone(topic), config))
+    }
+
+    pub(super) fn unfit_dead_letter_topics(&self, sees_configs: bool) -> Option<Warning> {
+        let image = self.image();
+        let names = BTreeSet::from_iter(
+            image.group_configs().groups().filter_map(|it| self.share_settings(it).dead_letter_topic),
+        );
+        let remedies =
+            Vec::from_iter(names.iter().filter_map(|name| self.dead_letter_topic(name).err()).take(5));
+        let remedy = (!remedies.is_empty()).then(|| remedies.join("; "))?;
+        let remedy =
+            if sees_configs { &remedy } else { "check errors.deadletterqueue.topic.name of each group" };
+        let advice = format!(
+            "Its rejected records wait, and stop the group when they reach its limit of locks: {remedy}."
+        );
+        Some(Warning { title: "A share group can't write dead letters".to_owned(), advice })
+    }
+}

@@ -1,0 +1,187 @@
+//! The configurations that single groups can have.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::BrokerConfig;
+use super::kind::ConfigKind;
+use super::offset_reset::OffsetReset;
+
+/// A configuration of a single group.
+pub(super) struct GroupProperty {
+    pub(super) name: &'static str,
+    pub(super) values: Values,
+}
+
+pub(super) enum Values {
+    Number {
+        /// The property that gives its default.
+        of_broker: &'static str,
+        /// Its default, and the values that may be set.
+        bounds: fn(&BrokerConfig) -> (u32, RangeInclusive<u32>),
+        /// What to do for other values.
+        limits: &'static str,
+    },
+    Text {
+        kind: ConfigKind,
+        default: &'static str,
+        doc: &'static str,
+        is_valid: fn(&str) -> bool,
+        valid: &'static str,
+    },
+}
+
+macro_rules! number {
+    ($kind:literal, $name:literal, $bounds:expr) => {
+        GroupProperty {
+            name: concat!($kind, ".", $name),
+            values: Values::Number {
+                of_broker: concat!("group.", $kind, ".", $name),
+                bounds: $bounds,
+                limits: concat!(
+                    ", or change group.",
+                    $kind,
+                    ".min.",
+                    $name,
+                    " or group.",
+                    $kind,
+                    ".max.",
+                    $name
+                ),
+            },
+        }
+    };
+}
+
+macro_rules! share_number {
+    ($name:literal) => {
+        number!("share", $name, |it| {
+            let least = it.number(concat!("group.share.min.", $name)) as u32;
+            let most = it.number(concat!("group.share.max.", $name)) as u32;
+            (it.number(concat!("group.share.", $name)) as u32, least..=most)
+        })
+    };
+}
+
+const fn switch(name: &'static str, default: &'static str, doc: &'static str) -> GroupProperty {
+    let is_valid = |text: &str| text.to_lowercase().parse::<bool>().is_ok();
+    GroupProperty {
+        name,
+        values: Values::Text { kind: ConfigKind::Boolean, default, doc, is_valid, valid: "true or false" },
+    }
+}
+
+pub(super) const SESSION_TIMEOUT: GroupProperty = number!("consumer", "session.timeout.ms", |it| {
+    (
+        it.group_consumer_session_timeout_ms,
+        it.group_consumer_min_session_timeout_ms..=it.group_consumer_max_session_timeout_ms,
+    )
+});
+pub(super) const HEARTBEAT_INTERVAL: GroupProperty = number!("consumer", "heartbeat.interval.ms", |it| {
+    (
+        it.group_consumer_heartbeat_interval_ms,
+        it.group_consumer_min_heartbeat_interval_ms..=it.group_consumer_max_heartbeat_interval_ms,
+    )
+});
+pub(super) const ASSIGNMENT_INTERVAL: GroupProperty = GroupProperty {
+    name: "consumer.assignment.interval.ms",
+    values: Values::Number {
+        of_broker: "group.consumer.assignment.interval.ms",
+        bounds: |it| (it.group_consumer_assignment_interval_ms, 0..=15_000),
+        limits: "",
+    },
+};
+pub(super) const SHARE_SESSION_TIMEOUT: GroupProperty = share_number!("session.timeout.ms");
+pub(super) const SHARE_HEARTBEAT_INTERVAL: GroupProperty = share_number!("heartbeat.interval.ms");
+pub(super) const SHARE_ASSIGNMENT_INTERVAL: GroupProperty = share_number!("assignment.interval.ms");
+pub(super) const LOCK_DURATION: GroupProperty = share_number!("record.lock.duration.ms");
+pub(super) const DELIVERY_LIMIT: GroupProperty = share_number!("delivery.count.limit");
+pub(super) const MAX_LOCKS: GroupProperty = share_number!("partition.max.record.locks");
+pub(super) const RENEWALS: GroupProperty =
+    switch("share.renew.acknowledge.enable", "true", "Whether members may renew their locks.");
+pub(super) const COPY_RECORD: GroupProperty = switch(
+    "errors.deadletterqueue.copy.record.enable",
+    "false",
+    "Whether dead letters have the key and the value.",
+);
+pub(super) const OFFSET_RESET: GroupProperty = GroupProperty {
+    name: "share.auto.offset.reset",
+    values: Values::Text {
+        kind: ConfigKind::String,
+        default: "latest",
+        doc: "Where a share group begins in a topic that is new to it.",
+        is_valid: |text| OffsetReset::parse(text).is_some(),
+        valid: "latest, earliest, or an age such as by_duration:P1DT12H",
+    },
+};
+pub(super) const ISOLATION: GroupProperty = GroupProperty {
+    name: "share.isolation.level",
+    values: Values::Text {
+        kind: ConfigKind::String,
+        default: "read_uncommitted",
+        doc: "With read_committed, a share group gets no records of open or aborted transactions.",
+        is_valid: |text| matches!(text, "read_committed" | "read_uncommitted"),
+        valid: "read_committed or read_uncommitted",
+    },
+};
+pub(super) const DEAD_LETTER_TOPIC: GroupProperty = GroupProperty {
+    name: "errors.deadletterqueue.topic.name",
+    values: Values::Text {
+        kind: ConfigKind::String,
+        default: "",
+        doc: "The topic for the records that a share group gives up.",
+        is_valid: |text| {
+            text.len() < 250
+                && !text.starts_with("__")
+                && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+        },
+        valid: "the name of a topic that is not internal",
+    },
+};
+
+pub(super) const GROUP_PROPERTIES: [GroupProperty; 14] = [
+    ASSIGNMENT_INTERVAL,
+    HEARTBEAT_INTERVAL,
+    SESSION_TIMEOUT,
+    COPY_RECORD,
+    DEAD_LETTER_TOPIC,
+    SHARE_ASSIGNMENT_INTERVAL,
+    OFFSET_RESET,
+    DELIVERY_LIMIT,
+    SHARE_HEARTBEAT_INTERVAL,
+    ISOLATION,
+    MAX_LOCKS,
+    LOCK_DURATION,
+    RENEWALS,
+    SHARE_SESSION_TIMEOUT,
+];
+
+impl GroupProperty {
+    /// `own` has the values that were set for the group.
+    pub(super) fn in_force(&self, config: &BrokerConfig, own: &BTreeMap<String, String>) -> String {
+        own.get(self.name).cloned().unwrap_or_else(|| match self.values {
+            Values::Number { bounds, .. } => bounds(config).0.to_string(),
+            Values::Text { default, .. } => default.to_owned(),
+        })
+    }
+
+    /// The same for a number.
+    pub(super) fn number(&self, config: &BrokerConfig, own: &BTreeMap<String, String>) -> u32 {
+        let Values::Number { bounds, .. } = self.values else { unreachable!("{} is no number", self.name) };
+        own.get(self.name).and_then(|value| value.parse().ok()).unwrap_or_else(|| bounds(config).0)
+    }
+
+    pub(super) fn check(&self, config: &BrokerConfig, value: &str) -> Result<(), String> {
+        let (is_valid, valid) = match self.values {
+            Values::Text { is_valid, valid, .. } => (is_valid(value), valid.to_owned()),
+            Values::Number { bounds, limits, .. } => {
+                let (_, range) = bounds(config);
+                (
+                    value.parse().is_ok_and(|it| range.contains(&it)),
+                    format!("a whole number from {} to {}{limits}", range.start(), range.end()),
+                )
+            }
+        };
+        if is_valid { Ok(()) } else { Err(format!("set {} to {valid}", self.name)) }
+    }
+}

@@ -1,0 +1,69 @@
+//! The calls about a share group, and their responses.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::progress::{Owned, Owner, Progress, Refusal};
+use crate::coordinator::groups::call::{GroupError, OffsetResults};
+use crate::coordinator::groups::committed::{self, CommitOffsets, OffsetKey};
+use crate::coordinator::groups::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers};
+use crate::coordinator::machine::Reply;
+use crate::coordinator::transactions::state::Member;
+use crate::ops::share_offsets::Backlog;
+
+/// A leader uses its turn for this long after it has asked. The coordinator reserves it for twice as long.
+pub(crate) const TURN_TIME: Duration = Duration::from_secs(5);
+
+/// The start offset in each partition.
+pub(crate) type Starts = Vec<(OffsetKey, Start)>;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    pub(crate) offset: i64,
+    pub(crate) leader_epoch: i32,
+    pub(crate) backlog: Option<Backlog>,
+}
+
+#[derive(Debug)]
+pub(crate) enum ShareCall {
+    Heartbeat(Box<ConsumerHeartbeat>, Reply<Result<Beat, GroupError>>),
+    Describe(Reply<Result<DescribedConsumers, GroupError>>),
+    /// A missing group has none.
+    Starts(Reply<Starts>),
+    /// It creates a missing group.
+    Reset(CommitOffsets, Reply<OffsetResults>),
+    /// Deletes the progress in these topics.
+    Forget(BTreeSet<String>, Reply<Result<OffsetResults, GroupError>>),
+    FromLeader(Member, LeaderCall, Reply<LeaderResponse>),
+}
+
+/// From the leader of a partition. It may be repeated, and may arrive late.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LeaderCall {
+    /// `start` counts only if there is no progress yet.
+    Load { leader_epoch: i32, start: Option<i64> },
+    /// Only the partition that has the turn gives suspects their last delivery, so no member holds two.
+    Store { owner: Owner, progress: Progress, wants_turn: bool },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum LeaderResponse {
+    Loaded(Owned),
+    Stored { has_turn: bool },
+    Refused(Refusal),
+}
+
+impl ShareCall {
+    pub(in super::super) fn refuse(self, error: GroupError) {
+        match self {
+            Self::Heartbeat(_, reply) => reply.send(Err(error)),
+            Self::Describe(reply) => reply.send(Err(error)),
+            Self::Starts(reply) => reply.send(Starts::new()),
+            Self::Reset(request, reply) => committed::refuse(request, reply, &error),
+            Self::Forget(_, reply) => reply.send(Err(error)),
+            Self::FromLeader(_, _, reply) => reply.send(LeaderResponse::Refused(Refusal::Unknown)),
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Dead letters (KIP-1191). A record is first stored as given up, then written, then done. So a letter may repeat,
+//! but none is missing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+
+use super::queue::Queue;
+use super::read::read;
+use crate::broker::Broker;
+use crate::config::StoredCompression;
+use crate::coordinator::groups::share::progress::Fate;
+use crate::coordinator::node_call::{Backoff, Callee};
+use crate::coordinator::transactions::state::Member;
+use crate::partition::append_request::Role;
+use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
+use crate::partition::batch::stored::{Visited, for_each_within};
+use crate::partition::batch::{BATCH_HEADER_BYTES, BatchError, ProduceRules, validate_produce};
+
+/// The usual limit of a batch of letters, and of a read for them.
+const BATCH_BYTES: usize = 256 << 10;
+/// A letter that would be larger has no copy, whatever its topic allows.
+const MAX_LETTER_BYTES: usize = 16 << 20;
+const PRODUCE_VERSION: i16 = 13;
+
+/// By the offsets of their records.
+type Letters = BTreeMap<i64, Record>;
+
+/// Returns when the queue has ended.
+pub(super) async fn send_all(queue: &Queue) -> ResponseError {
+    loop {
+        queue.has_letters.notified().await;
+        let mut backoff = Backoff::new();
+        while let Some((letters, version)) = due(queue) {
+            if let Err(reason) = queue.await_stored(version).await {
+                return reason;
+            }
+            let sent = Box::pin(send(queue, letters)).await;
+            queue.update(|state| {
+                sent.iter().flatten().for_each(|offset| state.window.bury(*offset));
+                state.obstacle = sent.as_ref().err().cloned();
+            });
+            if let Err(reason) = &sent
+                && queue.log.admit().is_some()
+            {
+                tracing::warn!(group = &*queue.group, reason, "can't write dead letters; trying again");
+            }
+            if !sent.is_ok_and(|it| !it.is_empty()) {
+                backoff.pause().await;
+            }
+        }
+    }
+}
+
+/// The next letters, and the version of the window that has them.
+fn due(queue: &Queue) -> Option<(Letters, u64)> {
+    let state = queue.lock();
+    let dead = state.window.open().filter(|(_, it)| it.is_dead());
+    let letters = dead.flat_map(|(offsets, it)| {
+        offsets.map(move |offset| (offset, letter(queue, offset, it.failures, it.fate)))
+    });
+    // One is enough to find out whether an obstacle has gone.
+    let letters = first_within(letters, if state.obstacle.is_some() { 0 } else { BATCH_BYTES });
+    (!letters.is_empty()).then_some((letters, state.window.version))
+}
+
+/// At least one.
+fn first_within(letters: impl IntoIterator<Item = (i64, Record)>, max_bytes: usize) -> Letters {
+    let mut bytes = 0;
+    letters
+        .into_iter()
+        .take_while(|(_, it)| {
+            bytes += it.size();
+            bytes <= max_bytes.max(it.size())
+        })
+        .collect()
+}
+
+fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
+    // Applications tell the causes apart by Kafka's texts.
+    let cause = if fate == Fate::Rejected {
+        "Offset rejected by client."
+    } else {
+        "Offset delivery count exceeded the threshold."
+    };
+    let headers = [
+        ("topic", queue.partition.topic.clone()),
+        ("partition", queue.partition.partition.to_string()),
+        ("offset", offset.to_string()),
+        ("group", queue.group.to_string()),
+        ("delivery.count", deliveries.to_string()),
+        ("message", cause.to_owned()),
+    ];
+    let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into()))).into();
+    Record { timestamp_ms: queue.broker.env().unix_ms(), headers, ..Record::default() }
+}
+
+/// Writes the first of the letters, and returns their offsets.
+async fn send(queue: &Queue, mut letters: Letters) -> Result<Vec<i64>, String> {
+    let (broker, settings) = (&queue.broker, queue.lock().window.settings.clone());
+    // A letter about a letter would come back for ever.
+    let Some(name) = settings.dead_letter_topic.filter(|it| *it != queue.partition.topic) else {
+        return Ok(letters.into_keys().collect());
+    };
+    let (topic, config) = broker.dead_letter_topic(&name)?;
+    let partition = Member::of(&topic, queue.partition.partition % topic.partitions.len() as i32);
+    let silent = || format!("the leader of {name} does not respond: start the nodes that are down");
+    let (leader, partition) =
+        partition.and_then(|it| Some((broker.running_leader(it.group)?, it))).ok_or_else(silent)?;
+    let max_bytes = config
+        .max_message_bytes
+        .min(config.segment_bytes)
+        .min(MAX_LETTER_BYTES)
+        .saturating_sub(BATCH_HEADER_BYTES);
+    let mut memory = broker.budgets().slow_fetch.acquire(4 * BATCH_BYTES).await;
+    if settings.copies_records {
+        letters = with_copies(queue, letters, max_bytes).await?;
+    }
+    let (offsets, records): (Vec<_>, Vec<_>) = first_within(letters, max_bytes).into_iter().unzip();
+    if !records.is_empty() {
+        let batch = codec::encode(&records, Sequence::NONE, StoredCompression::Uncompressed);
+        memory.resize(3 * batch.len());
+        let written = match leader == broker.node() {
+            true => write_here(broker, &partition, batch).await,
+            false => {
+                Callee::new(broker, leader).dead_letters(partition, batch.into()).await.ok_or_else(silent)?
+            }
+        };
+        written.map_err(|reason| format!("{name} refuses them: {reason}"))?;
+    }
+    Ok(offsets)
+}
+
+/// The letters that one read covers. Those of deleted or too large records stay without a copy.
+async fn with_copies(queue: &Queue, mut letters: Letters, max_bytes: usize) -> Result<Letters, String> {
+    let (first, log_start) = (letters.keys().next().copied().unwrap_or(0), queue.view.log_start());
+    if first < log_start {
+        letters.retain(|offset, _| *offset < log_start);
+        return Ok(letters);
+    }
+    let (slice, batches) = read(queue, first, BATCH_BYTES, false).await?;
+    letters.retain(|offset, _| batches.last().is_some_and(|last| *offset < last.offsets.end));
+    let batches =
+        slice.only(|it| letters.range(it.base_offset..it.next_offset()).next().is_some()).into_bytes();
+    unpacking(&queue.broker, move || copy(batches, letters, max_bytes)).await
+}
+
+fn copy(batches: Bytes, mut letters: Letters, max_bytes: usize) -> Letters {
+    let mut copied_bytes = 0;
+    for batch in committed_batches(batches, Vec::new()).flatten() {
+        if letters.range(batch.header.base_offset..).next().is_none() {
+            break;
+        }
+        // A batch that can't be unpacked may be the very reason for the letters.
+        let _unpacked = for_each_within::<BatchError>(&batch.bytes, max_bytes, |visited| {
+            let Visited::Whole(record) = visited else { return Ok(()) };
+            let bytes: usize = [record.key, record.value].iter().flatten().map(|it| it.len()).sum();
+            if copied_bytes >= BATCH_BYTES {
+                drop(letters.split_off(&record.offset));
+            } else if let Some(letter) =
+                letters.get_mut(&record.offset).filter(|it| it.size() + bytes <= max_bytes)
+            {
+                [letter.key, letter.value] =
+                    [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
+                copied_bytes += bytes;
+            }
+            Ok(())
+        });
+    }
+    letters
+}
+
+async fn unpacking<T: Send + 'static>(
+    broker: &Broker,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let thread = broker.budgets().costly_search.acquire(1).await;
+    let work = move || {
+        let _thread = thread;
+        work()
+    };
+    broker.env().spawn_blocking(work).await.map_err(|_| "the node is stopping".to_owned())
+}
+
+/// Appends a batch of letters to a partition that this node leads.
+pub(crate) async fn write_here(broker: &Arc<Broker>, partition: &Member, batch: Bytes) -> Result<(), String> {
+    let (_, config) = broker.dead_letter_topic(&partition.topic)?;
+    let view = broker.partition(partition.group).ok_or("its partition has moved")?;
+    let rules = ProduceRules {
+        max_batch_bytes: config.max_message_bytes,
+        segment_bytes: config.segment_bytes,
+        timestamps: config.timestamps,
+        compression: config.compression,
+        keyed: false,
+        now_ms: broker.env().unix_ms(),
+        produce_version: PRODUCE_VERSION,
+    };
+    let batch = unpacking(broker, move || validate_produce(&batch, &rules))
+        .await?
+        .map_err(|error| error.to_string())?;
+    broker.append_own(&view, batch, Role::Plain, None).await.map(drop).map_err(|error| error.to_string())
+}

@@ -1,0 +1,21 @@
+//! What the leader of a partition does for share groups (KIP-932); see `docs/internals/share-groups.md`.
+//!
+//! A member's [`session`] has a [`reader`] for each partition. All readers of a group share one [`queue`] there,
+//! whose [`window`] knows who holds which record. Fetches [`acquire`] records. The queue's [`keeper`] stores the
+//! progress with the group's coordinator, ends locks, and sends dead [`letters`].
+
+pub(crate) mod acquire;
+pub(crate) mod held;
+mod keeper;
+pub(crate) mod letters;
+mod queue;
+mod read;
+pub(crate) mod reader;
+mod runs;
+pub(crate) mod service;
+pub(crate) mod session;
+#[cfg(test)]
+mod tests;
+pub(crate) mod window;
+
+pub(crate) use keeper::ask_here;

@@ -1,0 +1,215 @@
+//! A partition as one share group reads it, during one leadership of this node.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::window::{Holder, Window};
+use crate::broker::Broker;
+use crate::budget::Permit;
+use crate::config::group::ShareSettings;
+use crate::coordinator::groups::share::call::TURN_TIME;
+use crate::coordinator::transactions::state::Member;
+use crate::log_limit::LogLimit;
+use crate::partition::consumers::ConsumerId;
+use crate::partition::view::{Leadership, PartitionView, ReadState};
+use crate::watch;
+
+/// The memory of a queue with its task, and of each run with its copies in a write.
+pub(super) const QUEUE_BYTES: usize = 8 << 10;
+const RUN_BYTES: usize = 160;
+/// The limit of locks while the memory for them is used up.
+const SCARCE_LOCKS: i64 = 100;
+/// How often a queue asks for its turn.
+pub(super) const TURN_PAUSE: Duration = Duration::from_millis(250);
+/// After a failed last delivery, other nodes have this time to learn that the member has gone.
+const TURN_OVERLAP: Duration = Duration::from_secs(2);
+
+pub(super) struct Queue {
+    pub(super) broker: Arc<Broker>,
+    pub(super) group: Arc<str>,
+    pub(super) partition: Member,
+    pub(super) view: Arc<PartitionView>,
+    pub(super) leader_epoch: i32,
+    pub(super) consumer: ConsumerId,
+    state: Mutex<QueueState>,
+    /// The version of the window that the coordinator has committed, or why the queue has ended.
+    pub(super) stored: watch::Sender<Result<u64, ResponseError>>,
+    /// These wake the parts of the keeper.
+    pub(super) has_changes: Notify,
+    pub(super) has_letters: Notify,
+    pub(super) has_news: Arc<Notify>,
+    /// Fetches take turns, because all of them would read the same records.
+    pub(super) reading: tokio::sync::Mutex<()>,
+    pub(super) log: LogLimit,
+}
+
+pub(super) struct QueueState {
+    pub(super) window: Window,
+    pub(super) readers: usize,
+    /// The fetches that wait, the oldest first.
+    pub(super) waiting: VecDeque<(Arc<Holder>, Arc<Notify>)>,
+    pub(super) fetched_at: Instant,
+    /// A read has returned nothing. The next comes at this time, or when the partition changes.
+    pub(super) pause: Option<(Instant, ReadState)>,
+    /// An estimate from the last read.
+    pub(super) record_bytes: usize,
+    /// When the last write has asked for the turn, if it has.
+    pub(super) turn_asked_at: Option<Instant>,
+    pub(super) turn_until: Option<Instant>,
+    exhausted_at: Option<Instant>,
+    /// Why dead letters can't be written.
+    pub(super) obstacle: Option<String>,
+    /// The index of the metadata that the settings are from, and whether memory was scarce.
+    settings_from: Option<(u64, bool)>,
+    memory: Permit,
+}
+
+impl Queue {
+    pub(super) fn new(
+        broker: Arc<Broker>,
+        group: Arc<str>,
+        partition: Member,
+        view: Arc<PartitionView>,
+        memory: Permit,
+    ) -> Self {
+        let state = QueueState {
+            window: Window::new(broker.share_settings(&group)),
+            readers: 0,
+            waiting: VecDeque::new(),
+            fetched_at: Instant::now(),
+            pause: None,
+            record_bytes: 1024,
+            turn_asked_at: None,
+            turn_until: None,
+            exhausted_at: None,
+            obstacle: None,
+            settings_from: None,
+            memory,
+        };
+        Self {
+            leader_epoch: view.leadership().epoch,
+            broker,
+            group,
+            partition,
+            view,
+            consumer: ConsumerId::unique(),
+            state: Mutex::new(state),
+            stored: watch::Sender::new(Ok(0)),
+            has_changes: Notify::new(),
+            has_letters: Notify::new(),
+            has_news: Arc::default(),
+            reading: tokio::sync::Mutex::new(()),
+            log: LogLimit::default(),
+        }
+    }
+
+    /// The stored version, while the queue lasts.
+    pub(super) fn check(&self) -> Result<u64, ResponseError> {
+        let is_led = self.view.leadership() == Leadership { epoch: self.leader_epoch, serving: true };
+        if is_led { self.stored.get() } else { Err(ResponseError::NotLeaderOrFollower) }
+    }
+
+    pub(super) async fn await_stored(&self, version: u64) -> Result<(), ResponseError> {
+        let mut stored = self.stored.subscribe();
+        let outcome = stored.wait_for(|it| !it.is_ok_and(|stored| stored < version)).await;
+        outcome.unwrap_or(Err(ResponseError::NotLeaderOrFollower)).map(drop)
+    }
+
+    /// The state, for those who change nothing that others wait for.
+    pub(super) fn lock(&self) -> MutexGuard<'_, QueueState> {
+        let mut state = self.state.lock();
+        let budget = state.memory.budget();
+        let from @ (_, is_scarce) =
+            (self.broker.parts.metadata_applied.get().0, budget.used() > budget.limit());
+        if state.settings_from.replace(from) != Some(from) {
+            let settings = self.broker.share_settings(&self.group);
+            let max_locks = if is_scarce { SCARCE_LOCKS } else { settings.max_locks };
+            state.window.settings = ShareSettings { max_locks, ..settings };
+        }
+        state.window.has_turn = state.turn_until.is_some_and(|until| Instant::now() < until);
+        state
+    }
+
+    /// Changes the state, and wakes those who can go on.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut QueueState) -> T) -> T {
+        let state = &mut *self.lock();
+        let (version, outcome) = (state.window.version, change(state));
+        self.note_exhausted(state);
+        state.window.version += u64::from(state.must_tell_of_turn());
+        state.memory.resize(QUEUE_BYTES + 2 * self.group.len() + state.window.runs() * RUN_BYTES);
+        if state.window.version != version {
+            self.has_changes.notify_one();
+        }
+        // One at a time: each fetch wakes the next if it leaves records.
+        if !state.waiting.is_empty()
+            && self.offer(state).is_some()
+            && let Some(at) = state.waiting.iter().position(|(holder, _)| state.window.may_take(holder))
+            && let Some((_, fetch)) = state.waiting.remove(at)
+        {
+            fetch.notify_one();
+        }
+        outcome
+    }
+
+    fn note_exhausted(&self, state: &mut QueueState) {
+        for offset in state.window.exhausted.drain(..).flatten() {
+            state.exhausted_at = state.turn_asked_at.map(|_| Instant::now());
+            self.broker.metrics().delivery_limit_reached();
+            if let Some(suppressed) = self.log.admit() {
+                let (group, Member { topic, partition, .. }) = (&*self.group, &self.partition);
+                tracing::warn!(
+                    group,
+                    topic,
+                    partition,
+                    offset,
+                    suppressed,
+                    "a record has reached share.delivery.count.limit"
+                );
+            }
+        }
+    }
+
+    /// The next offsets to deliver.
+    pub(super) fn offer(&self, state: &QueueState) -> Option<Range<i64>> {
+        if state.pause.is_some_and(|(until, seen)| Instant::now() < until && seen == self.view.read_state()) {
+            return None;
+        }
+        let end = if state.window.settings.reads_committed {
+            self.view.last_stable()
+        } else {
+            self.view.high_watermark()
+        };
+        state.window.offer(0..end).map(|(offsets, _)| offsets)
+    }
+
+    pub(super) fn end(&self, state: &mut QueueState, reason: ResponseError) {
+        self.stored.send_replace(Err(reason));
+        state.waiting.drain(..).for_each(|(_, fetch)| fetch.notify_one());
+    }
+}
+
+impl QueueState {
+    pub(super) fn wants_turn(&self) -> bool {
+        let is_fetched =
+            || self.readers > 0 && (!self.waiting.is_empty() || self.fetched_at.elapsed() < TURN_TIME);
+        self.exhausted_at.is_some_and(|at| at.elapsed() < TURN_OVERLAP)
+            || self
+                .window
+                .open()
+                .any(|(_, it)| self.window.needs_turn(it) && (it.lock.is_some() || is_fetched()))
+    }
+
+    fn must_tell_of_turn(&self) -> bool {
+        match (self.wants_turn(), self.turn_asked_at) {
+            (true, Some(at)) => !self.window.has_turn && at.elapsed() >= TURN_PAUSE,
+            (wants, asked_at) => wants != asked_at.is_some(),
+        }
+    }
+}

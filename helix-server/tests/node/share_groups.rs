@@ -1,0 +1,301 @@
+//! Share groups, as their members and operators see them.
+
+use std::collections::BTreeSet;
+
+use helix_server::levels::Level;
+use kafka_protocol::messages::share_fetch_request::FetchPartition;
+use kafka_protocol::messages::{
+    ApiKey, DescribeShareGroupOffsetsResponse, ShareFetchRequest, ShareFetchResponse,
+    ShareGroupHeartbeatResponse,
+};
+use kafka_protocol::protocol::Decodable;
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+use crate::access_control::server::{DENIED, LOGINS, RIGHTS, Server};
+use crate::console::answered;
+use crate::program::{Cluster, assert_has, store};
+use crate::support::node::{Node, call, free_address, response, until};
+use crate::support::requests::framed;
+use crate::support::sharing::{self, ACCEPT, REJECT, RELEASE, Session};
+use crate::support::writer::{FEW_COORDINATORS, Writer};
+
+const SETTINGS: [&str; 5] = [
+    FEW_COORDINATORS,
+    "offsets.topic.num.partitions=1",
+    "log.retention.ms=-1",
+    "group.share.record.lock.duration.ms=600000",
+    "group.share.assignment.interval.ms=0",
+];
+const RESET: &str = "groups reset-offsets workers --share --topic jobs --execute --to";
+const CONSUME: &str = "consume jobs --share-group workers";
+
+async fn empty() -> Cluster {
+    let cluster = Cluster::start(&SETTINGS).await;
+    until("the level", async || cluster.node.metric("helix_version_level").await.filter(|it| *it >= 15.0))
+        .await;
+    cluster
+}
+
+/// Each partition has a record for each word, and the group begins with them.
+async fn with_jobs(partitions: i32, words: &str) -> Cluster {
+    let cluster = empty().await;
+    cluster.run(&format!("topics create jobs --partitions {partitions}")).ok();
+    for number in 0..partitions {
+        cluster.run_with(&format!("produce jobs --partition {number}"), &words.replace(' ', "\n")).ok();
+    }
+    cluster.run(&format!("{RESET} earliest")).ok();
+    cluster
+}
+
+fn start_and_lag(cluster: &Cluster) -> [Value; 2] {
+    let mut described = cluster.run("groups describe workers --json").json();
+    assert_eq!(described["is_share_group"], true);
+    ["offset", "lag"].map(|it| described["offsets"][0][it].take())
+}
+
+struct Member(TcpStream, Session);
+
+impl Member {
+    async fn new(mut connection: TcpStream, name: &str, partition: i32) -> Self {
+        let starts: DescribeShareGroupOffsetsResponse =
+            call(&mut connection, ApiKey::DescribeShareGroupOffsets, 0, &sharing::starts()).await;
+        Self(connection, Session::new(name, starts.groups[0].topics[0].topic_id, partition))
+    }
+
+    async fn fetch(&mut self, acknowledged: &[(i64, i8)], max_records: i32) -> Result<Vec<(i64, i16)>, i16> {
+        let request = self.1.fetch(acknowledged, max_records);
+        self.send(&request).await
+    }
+
+    async fn fetch_from(&mut self, partitions: i32, max_records: i32) -> Result<Vec<(i64, i16)>, i16> {
+        let mut request = self.1.fetch(&[], max_records);
+        request.topics[0]
+            .partitions
+            .extend((1..partitions).map(|it| FetchPartition::default().with_partition_index(it)));
+        self.send(&request).await
+    }
+
+    async fn send(&mut self, request: &ShareFetchRequest) -> Result<Vec<(i64, i16)>, i16> {
+        let body = sharing::second_version(request, true);
+        self.0.write_all(&framed(ApiKey::ShareFetch, 2, &body)).await.unwrap();
+        sharing::outcome(
+            &ShareFetchResponse::decode(&mut response(&mut self.0).await.unwrap().slice(1..), 1).unwrap(),
+        )
+    }
+
+    async fn next(&mut self, max_records: i32) -> Vec<(i64, i16)> {
+        until("records", async || {
+            Some(self.fetch(&[], max_records).await.unwrap()).filter(|it| !it.is_empty())
+        })
+        .await
+    }
+}
+
+#[tokio::test]
+async fn operators_see_who_holds_what_and_a_closed_connection_releases_it() {
+    let cluster = with_jobs(1, "a b c d e").await;
+    let mut one = Member::new(cluster.node.connect().await, "one", 0).await;
+    let mut other = Member::new(cluster.node.connect().await, "other", 0).await;
+    assert_eq!((one.next(2).await, other.next(1).await), (vec![(0, 1), (1, 1)], vec![(2, 1)]));
+    assert_eq!(other.fetch(&[(1, ACCEPT), (2, ACCEPT)], 0).await, Err(121));
+    assert_eq!(other.fetch(&[(2, ACCEPT)], 0).await, Ok(vec![]));
+    assert_eq!(one.fetch(&[(0, ACCEPT), (1, RELEASE)], 1).await, Ok(vec![(1, 2)]));
+    assert_eq!(start_and_lag(&cluster), [1, 3]);
+    assert_eq!(
+        cluster.run("groups list --json").json(),
+        json!([{"group": "workers", "state": "Empty", "protocol": "share", "lag": 3}])
+    );
+    until("the metric", async || {
+        cluster
+            .node
+            .metric("kafka_consumergroup_lag_sum{consumergroup=\"workers\",topic=\"jobs\"}")
+            .await
+            .filter(|lag| *lag as i64 == 3)
+    })
+    .await;
+    let page = answered(&cluster.node, "group", json!({"group": "workers"})).await;
+    let run = &page["held"]["runs"][0];
+    assert_eq!(
+        json!([page["lag"], run["first"], run["last"], run["deliveries"], run["lock"]["member"]]),
+        json!([3, 1, 1, 2, "one"])
+    );
+    assert_eq!(cluster.run(&format!("{CONSUME} -n 1")).ok(), "d\n");
+    let rest = cluster.run(CONSUME);
+    assert_has(&rest.errors, "a lag of 1:");
+    assert_eq!(rest.ok(), "e\n");
+    drop(one);
+    assert_eq!(other.next(9).await, [(1, 3)]);
+}
+
+#[tokio::test]
+async fn no_leader_undoes_a_reset_or_a_deletion() {
+    let cluster = with_jobs(1, "a b c").await;
+    for change in ["groups list", "groups delete-offsets workers --topic jobs", "groups delete workers"] {
+        let mut member =
+            Member::new(cluster.node.connect().await, change.rsplit(' ').next().unwrap(), 0).await;
+        assert_eq!(member.next(2).await, [(0, 1), (1, 1)]);
+        member.fetch(&[(0, ACCEPT)], 0).await.unwrap();
+        cluster.run(change).ok();
+        cluster.run(&format!("{RESET} 0")).ok();
+        assert_eq!(member.fetch(&[(1, ACCEPT)], 0).await, Err(6));
+        assert_eq!(start_and_lag(&cluster), [0, 3]);
+    }
+}
+
+#[tokio::test]
+async fn dead_letters_wait_for_their_topic() {
+    let cluster = with_jobs(1, "rejected failing").await;
+    cluster.run("configs set --group workers share.delivery.count.limit=2 errors.deadletterqueue.topic.name=dlq.jobs errors.deadletterqueue.copy.record.enable=true").ok();
+    let mut member = Member::new(cluster.node.connect().await, "one", 0).await;
+    member.next(2).await;
+    assert_eq!(member.fetch(&[(0, REJECT), (1, RELEASE)], 2).await, Ok(vec![(1, 2)]));
+    assert_eq!(member.fetch(&[(1, RELEASE)], 2).await, Ok(vec![]));
+    cluster.run("topics create dlq.jobs").ok();
+    until("the alarm", async || {
+        answered(&cluster.node, "group", json!({"group": "workers"})).await["alarms"]
+            .to_string()
+            .contains("true on the topic")
+            .then_some(())
+    })
+    .await;
+    assert_eq!(start_and_lag(&cluster), [0, 2]);
+    cluster.run("configs set --topic dlq.jobs errors.deadletterqueue.group.enable=true").ok();
+    until("the letters", async || (start_and_lag(&cluster) == [2, 0]).then_some(())).await;
+    assert_eq!(cluster.run("consume dlq.jobs").ok(), "rejected\nfailing\n");
+    assert_eq!(cluster.node.metric("helix_share_records_exhausted_total").await, Some(1.0));
+}
+
+#[tokio::test]
+async fn partitions_take_turns_with_the_last_deliveries_after_a_crash() {
+    let cluster = with_jobs(2, "a").await;
+    cluster.run("configs set --group workers share.delivery.count.limit=2").ok();
+    let member = async |name, partition| Member::new(cluster.node.connect().await, name, partition).await;
+    member("crashes", 0).await.next(1).await;
+    let mut closing = member("releases while it crashes", 1).await;
+    closing.next(1).await;
+    closing.1.epoch = -1;
+    closing.fetch(&[(0, RELEASE)], 0).await.unwrap();
+    let (mut one, mut other) = (member("one", 0).await, member("other", 1).await);
+    assert_eq!(one.next(1).await, [(0, 2)]);
+    for _ in 0..5 {
+        assert_eq!(other.fetch(&[], 1).await, Ok(vec![]));
+    }
+    one.fetch(&[(0, ACCEPT)], 0).await.unwrap();
+    assert_eq!(other.next(1).await, [(0, 2)]);
+}
+
+#[tokio::test]
+async fn aborted_records_and_markers_are_no_work_and_no_lag() {
+    let cluster = with_jobs(1, "plain").await;
+    cluster.run("configs set --group workers share.isolation.level=read_committed").ok();
+    let (mut kept, mut aborted) = (
+        Writer::new(&cluster.node, "jobs", "kept", 600_000).await,
+        Writer::new(&cluster.node, "jobs", "aborted", 600_000).await,
+    );
+    for _ in 0..2 {
+        aborted.write("aborted", 1).await.unwrap();
+        kept.write("kept", 1).await.unwrap();
+    }
+    kept.end(true).await.unwrap();
+    assert_eq!(cluster.run(CONSUME).ok(), "plain\n");
+    aborted.end(false).await.unwrap();
+    assert_eq!(cluster.run(&format!("{CONSUME} --follow -n 2")).ok(), "kept\nkept\n");
+    assert_eq!(start_and_lag(&cluster)[1], 0);
+}
+
+#[tokio::test]
+async fn mirrors_and_backups_carry_the_start_offsets() {
+    let ((source, mirrored, restored), (url, _folder)) =
+        (tokio::join!(with_jobs(1, "a b c"), empty(), empty()), store());
+    assert_eq!(source.run(&format!("{CONSUME} -n 1")).ok(), "a\n");
+    add_a_partition(&source);
+    source.run(&format!("backup run {url} --once")).ok();
+    restored.run(&format!("backup restore {url}")).ok();
+    for step in ["run --once", "promote jobs"] {
+        mirrored.run(&format!("mirror {step} --source {}", source.node.kafka)).ok();
+    }
+    for copy in [mirrored, restored] {
+        assert_eq!(start_and_lag(&copy), [1, 2]);
+        assert_eq!(
+            BTreeSet::from_iter(copy.run(&format!("{CONSUME} -n 3")).ok().lines()),
+            ["added", "b", "c"].into()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_session_belongs_to_its_user_and_follows_the_acls() {
+    let server = Server::started(&format!("{LOGINS}{RIGHTS}{}", SETTINGS.join("\n"))).await;
+    let acl = |verb: &str, resource: &str| {
+        server.run(&format!("acls {verb} --allow-principal alice --operation Read {resource}")).ok()
+    };
+    server.run("topics create jobs").ok();
+    server.run_with("produce jobs", "a\nb").ok();
+    acl("add", "--group workers");
+    acl("add", "--topic jobs");
+    server.run(&format!("{RESET} 0")).ok();
+    let member = async |user| Member::new(server.log_in(user, user).await.unwrap(), "one", 0).await;
+    let (mut alice, mut root) = (member("alice").await, member("root").await);
+    assert_eq!(alice.next(1).await, [(0, 1)]);
+    root.1.epoch = alice.1.epoch;
+    assert_eq!(root.fetch(&[(0, ACCEPT)], 0).await, Err(122));
+    acl("remove", "--topic jobs");
+    assert_eq!([alice.fetch(&[], 1).await, alice.fetch(&[(0, ACCEPT)], 0).await], [Err(DENIED), Err(DENIED)]);
+}
+
+#[tokio::test]
+async fn share_groups_wait_for_their_level() {
+    let cluster = Cluster { node: Node::alone_of(Level::SCHEMAS, &free_address(), &SETTINGS) };
+    let mut connection = cluster.node.connect_to("jobs").await;
+    let refused: ShareGroupHeartbeatResponse =
+        call(&mut connection, ApiKey::ShareGroupHeartbeat, 1, &sharing::heartbeat("one", 0, "jobs")).await;
+    assert_eq!(refused.error_code, 35);
+    assert_has(cluster.run(CONSUME).failure(), "level 15");
+    assert_has(cluster.run(&format!("{RESET} 0")).failure(), "level 15");
+    assert_has(
+        cluster.run("configs set --topic jobs errors.deadletterqueue.group.enable=true").failure(),
+        "level 15",
+    );
+}
+
+fn add_a_partition(cluster: &Cluster) {
+    cluster.run("topics alter jobs --add-partitions 1").ok();
+    cluster.run_with("produce jobs --partition 1", "added").ok();
+}
+
+#[tokio::test]
+async fn a_partition_that_is_added_after_a_reset_is_read_from_its_beginning() {
+    let cluster = with_jobs(1, "old").await;
+    cluster.run(&format!("{RESET} latest")).ok();
+    add_a_partition(&cluster);
+    assert_eq!(cluster.run(&format!("{CONSUME} -n 1")).ok(), "added\n");
+}
+
+#[tokio::test]
+async fn busy_partitions_take_turns_and_unknown_ones_are_limited() {
+    let cluster = with_jobs(2, "a b c d").await;
+    cluster.run("topics alter jobs --add-partitions 4").ok();
+    cluster.run(&format!("{RESET} earliest")).ok();
+    let mut member = Member::new(cluster.node.connect().await, "one", 0).await;
+    for offset in [0, 0, 1, 1, 2, 2] {
+        assert_eq!(member.fetch_from(6, 1).await, Ok(vec![(offset, 1)]));
+    }
+    assert_eq!([member.fetch_from(2000, 0).await, member.fetch(&[], 1).await], [Err(133), Err(122)]);
+}
+
+#[tokio::test]
+async fn a_last_delivery_is_alone_in_its_response() {
+    for (failed, count) in [(0, 2), (1, 1)] {
+        let cluster = with_jobs(2, "a").await;
+        cluster.run("configs set --group workers share.delivery.count.limit=2").ok();
+        let mut member = Member::new(cluster.node.connect().await, "one", failed).await;
+        member.next(1).await;
+        member.fetch(&[(0, RELEASE)], 0).await.unwrap();
+        assert_eq!(
+            Member::new(cluster.node.connect().await, "other", 0).await.fetch_from(2, 9).await,
+            Ok(vec![(0, count)])
+        );
+    }
+}

@@ -1,0 +1,80 @@
+//! Share groups whose leaders are cut off, restarted or lost.
+
+use super::moves::{settle, stop};
+use super::*;
+use crate::clients::share_member::Member;
+use crate::clients::sharing::ACCEPT;
+
+/// A member, and what its first fetch has got.
+async fn fetching(world: &World, name: &str, topic: &str) -> (Member, Vec<(i64, i16)>) {
+    loop {
+        let mut member = Member::join(&world.nodes, name, topic).await;
+        if let Some(held) = member.fetch(&[], 1).await {
+            return (member, held);
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_is_cut_off_neither_confirms_nor_delivers() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        let (mut idle, _) = fetching(&world, "idle", TOPIC).await;
+        let (place, node) = leader(&world).await;
+        assert!(takes_records(&node).await);
+        let (mut holder, held) = fetching(&world, "holder", TOPIC).await;
+        assert_eq!(held, [(0, 1)]);
+        for other in (0..3).filter(|other| *other != place) {
+            world.network.cut(place, other);
+            world.network.cut(other, place);
+        }
+        assert_eq!(tokio::join!(holder.fetch(&[(0, ACCEPT)], 0), idle.fetch(&[], 1)), (None, None));
+        // The next leader does not resolve `latest` again.
+        assert_eq!(fetching(&world, "next", TOPIC).await.1, held);
+    });
+}
+
+#[test]
+fn restarts_raise_no_delivery_count() {
+    block_on(async {
+        let mut world = calm_cluster(0).await;
+        fetching(&world, "member", TOPIC).await;
+        for _ in 0..10 {
+            let (place, _) = leader(&world).await;
+            let (_member, held) = fetching(&world, "member", TOPIC).await;
+            assert_eq!(held, [(0, 1)]);
+            stop(&mut world.machines[place]).await;
+            world.machines[place].start();
+            settle().await;
+        }
+    });
+}
+
+#[test]
+fn new_records_with_the_offsets_of_lost_ones_are_delivered() {
+    block_on(async {
+        let (mut world, single) =
+            (calm_cluster(0).await, Partition { topic: "single".to_owned(), number: 0 });
+        let write = async |world: &World| {
+            producer::write_plain(&world.nodes.connect_to_leader("single", 0).await?, &single).await
+        };
+        admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), "single", 1, 1).await;
+        let (mut member, _) = fetching(&world, "member", "single").await;
+        assert_eq!(write(&world).await, Some(0));
+        assert_eq!(member.fetch(&[], 1).await, Some(vec![(0, 1)]));
+        assert_eq!(member.fetch(&[(0, ACCEPT)], 0).await, Some(Vec::new()));
+        drop(member);
+        let place = world.image().expect("it runs").topic_named("single").expect("it exists").partitions[0]
+            .target_nodes()[0]
+            .0 as usize
+            - 1;
+        world.machines[place].lose_disk(false);
+        world.machines[place].power_up();
+        world.machines[place].start();
+        while write(&world).await != Some(0) {
+            settle().await;
+            world.machines[place].force("single");
+        }
+        assert_eq!(fetching(&world, "member", "single").await.1, [(0, 1)]);
+    });
+}
