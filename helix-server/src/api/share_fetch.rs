@@ -104,7 +104,8 @@ fn is_written(step: &Step, partition: Partition) -> bool {
     step.applied.get(&partition).is_some_and(Result::is_ok)
 }
 
-/// Returns the partitions that have an error. A session names them only once, so each fetch checks the rights.
+/// Returns the partitions that have an error. A session names them only once, so each fetch checks the
+/// rights.
 async fn find_sources(
     Services { broker, shares, .. }: &Services,
     from: &Request,

@@ -1,5 +1,5 @@
-//! A share group's start offsets are committed offsets with this metadata. So metrics, mirrors and backups treat
-//! them like any others.
+//! A share group's start offsets are committed offsets with this metadata. So metrics, mirrors and backups
+//! treat them like any others.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! Dead letters (KIP-1191). A record is first stored as given up, then written, then done. So a letter may repeat,
-//! but none is missing.
+//! Dead letters (KIP-1191). A record is first stored as given up, then written, then done. So a letter may
+//! repeat, but none is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! What the leader of a partition does for share groups (KIP-932); see `docs/internals/share-groups.md`.
 //!
-//! A member's [`session`] has a [`reader`] for each partition. All readers of a group share one [`queue`] there,
-//! whose [`window`] knows who holds which record. Fetches [`acquire`] records. The queue's [`keeper`] stores the
-//! progress with the group's coordinator, ends locks, and sends dead [`letters`].
+//! A member's [`session`] has a [`reader`] for each partition. All readers of a group share one [`queue`]
+//! there, whose [`window`] knows who holds which record. Fetches [`acquire`] records. The queue's [`keeper`]
+//! stores the progress with the group's coordinator, ends locks, and sends dead [`letters`].
 
 pub(crate) mod acquire;
 pub(crate) mod held;

@@ -191,7 +191,8 @@ impl Window {
         acquired
     }
 
-    /// How many records are worth reading at an offered offset. A last delivery must be the first in its response.
+    /// How many records are worth reading at an offered offset. A last delivery must be the first in its
+    /// response.
     pub(super) fn wanted(&self, offset: i64, records: i64, is_first: bool) -> Option<i64> {
         let Some((_, state)) = self.open.within(offset..offset + 1).next() else {
             return Some(records.min(self.settings.max_locks - self.open.offsets()));

@@ -1,5 +1,5 @@
-//! What the coordinator keeps of a share group (KIP-932). Its members are those of the consumer protocol, and its
-//! [`progress`] in a partition is a committed offset with a further field.
+//! What the coordinator keeps of a share group (KIP-932). Its members are those of the consumer protocol, and
+//! its [`progress`] in a partition is a committed offset with a further field.
 
 pub(crate) mod call;
 #[cfg(test)]

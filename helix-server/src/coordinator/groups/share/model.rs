@@ -45,7 +45,7 @@ impl State {
                     owner,
                     progress: Progress { end: own.progress.end | 1 << record, ..Progress::default() },
                     partitions: 0,
-                })
+                });
             });
         }
         for call in &self.sent[window] {
@@ -53,13 +53,13 @@ impl State {
             assert_eq!(stored.owner.generation, self.stored.owner.generation, "a reset is undone");
             step(&|next| {
                 (next.stored, next.confirmed) =
-                    (stored.clone(), self.confirmed | if lasts { stored.progress.end } else { 0 })
+                    (stored.clone(), self.confirmed | if lasts { stored.progress.end } else { 0 });
             });
         }
         if self.stored.owner.generation == 0 {
             step(&|next| {
                 (next.stored, next.confirmed) =
-                    (Owned { owner: Owner { generation: 1, ..Owner::default() }, ..Owned::default() }, 0)
+                    (Owned { owner: Owner { generation: 1, ..Owner::default() }, ..Owned::default() }, 0);
             });
         }
         all

@@ -1,4 +1,5 @@
-//! Loads and stores progress for the leaders of partitions. Both write, so a deposed coordinator confirms neither.
+//! Loads and stores progress for the leaders of partitions. Both write, so a deposed coordinator confirms
+//! neither.
 
 use super::call::{LeaderCall, LeaderResponse, ShareCall, TURN_TIME};
 use super::progress::{Owned, Owner, PROGRESS_TAG, Progress, Refusal};

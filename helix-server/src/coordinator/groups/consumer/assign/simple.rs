@@ -1,5 +1,5 @@
-//! The assignor of share groups. Members with the same subscription cover all its partitions: each partition gets
-//! equally many of them, and just so many that no member is idle.
+//! The assignor of share groups. Members with the same subscription cover all its partitions: each partition
+//! gets equally many of them, and just so many that no member is idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 
