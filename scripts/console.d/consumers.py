@@ -48,7 +48,7 @@ def begin_transactions(cluster: Cluster) -> None:
 
 def see_who_holds_the_messages_of_a_share_group(user: User) -> None:
     cluster = user.cluster
-    Writer(cluster, "jobs").write(0, batch([(b"k", b"v" * 100_000)] * 3))
+    Writer(cluster, "jobs", 1).write(0, batch([(b"k", b"v" * 100_000)] * 3))
     cluster.command("configs", "set", "--group", "workers", "share.auto.offset.reset=earliest")
     command = [cluster.server, "consume", "jobs", "--share-group", "workers", "-b", cluster.bootstrap()]
     # It holds the messages while its pipe is full.
@@ -57,7 +57,6 @@ def see_who_holds_the_messages_of_a_share_group(user: User) -> None:
         member.stdout.read(1)
         user.go("#/groups/workers")
         expect(user.page.get_by_role("row", name="jobs-0: 0 to 2")).to_contain_text("s more")
-        user.keep("share-group", 720)
         member.stdout.read()
     expect(user.page.get_by_text("No member holds a message.")).to_be_visible()
     cluster.command("groups", "delete", "workers")
