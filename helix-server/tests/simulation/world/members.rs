@@ -81,7 +81,8 @@ impl World {
     /// Checks that no partition has fewer replicas than were asked for.
     pub(super) fn has_asked_replicas(&self) -> Result<(), String> {
         let image = self.image()?;
-        for topic in image.topics().filter(|topic| !topic.name.starts_with("__")) {
+        // Internal topics and that of the registry shrink with the cluster.
+        for topic in image.topics().filter(|topic| !topic.name.starts_with('_')) {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 let least = self.witness.asked.least(&(topic.name.clone(), number), partition);
                 if partition.replicas.len() < least {
