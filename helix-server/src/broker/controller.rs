@@ -2,6 +2,7 @@
 //! group, else to the leader.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -62,6 +63,9 @@ struct ControllerContext {
     cluster: ClusterLink,
     applied: watch::Receiver<Index>,
     calls: Calls<Proposed>,
+    /// The numbers of the last barriers that have begun and ended.
+    barrier_begun: AtomicU64,
+    barrier_ended: tokio::sync::Mutex<u64>,
 }
 
 impl Controller {
@@ -75,7 +79,18 @@ impl Controller {
         applied: watch::Receiver<Index>,
     ) -> Self {
         let calls = Calls::new(&env);
-        let shared = ControllerContext { env, me, leaders, shards, cluster, applied, calls };
+        let (barrier_begun, barrier_ended) = Default::default();
+        let shared = ControllerContext {
+            env,
+            me,
+            leaders,
+            shards,
+            cluster,
+            applied,
+            calls,
+            barrier_begun,
+            barrier_ended,
+        };
         Self { shared: Arc::new(shared) }
     }
 
@@ -153,6 +168,30 @@ impl Controller {
                 return Err(SubmitError::Timeout);
             }
         }
+    }
+
+    /// Waits until the image has every command that was confirmed before this call. Concurrent callers share
+    /// a barrier, which is a command without effect. Needs [`Level::HEALING`].
+    pub(crate) async fn catch_up(&self) -> Result<(), SubmitError> {
+        let ControllerContext { barrier_begun, barrier_ended, applied, .. } = &*self.shared;
+        let (too_early, barrier) = (barrier_begun.load(Ordering::SeqCst), Command::Release(Vec::new()));
+        let mut ended = barrier_ended.lock().await;
+        while *ended <= too_early {
+            let (number, until) =
+                (barrier_begun.fetch_add(1, Ordering::SeqCst) + 1, Instant::now() + ATTEMPT_TIMEOUT);
+            if let Some(Proposed::Applied { index, result }) =
+                self.attempt(barrier.encode().into(), barrier.level(), until).await
+            {
+                result?;
+                applied
+                    .clone()
+                    .wait_for(|seen| *seen >= index)
+                    .await
+                    .map_err(|_| SubmitError::ShuttingDown)?;
+                *ended = number;
+            }
+        }
+        Ok(())
     }
 
     /// Tries once with the current leader. Returns `None` without a response.

@@ -79,8 +79,12 @@ impl Gathered {
         reader.raw.listeners = translated.listeners;
         reader.raw.listener_name = translated.listener_name;
         for given in &given {
-            if let Err(problem) = reader.take(given) {
-                reader.problems.push(problem);
+            match reader.take(given) {
+                // Releases without share groups have started with any value.
+                Err(problem @ ConfigError::BadValue { .. }) if given.name.starts_with("group.share.") => {
+                    reader.notes.push(Note::warning(format!("{problem}. The value is ignored")));
+                }
+                taken => reader.problems.extend(taken.err()),
             }
         }
         reader.finish()

@@ -440,3 +440,11 @@ fn every_value_in_force_has_its_source() {
     assert!(one("num.partitions").is_changed && !one("log.retention.hours").is_changed);
     assert_eq!((one("listen").value.as_deref(), one("listen").place), (Some("127.0.0.1:9092"), None));
 }
+
+#[test]
+fn a_bad_value_for_share_groups_does_not_stop_an_upgrade() {
+    let name = "group.share.delivery.count.limit";
+    let config = resolved(&[(Source::File, name, "100")]).expect("it starts");
+    assert_eq!(config.broker.number(name), 5);
+    assert!(config.provenance.notes.iter().any(|it| it.is_warning && it.text.contains(name)));
+}

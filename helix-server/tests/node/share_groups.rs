@@ -299,3 +299,24 @@ async fn a_last_delivery_is_alone_in_its_response() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_member_above_its_quota_is_throttled() {
+    let cluster = with_jobs(1, &vec!["x".repeat(100_000); 2].join(" ")).await;
+    let mut throttled = Vec::new();
+    for (name, change) in
+        [("free", "quotas list"), ("limited", "quotas set --user <default> consumer_byte_rate=1000")]
+    {
+        cluster.run(change).ok();
+        let Member(mut connection, mut session) = Member::new(cluster.node.connect().await, name, 0).await;
+        throttled.push(
+            until("records", async || {
+                let response: ShareFetchResponse =
+                    call(&mut connection, ApiKey::ShareFetch, 1, &session.fetch(&[], 1)).await;
+                (!sharing::outcome(&response).unwrap().is_empty()).then_some(response.throttle_time_ms > 0)
+            })
+            .await,
+        );
+    }
+    assert_eq!(throttled, [false, true]);
+}

@@ -50,16 +50,15 @@ impl Keeper<'_> {
     async fn load(&self) -> Result<Owner, ResponseError> {
         let (queue, mut start, mut backoff) = (self.queue, None, Backoff::new());
         // Records that arrive while the coordinator is away are not skipped.
-        let latest = if queue.lock().window.settings.reads_committed {
-            queue.view.last_stable()
-        } else {
-            queue.view.high_watermark()
-        };
+        let (last_stable, high_watermark) = (queue.view.last_stable(), queue.view.high_watermark());
         loop {
             let version = queue.lock().window.version;
             match self.ask(LeaderCall::Load { leader_epoch: queue.leader_epoch, start }).await {
                 LeaderResponse::Loaded(Owned { owner, progress, .. }) => {
                     self.sequence.fetch_max(owner.sequence + 1, Ordering::Relaxed);
+                    if start.is_none() && progress.leader_epoch.is_none() {
+                        self.await_settings().await?;
+                    }
                     let same_below = self.end_of_epoch(progress.leader_epoch);
                     // The log of a follower may be shorter.
                     queue.check()?;
@@ -68,6 +67,12 @@ impl Keeper<'_> {
                     return Ok(owner);
                 }
                 LeaderResponse::Refused(Refusal::NeedsStart) => {
+                    self.await_settings().await?;
+                    let latest = if queue.lock().window.settings.reads_committed {
+                        last_stable
+                    } else {
+                        high_watermark
+                    };
                     start = Some(self.first_offset(latest).await?);
                 }
                 LeaderResponse::Refused(Refusal::Fenced) => return Err(self.fenced().await),
@@ -77,6 +82,14 @@ impl Keeper<'_> {
                 _ => backoff.pause().await,
             }
         }
+    }
+
+    /// Users configure a group and start it at once, and what it has skipped or delivered can't be undone.
+    async fn await_settings(&self) -> Result<(), ResponseError> {
+        if planted("start-with-old-settings") {
+            return Ok(());
+        }
+        self.queue.broker.parts.controller.catch_up().await.map_err(|_| ResponseError::NotLeaderOrFollower)
     }
 
     /// If this node still leads, the later leader was lost, and no one knows which records it had.

@@ -2,8 +2,8 @@
 
 use super::moves::{settle, stop};
 use super::*;
-use crate::clients::share_member::Member;
-use crate::clients::sharing::ACCEPT;
+use crate::clients::share_member::{GROUP_RESOURCE, Member};
+use crate::clients::sharing::{ACCEPT, GROUP};
 
 /// A member, and what its first fetch has got.
 async fn fetching(world: &World, name: &str, topic: &str) -> (Member, Vec<(i64, i16)>) {
@@ -77,4 +77,24 @@ fn new_records_with_the_offsets_of_lost_ones_are_delivered() {
         }
         assert_eq!(fetching(&world, "member", "single").await.1, [(0, 1)]);
     });
+}
+
+#[test]
+fn a_leader_with_late_metadata_starts_a_group_as_configured() {
+    // In some of these, the slow link comes from the leader of the metadata, and not from the coordinator.
+    for seed in 0..16 {
+        block_on(async {
+            let world = calm_cluster(seed).await;
+            let (place, _) = leader(&world).await;
+            let mut member = Member::join(&world.nodes, "member", TOPIC).await;
+            world.network.slow_down((place + 1 + seed as usize % 2) % 3, place, Duration::from_millis(100));
+            let settings = [("share.auto.offset.reset", "earliest")];
+            admin::configure_resource(&world.nodes, GROUP_RESOURCE, GROUP, &settings).await;
+            let mut held = Vec::new();
+            for _ in 0..20 {
+                held.extend(member.fetch(&[], 1).await.expect("the leader stays"));
+            }
+            assert_eq!(held.first(), Some(&(0, 1)), "seed {seed}");
+        });
+    }
 }
