@@ -47,7 +47,8 @@ impl DirectReads {
     pub(super) fn suit<'a>(&self, file: &'a OpenFile, position: u64, len: u64) -> Option<&'a DirectFile> {
         let suits = len >= MIN_BYTES
             && self.pace.lock().is_fast(Instant::now())
-            && CachedPages::of(file, position, len).is_some_and(|pages| pages.are_few(len));
+            && CachedPages::of(file, position, len)
+                .is_some_and(|pages| pages.are_few(len, rustix::param::page_size() as u64));
         let direct = if suits { file.direct() } else { None };
         direct.filter(|direct| direct.left_bytes.load(Ordering::Relaxed) > 0)
     }
@@ -185,8 +186,8 @@ impl CachedPages {
     }
 
     /// Whether hardly any of `len` bytes are cached, and none wait to be written.
-    const fn are_few(&self, len: u64) -> bool {
-        self.are_clean() && self.cached * BLOCK_BYTES * 4 <= len
+    const fn are_few(&self, len: u64, page_bytes: u64) -> bool {
+        self.are_clean() && self.cached * page_bytes * 4 <= len
     }
 }
 
@@ -195,6 +196,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+
+    #[test]
+    fn the_large_pages_of_arm_count_with_their_size() {
+        let pages = CachedPages { cached: 16, ..CachedPages::default() };
+        assert_eq!([4 << 10, 64 << 10].map(|page_bytes| pages.are_few(1 << 20, page_bytes)), [true, false]);
+    }
 
     #[test]
     fn a_disk_is_slow_for_a_while_after_many_slow_reads() {
