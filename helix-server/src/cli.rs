@@ -18,6 +18,7 @@ use crate::config::tiering;
 use crate::config::{
     ConfigErrors, Gathered, Given, HostPort, IMAGE_DATA_DIR, ServerConfig, parse_assignment,
 };
+use crate::env::Env;
 use crate::ops::admin_client::NodeAddress;
 use crate::ops::force_election::{RecoverRequest, Selection};
 use crate::security::scram::ScramHash;
@@ -91,7 +92,7 @@ pub enum CliError {
 #[derive(Debug, Parser)]
 #[command(
     name = "helix-server",
-    version,
+    version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("BUILT_FROM"), ")"),
     about = "A Kafka-wire-compatible distributed log broker. Without arguments: a single node on 127.0.0.1:9092.",
     args_conflicts_with_subcommands = true,
     after_help = ENVIRONMENT_HELP
@@ -105,6 +106,10 @@ struct Cli {
 
 #[derive(Debug, Args)]
 struct RunArgs {
+    /// Run an empty node with a schema registry for tests, print its addresses, and delete its data at the
+    /// end. With port 0 in --listen, all ports are free ones
+    #[arg(long)]
+    dev: bool,
     /// Number of this node, 0 or more: the broker id that clients see [default: 1]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     node_id: Option<String>,
@@ -438,6 +443,10 @@ fn default_data_dir(environment: impl IntoIterator<Item = (OsString, OsString)>)
 impl RunArgs {
     fn gather(self, environment: impl IntoIterator<Item = (OsString, OsString)>) -> Gathered {
         let mut gathered = Gathered::read(environment, self.config.as_deref());
+        if self.dev {
+            gathered.dev_directory =
+                Some(std::env::temp_dir().join(format!("helix-dev-{:016x}", Env::real().random_u64())));
+        }
         for text in &self.set {
             gathered.add(parse_assignment(text));
         }

@@ -11,6 +11,7 @@ pub mod assignment;
 pub mod authorizer;
 pub mod compaction;
 pub mod describe;
+mod dev;
 #[cfg(test)]
 mod docs;
 mod effective;

@@ -317,6 +317,10 @@ impl BrokerConfig {
     pub(crate) const fn registry_listen(&self) -> Option<&HostPort> {
         self.topic_defaults.registry_listen.as_ref()
     }
+
+    pub(crate) const fn registry_listen_mut(&mut self) -> Option<&mut HostPort> {
+        self.topic_defaults.registry_listen.as_mut()
+    }
 }
 
 const KIB: i64 = 1024;

@@ -15,12 +15,14 @@ use super::settings::{self, SETTINGS, ServerConfig};
 use super::tiering;
 use super::topic::TopicConfigError;
 use super::units::Quantity;
-use super::{access, environment, file, inert, suggest, topic_defaults, translate};
+use super::{access, dev, environment, file, inert, suggest, topic_defaults, translate};
 use crate::secrets::is_secret;
 
 /// The values from all sources, and the errors so far.
 #[derive(Debug, Default)]
 pub struct Gathered {
+    /// Set by `--dev`.
+    pub(crate) dev_directory: Option<PathBuf>,
     given: Vec<Given>,
     notes: Vec<Note>,
     problems: Vec<ConfigError>,
@@ -30,7 +32,8 @@ impl Gathered {
     /// Reads the environment and the configuration file: `file`, or else the one that the environment names.
     pub fn read(environment: impl IntoIterator<Item = (OsString, OsString)>, file: Option<&Path>) -> Self {
         let found = environment::read(environment);
-        let mut gathered = Self { given: found.given, notes: found.notes, problems: found.problems };
+        let mut gathered =
+            Self { given: found.given, notes: found.notes, problems: found.problems, dev_directory: None };
         if let Some(path) = file.or(found.config_file.as_deref().map(Path::new)) {
             let contents = file::read(path);
             gathered.given.extend(contents.given);
@@ -53,7 +56,7 @@ impl Gathered {
     /// All errors: unknown names, values that are invalid or contradict each other, and settings that Helix
     /// must not ignore.
     pub fn resolve(self) -> Result<ServerConfig, ConfigErrors> {
-        let Self { mut given, mut notes, mut problems } = self;
+        let Self { mut given, mut notes, mut problems, dev_directory } = self;
         given.sort_by_key(|given| given.source); // stable: order within a source is kept
         // The image's values only fill gaps: nothing else may give way to them, or conflict with them.
         let mut of_image: Vec<Given> = given.extract_if(.., |given| given.source == Source::Image).collect();
@@ -64,6 +67,10 @@ impl Gathered {
         given.retain(|given| !translate::is_translated(&given.name));
         given.splice(0..0, of_image.into_iter().chain(translated.given));
         given.sort_by_key(|given| given.source);
+        if let Some(directory) = dev_directory {
+            problems.extend(dev::refusals(&given));
+            dev::add_defaults(&mut given, translated.listeners.first(), &directory);
+        }
         let lacks_settings = !translated.problems.is_empty();
         problems.extend(translated.problems);
         let lacks_listeners = !problems.is_empty();

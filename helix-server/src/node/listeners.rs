@@ -93,22 +93,30 @@ pub(super) struct TcpListeners {
 }
 
 impl TcpListeners {
-    pub(super) async fn open(config: &ServerConfig) -> Result<Self, ListenError> {
+    /// Writes the HTTP ports that the system has chosen into `config`.
+    pub(super) async fn open(config: &mut ServerConfig) -> Result<Self, ListenError> {
         let mut kafka = Vec::new();
         for listener in &config.listeners {
             kafka.push(BoundPort::bind(&listener.listen, "--listen").await?);
         }
         Ok(Self {
             kafka,
-            http: Some(BoundPort::bind(&config.http_listen, "--http-listen").await?.listen()?),
-            registry: match config.broker.registry_listen() {
-                Some(address) => Some(BoundPort::bind(address, "--registry-listen").await?.listen()?),
+            http: Some(listen_at(&mut config.http_listen, "--http-listen").await?),
+            registry: match config.broker.registry_listen_mut() {
+                Some(address) => Some(listen_at(address, "--registry-listen").await?),
                 None => None,
             },
             origin_check: OriginCheck::of(config),
             data_dir: config.data_dir.clone(),
         })
     }
+}
+
+async fn listen_at(address: &mut HostPort, what: &'static str) -> Result<TcpListener, ListenError> {
+    let listener = BoundPort::bind(address, what).await?.listen()?;
+    let unknown = |source| ListenError { address: address.to_string(), what, source };
+    address.port = listener.local_addr().map_err(unknown)?.port();
+    Ok(listener)
 }
 
 /// Most connections that may wait to be accepted.

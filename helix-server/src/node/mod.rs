@@ -5,6 +5,7 @@ mod broker_parts;
 mod can_stop;
 mod catching_up;
 mod cut_links;
+mod dev;
 mod disk;
 mod engine;
 mod erasure;
@@ -86,8 +87,8 @@ struct Sockets {
 ///
 /// # Errors
 /// If the node can't start, or if a failure stops it.
-pub async fn run(env: Env, config: ServerConfig, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
-    let listeners = TcpListeners::open(&config).await?;
+pub async fn run(env: Env, mut config: ServerConfig, stop: watch::Receiver<bool>) -> Result<(), NodeError> {
+    let listeners = TcpListeners::open(&mut config).await?;
     run_with(env, Box::new(listeners), config, stop).await
 }
 
@@ -101,6 +102,7 @@ pub async fn run_with(
     config: ServerConfig,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), NodeError> {
+    let _directory = dev::TemporaryDirectory::of(&config)?;
     let env = env.of_release(config.levels.newest());
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;
@@ -241,7 +243,10 @@ fn shard_count(config: &ServerConfig) -> usize {
 }
 
 fn warn_about_durability(config: &ServerConfig) {
-    if config.write_durability == WriteDurability::ReplicationOnly && config.peers.len() <= 1 {
+    if config.write_durability == WriteDurability::ReplicationOnly
+        && config.peers.len() <= 1
+        && !config.is_dev()
+    {
         warn!(
             "--write-durability replication-only on a single node: acknowledged records survive a crash of the \
              process, but not a power loss or a crash of the machine; use --write-durability fsync or more nodes"

@@ -3,10 +3,11 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join4, join5};
+use futures_util::future::join5;
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
+use super::dev;
 use super::engine::Engine;
 use super::leader_return::LeaderReturn;
 use super::mover::Mover;
@@ -34,6 +35,7 @@ pub(super) fn run(
     let (broker, asked) = (&services.broker, Arc::downgrade(services));
     // A node starts serving only once.
     let _set = engine.find_unread.set(Box::new(move |groups| Box::pin(unread::find(asked.clone(), groups))));
+    let (config, progress) = (Arc::clone(&parts.config), lagging.subscribe());
     let catching_up = CatchingUp::new(parts, &engine.me).run(lagging);
     let returning = LeaderReturn::new(Arc::clone(broker), engine.me.replica).run();
     let registration = registration.complete(Arc::clone(&parts.image), engine.metadata_applied.clone());
@@ -48,11 +50,12 @@ pub(super) fn run(
     let services = Arc::clone(services);
     async move {
         let own = join5(catching_up, ready.run(), returning, registration, raising);
-        join4(
+        join5(
             join5(own, asking, taking_over, moving, following_nodes),
             tiering,
             sweeping,
             services.schemas.note_losses(),
+            dev::announce(&config, &services.broker, progress),
         )
         .await;
     }

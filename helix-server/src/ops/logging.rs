@@ -48,6 +48,7 @@ pub fn announce(config: &ServerConfig) {
     let memory_mib = crate::env::memory::available_bytes() >> 20;
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
+        commit = env!("BUILT_FROM"),
         process = std::process::id(),
         cores,
         memory_mib,

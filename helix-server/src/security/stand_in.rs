@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use aws_lc_rs::rand;
+use rand::TryRngCore;
+use rand::rngs::OsRng;
 
 use super::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
 
@@ -36,7 +37,8 @@ impl SaltSecret {
     /// For users that are not those of a cluster yet.
     pub(super) fn random() -> Self {
         let mut secret = [0; 32];
-        rand::fill(&mut secret).expect("the system has random numbers");
+        // The generator of aws-lc would delay each start while it gathers entropy.
+        OsRng.try_fill_bytes(&mut secret).expect("the system has random numbers");
         Self(secret)
     }
 

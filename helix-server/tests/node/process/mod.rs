@@ -1,5 +1,6 @@
 //! Tests a node as a process: its start, its log and its connections.
 
 mod connections;
+mod dev;
 mod log_levels;
 mod program;

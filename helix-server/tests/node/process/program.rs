@@ -17,7 +17,7 @@ use crate::support::node::{call, connect};
 use crate::support::process::{Process, place, program};
 
 /// Runs a command, and returns whether it succeeds and what it writes.
-fn outcome(command: &mut Command) -> (bool, String) {
+pub(super) fn outcome(command: &mut Command) -> (bool, String) {
     let Output { status, stdout, stderr } = command.output().unwrap();
     (status.success(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
 }
