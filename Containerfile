@@ -1,8 +1,10 @@
-# Build it with: podman build --format docker -t helix .
-# Other formats have no health check.
+# Build it with: docker build -f Containerfile -t helix .
+# Podman needs --format docker, because other formats have no health check.
 
 FROM docker.io/library/rust:1-bookworm AS build
 COPY . /src
+# For --version: --build-arg SOURCE_COMMIT=$(git rev-parse --short HEAD)
+ARG SOURCE_COMMIT
 RUN cargo install --locked --path /src/helix-server --root /out
 
 FROM docker.io/library/debian:bookworm-slim
@@ -17,8 +19,8 @@ RUN ln -s helix-server /usr/local/bin/helix
 # Defaults, which a configuration file, variables and flags override
 ENV HELIX_IMAGE_DATA_DIR=/data HELIX_IMAGE_LISTEN=0.0.0.0:9092 HELIX_IMAGE_HTTP_LISTEN=0.0.0.0:9644
 VOLUME /data
-# Kafka clients, health and metrics, other nodes
-EXPOSE 9092 9644 19092
+# Kafka clients, the schema registry, health and metrics, other nodes
+EXPOSE 9092 8081 9644 19092
 USER 10001
 # The address may use TLS, with a certificate for another name.
 HEALTHCHECK --start-period=30s CMD curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready

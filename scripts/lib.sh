@@ -57,6 +57,17 @@ prebuilt() {
         micromamba create --yes --quiet --prefix "$cache/$1-$2" --override-channels --channel conda-forge "$1=$2"
 }
 
+# has_program PROGRAM PACKAGE VERSION
+# Puts that version on the PATH if it can, and otherwise looks for the program of this machine.
+has_program() {
+    if [ -x "$cache/$2-$3/bin/$1" ] || prebuilt "$2" "$3"; then PATH=$cache/$2-$3/bin:$PATH; fi
+    command -v "$1" >/dev/null
+}
+
+has_helm() { has_program helm kubernetes-helm 4.2.0; }
+
+helix_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml"; }
+
 need_cargo() {
     command -v cargo >/dev/null || fail "cargo is missing; install Rust from https://rustup.rs"
 }

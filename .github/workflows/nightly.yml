@@ -17,11 +17,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long-simulation, all-planted, release]
+        stage: [long-simulation, all-planted, release, chart, arm]
     steps:
       - uses: actions/checkout@v5
         with:
           # The upgrade builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
+      - if: matrix.stage == 'chart'
+        uses: mamba-org/setup-micromamba@v2
       - run: scripts/test ${{ matrix.stage }}

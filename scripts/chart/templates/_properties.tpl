@@ -1,0 +1,71 @@
+{{/* The configuration files. They don't depend on the number of nodes, so growing restarts none. */}}
+
+{{- define "helix.protocol" -}}
+{{ if .Values.logins.secret }}SASL_SSL{{ else if .Values.tls.secret }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{- define "helix.peerSecurity" -}}
+{{ if .Values.tls.peerSecret }}{{ .Values.tls.peerSecurity }}{{ else }}plain{{ end }}
+{{- end }}
+
+{{- define "helix.chartProperties" -}}
+{{- $name := .Release.Name }}
+{{- $service := include "helix.service" . }}
+{{- $protocol := include "helix.protocol" . -}}
+listeners: INTERNAL://0.0.0.0:9092{{ if .Values.external.enabled }},EXTERNAL://0.0.0.0:9094{{ end }}
+listener.security.protocol.map: INTERNAL:{{ $protocol }},EXTERNAL:{{ $protocol }}
+peer-listen: 0.0.0.0:19092
+helix.peer.security: {{ include "helix.peerSecurity" . }}
+helix.console.hosts: {{ $name }},{{ $name }}.{{ .Release.Namespace }},{{ $service }},{{ $service }}.cluster.local
+{{- if .Values.tls.secret }}
+ssl.keystore.location: /etc/helix/tls
+helix.http.ssl.keystore.location: /etc/helix/tls
+{{- end }}
+{{- if .Values.tls.peerSecret }}
+helix.peer.ssl.keystore.location: /etc/helix/peer
+helix.peer.ssl.truststore.location: /etc/helix/peer
+{{- end }}
+{{- if .Values.logins.secret }}
+sasl.enabled.mechanisms: SCRAM-SHA-512
+helix.users.file: /etc/helix/logins/users
+{{- if .Values.logins.acls }}
+authorizer.class.name: StandardAuthorizer
+super.users: User:{{ .Values.logins.admin }}
+{{- end }}
+{{- end }}
+{{- if .Values.registry.enabled }}
+helix.registry.listen: 0.0.0.0:8081
+{{- end }}
+{{- with .Values.remoteStore.url }}
+helix.remote.store: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{- define "helix.serverProperties" -}}
+{{- $all := fromYaml (include "helix.chartProperties" .) }}
+{{- $separators := dict "super.users" ";" "sasl.enabled.mechanisms" "," "helix.console.hosts" "," }}
+{{- $ofPods := `^(advertise|advertised.listeners|(broker|node).id|controller\..*|data-dir|(http-)?listen|log.dirs?|peer-advertise|peers)$` }}
+{{- range $name, $value := .Values.config }}
+  {{- if and (hasKey $all $name) (hasKey $separators $name) }}
+    {{- $value = print (get $all $name) (get $separators $name) $value }}
+  {{- else if or (hasKey $all $name) (regexMatch $ofPods $name) }}
+    {{- fail (printf "The chart sets %s itself: remove it from config." $name) }}
+  {{- end }}
+  {{- /* Helm would print large numbers with an exponent. */}}
+  {{- $_ := set $all $name (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- range $name, $value := $all }}
+{{ $name }}={{ $value | replace `\` `\\` | replace "\n" `\n` | replace "\r" `\r` }}
+{{- end }}
+{{- end }}
+
+{{- define "helix.clientProperties" -}}
+security.protocol={{ include "helix.protocol" . }}
+{{- if .Values.tls.secret }}
+ssl.truststore.location=/etc/helix/tls/ca.crt
+{{- end }}
+{{- if .Values.logins.secret }}
+sasl.mechanism=SCRAM-SHA-512
+sasl.username={{ .Values.logins.admin }}
+{{- end }}
+{{- end }}

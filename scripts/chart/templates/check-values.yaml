@@ -1,0 +1,19 @@
+{{- /* Refuses values that don't fit together. */}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,47}$" .Release.Name) }}
+  {{- fail "Choose a release name that begins with a letter, has no dot and at most 48 characters: it becomes part of host names." }}
+{{- end }}
+{{- with .Values }}
+  {{- if not .image.repository }}
+    {{- fail "Set image.repository to where you have pushed the image of Helix." }}
+  {{- else if eq (int .nodes) 2 }}
+    {{- fail "Two nodes survive no more failures than one: set nodes to 1, or to 3 or more." }}
+  {{- else if and .logins.secret (not (and .tls.secret .tls.peerSecret)) }}
+    {{- fail "logins.secret needs tls.secret and tls.peerSecret, which protect the credentials: set both." }}
+  {{- else if and .external.enabled (not (or .logins.secret .external.open)) }}
+    {{- fail "Clients outside the cluster would need no login: set logins.secret, or agree with external.open=true." }}
+  {{- else if and .external.enabled (eq .external.type "LoadBalancer") (not (contains "{node}" .external.host)) }}
+    {{- fail "Each load balancer needs a name: set external.host, for example to kafka-{node}.example.com." }}
+  {{- else if and .monitoring.podMonitor .logins.secret (not .monitoring.secret) }}
+    {{- fail "With logins, Prometheus needs one too: set monitoring.secret." }}
+  {{- end }}
+{{- end }}

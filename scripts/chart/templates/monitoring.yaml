@@ -1,0 +1,45 @@
+{{- $labels := merge (fromYaml (include "helix.labels" .)) .Values.monitoring.labels | toJson }}
+{{- $job := printf "%s/%s" .Release.Namespace .Release.Name }}
+{{- if .Values.monitoring.podMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{ $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "helix.labels" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      # The rules know nodes by a job that begins with "helix". A pod keeps its name, but not its address.
+      relabelings:
+        - {targetLabel: job, replacement: helix/{{ $job }}}
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+      {{- with .Values.tls.secret }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "helix.service" $ }}
+        ca:
+          secret: {name: {{ quote . }}, key: ca.crt}
+      {{- end }}
+      {{- with .Values.monitoring.secret }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
+    - port: backup
+      # The age of the backup counts on when its pod is replaced.
+      relabelings:
+        - {targetLabel: job, replacement: backup/{{ $job }}}
+        - {targetLabel: instance, replacement: {{ .Release.Name }}-backup}
+        - {action: labeldrop, regex: pod}
+{{- end }}
+{{- if .Values.monitoring.rules }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{ $labels }}
+spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
+{{- end }}

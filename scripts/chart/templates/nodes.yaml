@@ -1,0 +1,152 @@
+{{- $scheme := empty .Values.tls.secret | ternary "http" "https" }}
+{{- $health := printf "curl -fsSk --noproxy '*' %s://127.0.0.1:9644/health" $scheme }}
+{{- $secrets := dict "tls" .Values.tls.secret "peer" .Values.tls.peerSecret "logins" .Values.logins.secret }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "helix.nodeLabels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.nodes }}
+  serviceName: {{ .Release.Name }}-nodes
+  # A node is ready once it has found the others.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "helix.nodeLabels" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "helix.nodeLabels" . | nindent 8 }}
+      {{- $checksum := dict "checksum/config" (include "helix.serverProperties" . | sha256sum) }}
+      annotations: {{ merge $checksum .Values.podAnnotations | toJson }}
+    spec:
+      {{- include "helix.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: 300
+      {{- if .Values.affinity }}
+      affinity: {{ toJson .Values.affinity }}
+      {{- else }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "helix.nodeLabels" . | nindent 20 }}
+      {{- end }}
+      {{- if .Values.racksFromZones }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "helix.nodeLabels" . | nindent 14 }}
+      {{- end }}
+      containers:
+        - name: helix
+          {{- include "helix.container" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - |
+              {{- if .Values.racksFromZones }}
+              : "${HELIX_RACK:?the pod has no zone: upgrade to Kubernetes 1.35, or turn off racksFromZones}"
+              {{- end }}
+              listeners=INTERNAL://$HELIX_BOOTSTRAP
+              {{- with .Values.external }}
+              {{- if .enabled }}
+              {{- $port := eq .type "NodePort" | ternary (printf "$((%d + HELIX_NODE_ID))" (int .firstNodePort)) .port }}
+              listeners=$listeners,EXTERNAL://{{ replace "{node}" "${HELIX_NODE_ID}" .host | default "$HOST_IP" }}:{{ $port }}
+              {{- end }}
+              {{- end }}
+              exec helix-server --config /etc/helix/config/server.properties --set "advertised.listeners=$listeners"
+          env:
+            - name: HELIX_NODE_ID
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            - name: HELIX_PEERS
+              valueFrom:
+                configMapKeyRef: {name: {{ .Release.Name }}, key: peers}
+            - name: HOST_IP
+              valueFrom:
+                fieldRef: {fieldPath: status.hostIP}
+            {{- if .Values.racksFromZones }}
+            - name: HELIX_RACK
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            {{- end }}
+            {{- $host := printf "%s-$(HELIX_NODE_ID).%s" .Release.Name (include "helix.domain" .) }}
+            - {name: HELIX_PEER_ADVERTISE, value: "{{ $host }}:19092"}
+            - {name: HELIX_BOOTSTRAP, value: "{{ $host }}:9092"}
+            {{- include "helix.clientVariables" . | nindent 12 }}
+          {{- with .Values.remoteStore.secret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: peers, containerPort: 19092}
+            - {name: http, containerPort: 9644}
+          # A node answers only once it has opened its log, which an upgrade may have to index.
+          startupProbe:
+            httpGet: {path: /health/live, port: 9644, scheme: {{ upper $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1800
+          readinessProbe:
+            httpGet: {path: /health/ready, port: 9644, scheme: {{ upper $scheme }}}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          livenessProbe:
+            exec:
+              command:
+                - sh
+                - -c
+                - |
+                  case $HELIX_PEERS in
+                    *,* | "$(cat /etc/helix/config/peers)") {{ $health }}/live ;;
+                    *) echo "A single node needs a restart to take further nodes."; exit 1 ;;
+                  esac
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          lifecycle:
+            # The node stops once the others can do without it, or after four minutes.
+            preStop:
+              exec:
+                command: [timeout, "240", sh, -c, "until {{ $health }}/can-stop; do sleep 1; done"]
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: config, mountPath: /etc/helix/config}
+            {{- range $volume, $secret := $secrets }}
+            {{- if $secret }}
+            - {name: {{ $volume }}, mountPath: /etc/helix/{{ $volume }}}
+            {{- end }}
+            {{- end }}
+      volumes:
+        - {name: config, configMap: {name: {{ .Release.Name }}}}
+        {{- range $volume, $secret := $secrets }}
+        {{- if $secret }}
+        - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
+        {{- end }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "helix.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "helix.nodeLabels" . | nindent 6 }}

@@ -1,0 +1,95 @@
+# docs/kubernetes.md explains the Secrets, and how to grow and shrink.
+
+# 1, or 3 and more.
+nodes: 3
+
+image:
+  # Where you have pushed the image. Required.
+  repository: ""
+  # By default the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The volume of each node. Kubernetes refuses later changes of these values.
+storage:
+  size: 20Gi
+  className: ""
+
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Settings and properties of docs/configuration.md, such as `write-durability: fsync`.
+config: {}
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, for clients, HTTP and the registry.
+  secret: ""
+  # The same for connections between nodes, from an authority that signs nothing else.
+  peerSecret: ""
+  # A running cluster needs one upgrade with `both` between no peerSecret and `tls`.
+  peerSecurity: tls
+
+logins:
+  # A Secret with `users`, a users file, and `password`, that of the administrator. Needs both Secrets above.
+  secret: ""
+  admin: admin
+  # Whether other users need ACLs.
+  acls: true
+
+# A Service for each node, for clients outside the cluster. {node} stands for the node's number.
+external:
+  enabled: false
+  # LoadBalancer or NodePort.
+  type: LoadBalancer
+  # Such as kafka-{node}.example.com. With NodePort, the default is the IPv4 address of the pod's machine.
+  host: ""
+  # The port of load balancers.
+  port: 9094
+  # The NodePort of node 0. The others count up from it.
+  firstNodePort: 30094
+  annotations: {}
+  # Without logins, everyone who reaches these Services can read and delete all records. This agrees to that.
+  open: false
+
+# Spreads the pods over zones, and makes each zone a rack. Needs Kubernetes 1.35.
+racksFromZones: false
+
+# The schema registry, on port 8081.
+registry:
+  enabled: false
+
+# For tiered topics.
+remoteStore:
+  # s3://BUCKET/PREFIX
+  url: ""
+  # A Secret with the variables of the store, such as AWS_ACCESS_KEY_ID.
+  secret: ""
+
+# A pod that saves the cluster. url and secret are as above.
+backup:
+  url: ""
+  secret: ""
+  # Further arguments of `backup run`, such as --keep=30d.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 512Mi}
+
+# These need the Prometheus operator.
+monitoring:
+  podMonitor: false
+  # The rules cover all Helix clusters of a Prometheus, so turn them on in one release.
+  rules: false
+  # The labels by which your Prometheus selects both.
+  labels: {}
+  # With logins: a Secret with `username` and `password` of a user who may describe the cluster.
+  secret: ""
+
+# For all pods, as in Kubernetes.
+serviceAccountName: ""
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# For the nodes. By default they prefer different machines.
+affinity: {}
