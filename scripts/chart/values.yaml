@@ -20,7 +20,8 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 
-# Settings and properties of docs/configuration.md, such as `write-durability: fsync`.
+# Settings and properties of docs/configuration.md, such as `write-durability: fsync`. With --set, escape their dots:
+# --set 'config.num\.partitions=3'
 config: {}
 
 tls:
@@ -37,6 +38,9 @@ logins:
   admin: admin
   # Whether other users need ACLs.
   acls: true
+
+# An upgrade that removes TLS, logins or ACLs is refused, unless this is the number of its revision.
+lessSecureRevision: 0
 
 # A Service for each node, for clients outside the cluster. {node} stands for the node's number.
 external:
@@ -86,9 +90,13 @@ monitoring:
   # With logins: a Secret with `username` and `password` of a user who may describe the cluster.
   secret: ""
 
+# The user and group of all pods. With null, the cluster chooses them, as OpenShift does.
+userId: 10001
+
 # For all pods, as in Kubernetes.
 serviceAccountName: ""
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # For the nodes. By default they prefer different machines.

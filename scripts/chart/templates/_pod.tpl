@@ -23,9 +23,11 @@ automountServiceAccountToken: {{ not (empty .Values.serviceAccountName) }}
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 10001
-  runAsGroup: 10001
-  fsGroup: 10001
+  {{- with .Values.userId }}
+  runAsUser: {{ int . }}
+  runAsGroup: {{ int . }}
+  fsGroup: {{ int . }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{ toYaml (pick .Values "serviceAccountName" "nodeSelector" "tolerations") }}
@@ -45,6 +47,16 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* Each pod has its files in its annotations. A mistake in a ConfigMap would reach the old pods too. */}}
+{{- define "helix.configVolume" -}}
+- name: config
+  downwardAPI:
+    items:
+      {{- range $file, $_ := . }}
+      - {path: {{ $file }}, fieldRef: {fieldPath: "metadata.annotations['{{ $file }}']"}}
+      {{- end }}
 {{- end }}
 
 {{/* With these, commands in a pod act as the administrator. */}}

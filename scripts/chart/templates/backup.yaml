@@ -1,5 +1,6 @@
 {{- if .Values.backup.url }}
 {{- $labels := print (include "helix.labels" .) "\napp.kubernetes.io/component: backup" }}
+{{- $files := dict "client.properties" (include "helix.clientProperties" .) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,8 +15,8 @@ spec:
   template:
     metadata:
       labels: {{- nindent 8 $labels }}
-      {{- $checksum := dict "checksum/config" (include "helix.clientProperties" . | sha256sum) }}
-      annotations: {{ merge $checksum .Values.podAnnotations | toJson }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {{- merge dict $files .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "helix.pod" . | nindent 6 }}
       containers:
@@ -39,7 +40,7 @@ spec:
             - {name: tls, mountPath: /etc/helix/tls}
             {{- end }}
       volumes:
-        - {name: config, configMap: {name: {{ .Release.Name }}}}
+        {{- include "helix.configVolume" $files | nindent 8 }}
         {{- with .Values.tls.secret }}
         - {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}

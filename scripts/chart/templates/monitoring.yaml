@@ -4,7 +4,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{ $labels }}
 spec:
   selector:
@@ -33,13 +33,31 @@ spec:
         - {targetLabel: job, replacement: backup/{{ $job }}}
         - {targetLabel: instance, replacement: {{ .Release.Name }}-backup}
         - {action: labeldrop, regex: pod}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name }}-pods
+  labels: {{ $labels }}
+spec:
+  groups:
+    - name: helix-pods
+      rules:
+        # A pod without an address is no target, so the other rules miss it.
+        - alert: HelixPodsMissing
+          expr: (count(up{job=~"(helix|backup)/{{ $job }}"}) or vector(0)) < {{ add .Values.nodes (empty .Values.backup.url | ternary 0 1) }}
+          for: 5m
+          labels: {severity: warning, job: helix/{{ $job }}}
+          annotations:
+            summary: Pods of the cluster or its backup don't run
+            description: Run kubectl describe pods -n {{ .Release.Namespace }} to see why.
 {{- end }}
 {{- if .Values.monitoring.rules }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{ $labels }}
 spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
 {{- end }}

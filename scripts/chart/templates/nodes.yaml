@@ -1,10 +1,11 @@
 {{- $scheme := empty .Values.tls.secret | ternary "http" "https" }}
 {{- $health := printf "curl -fsSk --noproxy '*' %s://127.0.0.1:9644/health" $scheme }}
 {{- $secrets := dict "tls" .Values.tls.secret "peer" .Values.tls.peerSecret "logins" .Values.logins.secret }}
+{{- $files := dict "server.properties" (include "helix.serverProperties" .) "client.properties" (include "helix.clientProperties" .) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{- include "helix.nodeLabels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.nodes }}
@@ -16,8 +17,8 @@ spec:
   template:
     metadata:
       labels: {{- include "helix.nodeLabels" . | nindent 8 }}
-      {{- $checksum := dict "checksum/config" (include "helix.serverProperties" . | sha256sum) }}
-      annotations: {{ merge $checksum .Values.podAnnotations | toJson }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {{- merge dict $files .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "helix.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 300
@@ -65,7 +66,7 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
             - name: HELIX_PEERS
               valueFrom:
-                configMapKeyRef: {name: {{ .Release.Name }}, key: peers}
+                configMapKeyRef: {name: {{ quote .Release.Name }}, key: peers}
             - name: HOST_IP
               valueFrom:
                 fieldRef: {fieldPath: status.hostIP}
@@ -103,7 +104,7 @@ spec:
                 - -c
                 - |
                   case $HELIX_PEERS in
-                    *,* | "$(cat /etc/helix/config/peers)") {{ $health }}/live ;;
+                    *,* | "$(cat /etc/helix/cluster/peers)") {{ $health }}/live ;;
                     *) echo "A single node needs a restart to take further nodes."; exit 1 ;;
                   esac
             periodSeconds: 10
@@ -118,13 +119,15 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/helix/config}
+            - {name: cluster, mountPath: /etc/helix/cluster}
             {{- range $volume, $secret := $secrets }}
             {{- if $secret }}
             - {name: {{ $volume }}, mountPath: /etc/helix/{{ $volume }}}
             {{- end }}
             {{- end }}
       volumes:
-        - {name: config, configMap: {name: {{ .Release.Name }}}}
+        {{- include "helix.configVolume" $files | nindent 8 }}
+        - {name: cluster, configMap: {name: {{ quote .Release.Name }}}}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
         - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
@@ -144,7 +147,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

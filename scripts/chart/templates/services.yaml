@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
 spec:
   selector: {{- include "helix.nodeLabels" . | nindent 4 }}

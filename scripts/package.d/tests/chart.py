@@ -90,6 +90,7 @@ def values():
     )
     placed = (
         "nodes=30,storage.className=fast,nodeSelector.disk=ssd,image.pullSecrets={a},serviceAccountName=b"
+        ",podLabels.team=a,podAnnotations.note=b,userId=null"
     )
     for valid in ("nodes=3", balancers, placed, EVERYTHING):
         run(f"helm lint --strict {CHART} --set '{valid}'")
@@ -172,6 +173,9 @@ def secured_cluster():
     load.verify()
     (backup,) = (it.container.address for name, it in PODS.items() if "backup" in name)
     until("the topic is saved", lambda: '{topic="numbers"}' in run(f"curl -fsS {backup}:9645/metrics"))
+    assert "would lose helix.users.file" in refusal(f"helm upgrade helix {CHART}")
+    assert "lessSecureRevision=5" in refusal(upgrade("helix", "logins.acls=false,lessSecureRevision=4"))
+    run(upgrade("helix", "logins.acls=false,lessSecureRevision=5") + " --dry-run=server")
 
 
 def single_node():
@@ -185,6 +189,24 @@ def single_node():
     assert "peerSecurity=both" in refusal(upgrade("single", SECURED))
 
 
+def slips():
+    """Goes on with the cluster that has grown from a single node."""
+    run(upgrade("single", "nodes=4"))
+    await_nodes("single", 4)
+    run(upgrade("single", "config.write-durability=fsinc"))
+    until("the first new pod fails", lambda: "fsinc" in PODS["single-3"].container.log())
+    assert "is valid" in in_pod(
+        "single-0", "check --config /etc/helix/config/server.properties --advertise a:1"
+    )
+    in_pod("single-0", "node drain 3")
+    command = upgrade("single", "nodes=3,config.write-durability=fsync")
+    run(re.search("kubectl annotate .*", refusal(command))[0].replace("NAME", "single-3"))
+    run(command)
+    await_nodes("single", 3)
+    run("helm uninstall single")
+    assert "data-single-1 is of a larger cluster" in refusal(upgrade("single", "nodes=1"))
+
+
 if __name__ == "__main__":
     prepare()
     start_cluster()
@@ -192,3 +214,4 @@ if __name__ == "__main__":
     values()
     secured_cluster()
     single_node()
+    slips()

@@ -125,18 +125,28 @@ class Pod:
         ((kind, source),) = variable["valueFrom"].items()
         if kind != "fieldRef":
             return contents(kind, source["name"])[source["key"]]
-        field = source["fieldPath"]
-        return HOST if field == "status.hostIP" else self.about["labels"].get(field.split("'")[1], "")
+        return self.field(source["fieldPath"])
+
+    def field(self, path):
+        if path == "status.hostIP":
+            return HOST
+        kind, key = re.fullmatch(r"metadata\.(\w+)\['(.*)'\]", path).groups()
+        return self.about[kind].get(key, "")
+
+    def files(self, kind, source):
+        if kind == "downwardAPI":
+            return {it["path"]: self.field(it["fieldRef"]["fieldPath"]) for it in source["items"]}
+        files = contents(kind, source.get("name") or source["secretName"])
+        return {it["path"]: files[it["key"]] for it in source.get("items", [])} or files
 
     def write_files(self):
         for path, volume in self.mounts.items():
-            for kind in volume.keys() & {"configMap", "secret"}:
+            for kind in volume.keys() & {"configMap", "downwardAPI", "secret"}:
                 source, folder = volume[kind], self.container.root / path[1:]
-                files = contents(kind, source.get("name") or source["secretName"])
                 folder.mkdir(parents=True, exist_ok=True)
-                for name in [it["key"] for it in source.get("items", [])] or files:
+                for name, text in self.files(kind, source).items():
                     new = folder / "new"
-                    new.write_text(files[name])
+                    new.write_text(text)
                     new.chmod(source["defaultMode"])
                     os.chown(new, 0, self.spec["securityContext"]["fsGroup"])
                     new.rename(folder / name)

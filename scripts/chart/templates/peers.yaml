@@ -5,10 +5,8 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
 data:
   # Nodes found a cluster only if all of this list are blank, so lost volumes never lead to a second one.
   peers: {{ join "," $peers | quote }}
-  server.properties: | {{- include "helix.serverProperties" . | trim | nindent 4 }}
-  client.properties: | {{- include "helix.clientProperties" . | nindent 4 }}
