@@ -54,7 +54,7 @@ pub(super) fn explained(error: ResponseError) -> ApiError {
             "acknowledge ascending offsets, with one valid type for all or for each"
         }
         ResponseError::RequestTimedOut => {
-            "the group's coordinator is away: the records may be delivered again"
+            "the group's coordinator is away, or its disk is full: the records may be delivered again"
         }
         ResponseError::ShareSessionLimitReached => {
             "raise group.share.max.share.sessions or helix.share.locks.max.bytes"

@@ -800,6 +800,11 @@ impl BrokerConfig {
         found
     }
 
+    /// A full batch and one more request. With less free space, a node refuses records.
+    pub(crate) const fn max_entry_bytes(&self) -> u64 {
+        (self.batch_max_bytes + self.message_max_bytes) as u64
+    }
+
     /// Checks properties that depend on each other.
     pub(super) fn check(&self) -> Result<(), String> {
         if self.election_timeout_ms < 3 * self.heartbeat_interval_ms {

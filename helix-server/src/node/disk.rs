@@ -105,7 +105,7 @@ async fn check(env: &Env, wal: &Wal, config: &LiveConfig) -> DiskReport {
         Err(_) => Err(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs())),
     };
     let config = config.get();
-    let refused = wal.check_space(config.message_max_bytes as u64, SpaceClass::Normal).err();
+    let refused = wal.check_space(config.max_entry_bytes(), SpaceClass::Normal).err();
     report(space, refused, config.wal_segment_bytes)
 }
 
@@ -154,6 +154,21 @@ mod tests {
             assert!(full.contains(part), "{full}");
         }
         assert_eq!(report(Ok(SPACE), None, 0), DiskReport { space: Some(SPACE), trouble: None });
+    }
+
+    #[tokio::test]
+    async fn a_disk_with_room_for_a_message_but_not_for_an_entry_is_full() {
+        let disk = helix_wal::disk::FaultyDisk::new(0);
+        disk.set_capacity_bytes(8 << 20);
+        let options =
+            helix_wal::WalOptions { segment_bytes: 1 << 20, reserve_bytes: 0, ..Default::default() };
+        let (wal, _) = Wal::open(Arc::new(disk), options).unwrap();
+        for (batch_max_bytes, is_full) in [(1 << 20, false), (8 << 20, true)] {
+            let mut config = crate::config::resolve(Vec::new()).unwrap();
+            config.broker.batch_max_bytes = batch_max_bytes;
+            let found = check(&Env::real(), &wal, &LiveConfig::new(Arc::new(config))).await;
+            assert_eq!(matches!(found.trouble, Some(Trouble::Full { .. })), is_full);
+        }
     }
 
     #[test]

@@ -432,11 +432,8 @@ impl Shard {
         let Some(replica) = self.replicas.get_mut(group) else { return };
 
         let Some(partition) = replica.partition() else { return };
-        // An entry holds at most a full batch and one more request. Checking for that much space costs
-        // nothing.
-        let config = self.context.config.get();
-        let max_bytes = config.batch_max_bytes + config.message_max_bytes;
-        let lacks_space = |class| self.context.wal.check_space(max_bytes as u64, class).is_err();
+        let max_bytes = self.context.config.get().max_entry_bytes();
+        let lacks_space = |class| self.context.wal.check_space(max_bytes, class).is_err();
         if lacks_space(SpaceClass::Normal) {
             partition.refuse_uncritical(&AppendError::DiskFull, now);
             if partition.gathered() == 0 || lacks_space(SpaceClass::Critical) {
