@@ -1,6 +1,6 @@
 //! The `helix-server` program.
 
-use std::io::{BufWriter, StdoutLock, Write};
+use std::io::{BufWriter, IsTerminal, StdoutLock, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -109,11 +109,16 @@ fn run(config: ServerConfig) -> ExitCode {
         Err(error) => return fail(&error),
     };
     let result = runtime.block_on(async {
-        ignore_hangups()?;
+        // A node for tests ends with its terminal. Under nohup it has none.
+        let ends_on_hangup =
+            config.is_dev() && (std::io::stdin().is_terminal() || std::io::stderr().is_terminal());
+        if !ends_on_hangup {
+            ignore_hangups()?;
+        }
         tokio::task::spawn_blocking(lock_program);
         metrics::watch_pauses()?;
         allocator::return_unused_memory_above(config.broker.memory().kept_bytes)?;
-        let stop = stop_on_signal()?;
+        let stop = stop_on_signal(ends_on_hangup)?;
         node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
     });
     // The reason for a failure comes after all messages.
@@ -191,15 +196,17 @@ fn ignore_hangups() -> std::io::Result<()> {
 }
 
 /// Becomes true when the process is told to stop: by SIGTERM, or by SIGINT from a terminal.
-fn stop_on_signal() -> std::io::Result<watch::Receiver<bool>> {
+fn stop_on_signal(ends_on_hangup: bool) -> std::io::Result<watch::Receiver<bool>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = signal(SignalKind::hangup())?;
     let (sender, receiver) = watch::channel(false);
     tokio::spawn(async move {
         tokio::select! {
             biased;
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
+            _ = hangup.recv(), if ends_on_hangup => {}
         }
         sender.send_replace(true);
         // Receivers can read the value only while the sender exists.

@@ -23,7 +23,8 @@ const DEFAULTS: [(&str, &str); 8] = [
 ];
 
 impl ServerConfig {
-    pub(crate) fn is_dev(&self) -> bool {
+    /// Whether the node runs with `--dev`.
+    pub fn is_dev(&self) -> bool {
         self.provenance.places.get("data-dir").is_some_and(|place| place == FLAG)
     }
 }
@@ -34,7 +35,9 @@ pub(super) fn refusals(given: &[Given]) -> impl Iterator<Item = ConfigError> {
         "--dev runs a single node in a temporary directory, which it deletes: remove this setting, or --dev";
     given
         .iter()
-        .filter(|it| it.source != Source::Image && ["data-dir", "peers", "cluster-id"].contains(&&*it.name))
+        .filter(|it| {
+            it.source != Source::Image && ["data-dir", "peers", "join", "cluster-id"].contains(&&*it.name)
+        })
         .map(|it| ConfigError::Refused { place: it.place.clone(), reason: reason.to_owned() })
 }
 

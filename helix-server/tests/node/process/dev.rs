@@ -6,12 +6,17 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::program::outcome;
+use crate::support::node::until;
 use crate::support::process::{Process, program};
 
 fn start(temporary: &Path) -> (Process, Value) {
     let (printed, stdout) = std::io::pipe().unwrap();
+    let terminal = std::fs::File::open("/dev/ptmx").unwrap();
     let node = Process::start(
-        program(&["--dev", "--listen", "127.0.0.1:0"]).env("TMPDIR", temporary).stdout(stdout),
+        program(&["--dev", "--listen", "127.0.0.1:0"])
+            .env("TMPDIR", temporary)
+            .stdin(terminal)
+            .stdout(stdout),
     );
     (node, serde_json::from_str(&BufReader::new(printed).lines().next().unwrap().unwrap()).unwrap())
 }
@@ -41,6 +46,14 @@ fn nodes_run_side_by_side_and_leave_nothing() {
         node.stop();
         assert_eq!(temporary.path().read_dir().unwrap().count(), left);
     }
+}
+
+#[tokio::test]
+async fn a_node_ends_with_its_terminal() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (node, _) = start(temporary.path());
+    node.signal(rustix::process::Signal::HUP);
+    until("the end", async || temporary.path().read_dir().unwrap().next().is_none().then_some(())).await;
 }
 
 #[test]
