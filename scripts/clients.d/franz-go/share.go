@@ -3,11 +3,14 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,6 +44,11 @@ func (franz *franz) HasNoLag(topic, group string) (bool, error) {
 	ctx, cancel := harness.Within()
 	defer cancel()
 	groups, err := franz.admin.DescribeShareGroupOffsets(ctx, group)
+	if _, isUnanswered := err.(*kadm.ShardErrors); isUnanswered {
+		// The client doesn't repeat a FindCoordinator whose idle connection a restart has closed.
+		fmt.Fprintln(os.Stderr, err)
+		return false, nil
+	}
 	progress, found := groups[group].Offsets.Lookup(topic, 0)
 	return found && progress.Lag == 0, errors.Join(err, groups[group].Err, progress.Err)
 }
