@@ -1,7 +1,7 @@
 //! Clients that register, read and delete schemas through all nodes. An id never has two meanings, and every
 //! node knows of a change as soon as it is acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use helix_server::{versioned, watch};
@@ -18,9 +18,14 @@ const CLIENTS: u32 = 3;
 
 /// Repeats a request on any nodes until one knows the answer.
 pub(crate) async fn ask(nodes: &Nodes, method: &str, path: &str, body: &Value) -> Value {
+    ask_counting(nodes, method, path, body, &mut 0).await
+}
+
+async fn ask_counting(nodes: &Nodes, method: &str, path: &str, body: &Value, attempts: &mut u32) -> Value {
     let call = versioned::encode(&(method, path, body.to_string()));
     let request = DescribeClusterRequest::default().with_unknown_tagged_field(REGISTRY_TAG, call.into());
     loop {
+        *attempts += 1;
         if let Some(node) = nodes.connect_to_any()
             && let Some(response) =
                 node.ask::<DescribeClusterResponse>(ApiKey::DescribeCluster, 0, &request).await
@@ -38,19 +43,26 @@ fn schema(subject: &str) -> Value {
 }
 
 pub(crate) async fn register(nodes: &Nodes, subject: &str) -> Value {
-    ask(nodes, "POST", &format!("/subjects/{subject}/versions"), &json!({ "schema": schema(subject) })).await
+    register_counting(nodes, subject, &mut 0).await
+}
+
+async fn register_counting(nodes: &Nodes, subject: &str, attempts: &mut u32) -> Value {
+    let body = json!({ "schema": schema(subject) });
+    ask_counting(nodes, "POST", &format!("/subjects/{subject}/versions"), &body, attempts).await
 }
 
 struct Registrar {
     nodes: Nodes,
     /// Each subject has a schema of its own.
     meanings: Mutex<BTreeMap<i64, String>>,
+    /// An attempt that the client gave up may register these again after their deletion.
+    repeated: Mutex<BTreeSet<String>>,
     /// An operator may force a recovery that loses records.
     may_lose: bool,
 }
 
 pub(crate) async fn run(nodes: Nodes, may_lose: bool, stop: watch::Receiver<bool>) {
-    let registrar = Registrar { nodes, meanings: Mutex::default(), may_lose };
+    let registrar = Registrar { nodes, meanings: Mutex::default(), repeated: Mutex::default(), may_lose };
     futures_util::future::join_all((0..CLIENTS).map(|client| registrar.work(client, &stop))).await;
 }
 
@@ -59,7 +71,11 @@ impl Registrar {
         let (nodes, mut own) = (&self.nodes, Vec::new());
         while own.is_empty() || !stop.get() {
             let subject = format!("{client}-{}", own.len());
-            let response = register(nodes, &subject).await;
+            let mut attempts = 0;
+            let response = register_counting(nodes, &subject, &mut attempts).await;
+            if attempts > 1 {
+                self.repeated.lock().insert(subject.clone());
+            }
             let Some(id) = response["id"].as_i64() else { return self.report(&subject, &response) };
             if let Some(other) = self.meanings.lock().insert(id, subject.clone()) {
                 nodes
@@ -87,7 +103,8 @@ impl Registrar {
     async fn check(&self, id: i64, subject: &str, is_kept: bool) {
         let found = ask(&self.nodes, "GET", &format!("/schemas/ids/{id}"), &Value::Null).await;
         let (is_there, is_gone) = (found["schema"] == schema(subject), found["error_code"] == 40403);
-        if is_there == is_gone || is_there != is_kept && !self.has_lost() {
+        let may_be_back = is_there && self.repeated.lock().contains(subject);
+        if is_there == is_gone || is_there != is_kept && !may_be_back && !self.has_lost() {
             self.report(&format!("{subject} (id {id}, kept: {is_kept})"), &found);
         }
     }
