@@ -93,7 +93,7 @@ def schedule():
             )
             PODS[name] = Pod(api(f"pods/{name}"))
             threading.Thread(target=PODS[name].live, daemon=True).start()
-        time.sleep(1)
+        time.sleep(1)  # Polls for new pods.
 
 
 def contents(kind, name):
@@ -189,7 +189,7 @@ class Pod:
                 self.write_files()
             except Failed as failure:
                 print("the earlier files stay:", failure)
-            time.sleep(2)
+            time.sleep(2)  # The period of probes.
 
     def live(self):
         while not self.is_deleted():
@@ -205,5 +205,5 @@ class Pod:
                 self.restarts + 1,
             )
             self.report({"waiting": {"reason": "CrashLoopBackOff"}}, False)
-            time.sleep(min(self.restarts, 5))
+            time.sleep(min(self.restarts, 5))  # As a kubelet backs off.
         api(f"{self.path}?gracePeriodSeconds=0", "DELETE")
