@@ -7,6 +7,7 @@ use std::time::Duration;
 use helix_wal::{ReadError, Wal};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::Tier;
 use super::remote::threads;
@@ -51,11 +52,19 @@ pub(super) struct Shared {
 pub(super) struct Replica {
     pub(super) shared: Arc<Shared>,
     pub(super) tier: Arc<Tier>,
+    pub(super) topic_id: Uuid,
     pub(super) view: Arc<PartitionView>,
     pub(super) config: Tiering,
 }
 
 impl Replica {
+    /// The worker ends a task with outdated settings only in its next round.
+    pub(super) fn has_current_settings(&self) -> bool {
+        let image = self.tier.image.load();
+        let now = image.topic(self.topic_id).and_then(|it| Tiering::of(&it.configs, &self.tier.config.get()));
+        now == Some(self.config)
+    }
+
     pub(super) fn is_disk_crowded(&self) -> bool {
         self.shared.disk_percent.load(Ordering::Relaxed) >= CROWDED_PERCENT
     }

@@ -150,7 +150,9 @@ impl Trimmer<'_> {
         }
         // The entries that list the segments must be as durable as the snapshot.
         tier.sync_log().await?;
-        self.replica.tell_shard(TierMessage::Trim { end });
+        if self.replica.has_current_settings() {
+            self.replica.tell_shard(TierMessage::Trim { end });
+        }
         Ok(())
     }
 }

@@ -91,13 +91,13 @@ impl Uploader<'_> {
     }
 }
 
-/// Uploads a new segment, or again one that has `bytes`. `None` if the log or its leader has changed meanwhile.
+/// Uploads a new segment, or again one that has `bytes`. `None` if log, leader or settings have changed.
 pub(super) async fn put(
     replica: &Replica,
     leadership: Leadership,
     wanted: Segment,
 ) -> Result<Option<Segment>, String> {
-    let Replica { shared, tier, view, config } = replica;
+    let Replica { shared, tier, view, config, .. } = replica;
     let least_bytes = shared.upload_bytes.limit() / MAX_UPLOADS;
     let _memory =
         shared.upload_bytes.acquire(least_bytes.max(config.segment_bytes.max(wanted.bytes) as usize)).await;
@@ -124,6 +124,9 @@ pub(super) async fn put(
     let name = tier.remote.name(view.group, &built.segment);
     let (segment, chunks) = built.finish(&name);
     throttle(replica, segment.bytes).await;
+    if !replica.has_current_settings() {
+        return Ok(None);
+    }
     send(name, chunks).await?;
     Ok(Some(Segment { uploaded_ms: tier.env.unix_ms(), ..segment }))
 }

@@ -74,7 +74,8 @@ fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -
             running.insert(
                 view.group,
                 same.unwrap_or_else(|| {
-                    start(Replica { shared: Arc::clone(shared), tier: Arc::clone(tier), view, config })
+                    let (shared, tier) = (Arc::clone(shared), Arc::clone(tier));
+                    start(Replica { shared, tier, topic_id: topic.topic_id, view, config })
                 }),
             );
         }

@@ -16,6 +16,10 @@ use crate::support::writer::{FEW_COORDINATORS, Writer};
 const TIERED: &str = "configs set --topic topic remote.storage.enable=true segment.ms=1 local.retention.ms=0";
 
 async fn start(level: Level, data: &TempDir, url: &str) -> (Cluster, TcpStream) {
+    start_with(level, data, url, &["log.retention.check.interval.ms=100"]).await
+}
+
+async fn start_with(level: Level, data: &TempDir, url: &str, more: &[&str]) -> (Cluster, TcpStream) {
     let store = format!("helix.remote.store={url}");
     let settings = [
         ANY_TIME,
@@ -23,13 +27,12 @@ async fn start(level: Level, data: &TempDir, url: &str) -> (Cluster, TcpStream) 
         &store,
         "offsets.topic.num.partitions=1",
         "log.retention.ms=-1",
-        "log.retention.check.interval.ms=100",
         "log.cleaner.backoff.ms=100",
         "helix.remote.sweep.interval.ms=1000",
         "helix.levels.raise.after.ms=0",
     ];
-    let node =
-        Node::of_release(level, data.path(), [&free_address(), &free_address()], &assignments(&settings));
+    let settings = assignments(&[&settings, more].concat());
+    let node = Node::of_release(level, data.path(), [&free_address(), &free_address()], &settings);
     let connection = node.connect_to(TOPIC).await;
     (Cluster { node }, connection)
 }
@@ -184,6 +187,33 @@ async fn records_are_either_tiered_or_compacted() {
     until_described(&cluster, "compaction", "everything is compacted").await;
     cluster.run(&format!("{TIERED} cleanup.policy=delete")).ok();
     until_described(&cluster, "tiering", "was compacted").await;
+}
+
+#[tokio::test]
+async fn no_record_is_uploaded_that_was_written_after_uploads_were_switched_off() {
+    for off in ["remote.storage.enable=false", "remote.log.copy.disable=true"] {
+        let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        // The limit spreads the uploaders over the second between two rounds of the worker.
+        let settings = ["remote.log.manager.copy.max.bytes.per.second=1000"];
+        let url = format!("file://{}", folder.path().display());
+        let (cluster, mut connection) = start_with(Level::NEWEST, &data, &url, &settings).await;
+        let lines = Vec::from_iter((0..16).map(|it| format!("{}\n", json!({"partition": it, "value": "v"}))));
+        let produce_to_all = || {
+            cluster.run_with("produce wide --input json --keep-partitions", &lines.concat()).ok();
+        };
+        cluster.run("topics create wide --partitions 16").ok();
+        produce_to_all();
+        cluster.run("configs set --topic wide remote.storage.enable=true segment.ms=1").ok();
+        until("the uploads", async || (objects(&folder).len() == 16).then_some(())).await;
+        cluster.run(&format!("configs set --topic wide {off}")).ok();
+        produce_to_all();
+
+        // Only the worker's next round starts this upload.
+        cluster.run(TIERED).ok();
+        produce(&mut connection, 1).await;
+        until_offset(&mut connection, -5, 0).await;
+        assert_eq!(objects(&folder).len(), 17, "{off}");
+    }
 }
 
 #[test]
