@@ -114,6 +114,9 @@ class Container:
             os.chown(WORK / volume, USER, USER)
             self.mounts.append((WORK / volume, path, "rw"))
 
+    def expand(self, text):
+        return re.sub(r"\$\((\w+)\)", lambda it: self.variables.get(it[1], it[0]), text)
+
     def within(self, words):
         mounts = [
             f"mount -o bind,{mode} '{source}' '{self.root}{path}'" for source, path, mode in self.mounts

@@ -116,12 +116,9 @@ class Pod:
         host = f"{self.about['name']}.{self.spec.get('subdomain', 'pods')}.default.svc"
         self.container = Container(host, {}, claims, self.wanted["securityContext"]["readOnlyRootFilesystem"])
 
-    def expand(self, text):
-        return re.sub(r"\$\((\w+)\)", lambda it: self.container.variables.get(it[1], it[0]), text)
-
     def value(self, variable):
         if "value" in variable:
-            return self.expand(variable["value"])
+            return self.container.expand(variable["value"])
         ((kind, source),) = variable["valueFrom"].items()
         if kind != "fieldRef":
             return contents(kind, source["name"])[source["key"]]
@@ -157,7 +154,9 @@ class Pod:
             self.container.variables |= contents("secret", source["secretRef"]["name"])
         for variable in self.wanted["env"]:
             self.container.variables[variable["name"]] = self.value(variable)
-        self.container.start(*([*map(self.expand, self.wanted.get(it, []))] for it in ("args", "command")))
+        self.container.start(
+            *([*map(self.container.expand, self.wanted.get(it, []))] for it in ("args", "command"))
+        )
 
     def passes(self, action):
         if action and "httpGet" in action:
