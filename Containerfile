@@ -22,6 +22,6 @@ VOLUME /data
 # Kafka clients, the schema registry, health and metrics, other nodes
 EXPOSE 9092 8081 9644 19092
 USER 10001
-# The address may use TLS, with a certificate for another name.
-HEALTHCHECK --start-period=30s CMD curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready
+# The address may use TLS, with a certificate for another name. The first check waits for one interval.
+HEALTHCHECK --interval=5s --retries=12 --start-period=30s CMD curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready
 ENTRYPOINT ["helix-server"]
