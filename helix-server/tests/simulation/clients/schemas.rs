@@ -42,11 +42,7 @@ fn schema(subject: &str) -> Value {
     json!({ "type": "int", "doc": subject }).to_string().into()
 }
 
-pub(crate) async fn register(nodes: &Nodes, subject: &str) -> Value {
-    register_counting(nodes, subject, &mut 0).await
-}
-
-async fn register_counting(nodes: &Nodes, subject: &str, attempts: &mut u32) -> Value {
+pub(crate) async fn register_counting(nodes: &Nodes, subject: &str, attempts: &mut u32) -> Value {
     let body = json!({ "schema": schema(subject) });
     ask_counting(nodes, "POST", &format!("/subjects/{subject}/versions"), &body, attempts).await
 }

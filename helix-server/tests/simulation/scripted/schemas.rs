@@ -4,7 +4,12 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use super::{block_on, calm_cluster};
-use crate::clients::schemas::{ask, register};
+use crate::clients::call::Nodes;
+use crate::clients::schemas::{ask, register_counting};
+
+async fn register(nodes: &Nodes, subject: &str) -> Value {
+    register_counting(nodes, subject, &mut 0).await
+}
 
 #[test]
 fn changes_that_come_at_once_get_ids_of_their_own() {
