@@ -33,7 +33,8 @@ tls:
   peerSecurity: tls
 
 logins:
-  # A Secret with `users`, a users file, and `password`, that of the administrator. Needs both Secrets above.
+  # A Secret with `users`, a users file, and `password`, that of the administrator without a line break.
+  # Needs both Secrets above.
   secret: ""
   admin: admin
   # Whether other users need ACLs.
@@ -68,7 +69,8 @@ registry:
 remoteStore:
   # s3://BUCKET/PREFIX
   url: ""
-  # A Secret with the variables of the store, such as AWS_ACCESS_KEY_ID.
+  # A Secret with the variables of the store, such as AWS_ACCESS_KEY_ID. For the role of the pod, it holds
+  # HELIX_REMOTE_CREDENTIALS=instance.
   secret: ""
 
 # A pod that saves the cluster. url and secret are as above.

@@ -51,6 +51,11 @@ helix.remote.store: {{ quote . }}
   {{- else if or (hasKey $all $name) (regexMatch $ofPods $name) }}
     {{- fail (printf "The chart sets %s itself: remove it from config." $name) }}
   {{- end }}
+  {{- if kindIs "float64" $value }}
+    {{- if ge $value 9007199254740992.0 }}
+      {{- fail (printf "Helm would round the value of %s: put it in quotes." $name) }}
+    {{- end }}
+  {{- end }}
   {{- /* Helm would print large numbers with an exponent. */}}
   {{- $_ := set $all $name (kindIs "string" $value | ternary $value (toJson $value)) }}
 {{- end }}

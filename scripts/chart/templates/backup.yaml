@@ -16,7 +16,7 @@ spec:
     metadata:
       labels: {{- nindent 8 $labels }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations: {{- merge dict $files .Values.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- merge dict $files (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "helix.pod" . | nindent 6 }}
       containers:

@@ -1,4 +1,4 @@
-{{- $labels := merge (fromYaml (include "helix.labels" .)) .Values.monitoring.labels | toJson }}
+{{- $labels := merge (fromYaml (include "helix.labels" .)) (.Values.monitoring.labels | default dict) | toJson }}
 {{- $job := printf "%s/%s" .Release.Namespace .Release.Name }}
 {{- if .Values.monitoring.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
@@ -59,5 +59,9 @@ kind: PrometheusRule
 metadata:
   name: {{ quote .Release.Name }}
   labels: {{ $labels }}
-spec: {{- .Files.Get "alerts.yml" | nindent 2 }}
+{{- $rules := .Files.Get "alerts.yml" }}
+{{- if not (contains "groups:" $rules) }}
+  {{- fail "This clone has no symbolic links: copy docs/monitoring/alerts.yml into scripts/chart." }}
+{{- end }}
+spec: {{- nindent 2 $rules }}
 {{- end }}

@@ -18,7 +18,7 @@ spec:
     metadata:
       labels: {{- include "helix.nodeLabels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations: {{- merge dict $files .Values.podAnnotations | toYaml | nindent 8 }}
+      annotations: {{- merge dict $files (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       {{- include "helix.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 300
@@ -52,15 +52,14 @@ spec:
               {{- if .Values.racksFromZones }}
               : "${HELIX_RACK:?the pod has no zone: upgrade to Kubernetes 1.35, or turn off racksFromZones}"
               {{- end }}
-              listeners=INTERNAL://$HELIX_BOOTSTRAP
-              {{- with .Values.external }}
-              {{- if .enabled }}
-              {{- $port := eq .type "NodePort" | ternary (printf "$((%d + HELIX_NODE_ID))" (int .firstNodePort)) .port }}
-              listeners=$listeners,EXTERNAL://{{ replace "{node}" "${HELIX_NODE_ID}" .host | default "$HOST_IP" }}:{{ $port }}
+              {{- if and .Values.external.enabled (eq .Values.external.type "NodePort") }}
+              # Kubernetes can't add numbers in a variable.
+              HELIX_ADVERTISED_LISTENERS=${HELIX_ADVERTISED_LISTENERS%:*}:$(({{ int .Values.external.firstNodePort }} + HELIX_NODE_ID))
               {{- end }}
-              {{- end }}
-              exec helix-server --config /etc/helix/config/server.properties --set "advertised.listeners=$listeners"
+              exec helix-server
+          # Unlike arguments, these also reach `check` and `doctor` in the pod.
           env:
+            - {name: HELIX_CONFIG, value: /etc/helix/config/server.properties}
             - name: HELIX_NODE_ID
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
@@ -78,6 +77,14 @@ spec:
             {{- $host := printf "%s-$(HELIX_NODE_ID).%s" .Release.Name (include "helix.domain" .) }}
             - {name: HELIX_PEER_ADVERTISE, value: "{{ $host }}:19092"}
             - {name: HELIX_BOOTSTRAP, value: "{{ $host }}:9092"}
+            {{- $listeners := printf "INTERNAL://%s:9092" $host }}
+            {{- with .Values.external }}
+            {{- if .enabled }}
+            {{- $name := replace "{node}" "$(HELIX_NODE_ID)" .host | default "$(HOST_IP)" }}
+            {{- $listeners = printf "%s,EXTERNAL://%s:%d" $listeners $name (int .port) }}
+            {{- end }}
+            {{- end }}
+            - {name: HELIX_ADVERTISED_LISTENERS, value: {{ quote $listeners }}}
             {{- include "helix.clientVariables" . | nindent 12 }}
           {{- with .Values.remoteStore.secret }}
           envFrom:

@@ -92,7 +92,8 @@ def values():
         "nodes=30,storage.className=fast,nodeSelector.disk=ssd,image.pullSecrets={a},serviceAccountName=b"
         ",podLabels.team=a,podAnnotations.note=b,userId=null"
     )
-    for valid in ("nodes=3", balancers, placed, EVERYTHING):
+    emptied = f"{EVERYTHING},podAnnotations=null,podLabels=null,monitoring.labels=null"
+    for valid in ("nodes=3", balancers, placed, EVERYTHING, emptied):
         run(f"helm lint --strict {CHART} --set '{valid}'")
         run(
             "kubectl create --dry-run=server --warnings-as-errors -f -",
@@ -104,6 +105,13 @@ def values():
         "logins.secret=logins": "needs tls.secret",
         "external.enabled=true": "set logins.secret",
         "config.listeners=a": "remove it from config",
+        'nodes=3 --set-json \'config={"log.retention.ms":9223372036854775807}\'': "put it in quotes",
+        "tls.secret=a,tls.peerSecret=a": "one of its own",
+        "remoteStore.url=s3://a": "Set remoteStore.secret",
+        "backup.url=s3://a": "Set backup.secret",
+        r"'podLabels.app\.kubernetes\.io/name=a'": "remove it from podLabels",
+        "resources.limit.memory=4Gi": "'limit'",
+        "storage.size=1.2.3Gi": "/storage/size",
     }.items():
         assert advice in refusal(f"helm template {CHART} --set {invalid}"), invalid
 
@@ -159,6 +167,7 @@ def secured_cluster():
     assert (
         run("curl -fsS --cacert tls/ca.crt -u admin:secret https://helix.default.svc:8081/subjects") == "[]"
     )
+    in_pod("helix-0", "doctor")
     in_pod("helix-0", "topics create numbers --partitions 10 --config remote.storage.enable=true")
     load, founders = Load(), [PODS[f"helix-{it}"].container.process for it in range(3)]
     load.start()
@@ -195,9 +204,7 @@ def slips():
     await_nodes("single", 4)
     run(upgrade("single", "config.write-durability=fsinc"))
     until("the first new pod fails", lambda: "fsinc" in PODS["single-3"].container.log())
-    assert "is valid" in in_pod(
-        "single-0", "check --config /etc/helix/config/server.properties --advertise a:1"
-    )
+    assert "is valid" in in_pod("single-0", "check")
     in_pod("single-0", "node drain 3")
     command = upgrade("single", "nodes=3,config.write-durability=fsync")
     run(re.search("kubectl annotate .*", refusal(command))[0].replace("NAME", "single-3"))
