@@ -6,6 +6,8 @@ COPY . /src
 # For --version: --build-arg SOURCE_COMMIT=$(git rev-parse --short HEAD)
 ARG SOURCE_COMMIT
 RUN cargo install --locked --path /src/helix-server --root /out
+WORKDIR /out/share/doc/helix-server
+RUN cp /src/scripts/package.d/debian/copyright . && /src/scripts/package.d/licences >libraries && gzip libraries
 
 FROM docker.io/library/debian:bookworm-slim
 RUN apt-get update \
@@ -14,6 +16,7 @@ RUN apt-get update \
     && useradd --uid 10001 --user-group --no-create-home helix \
     && install -d -o helix -g helix /data
 COPY --from=build /out/bin/helix-server /usr/local/bin/
+COPY --from=build /out/share/doc/helix-server/copyright /out/share/doc/helix-server/libraries.gz /usr/share/doc/helix-server/
 RUN ln -s helix-server /usr/local/bin/helix
 
 # Defaults, which a configuration file, variables and flags override
