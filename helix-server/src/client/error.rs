@@ -117,7 +117,7 @@ fn reason(error: ResponseError) -> String {
             "the group has members that read this topic: stop them first"
         }
         ResponseError::CoordinatorNotAvailable => {
-            "its coordinator is not available: start the nodes that are down"
+            "its coordinator is not available: start the nodes that are down, or free space on a full disk"
         }
         ResponseError::ConcurrentTransactions => {
             "it is ending, but a partition lacks its marker: start the nodes that are down"
