@@ -144,9 +144,9 @@ impl Keeper<'_> {
             }
             match self.ask(call).await {
                 LeaderResponse::Stored { has_turn } => {
-                    queue.lock().turn_until = has_turn.then(|| asked_at + TURN_TIME);
+                    let was_stalled = self.end_write(has_turn.then(|| asked_at + TURN_TIME));
                     self.note_stored(version);
-                    if has_turn {
+                    if has_turn || was_stalled {
                         queue.update(|_| ());
                     }
                     backoff = Backoff::new();
@@ -162,8 +162,17 @@ impl Keeper<'_> {
         let (wants_turn, progress) = (state.wants_turn(), state.window.progress(self.queue.leader_epoch));
         (state.turn_asked_at, state.turn_until) =
             (wants_turn.then(Instant::now), state.turn_until.filter(|_| wants_turn));
+        state.storing_since.get_or_insert_with(Instant::now);
         let owner = Owner { sequence: self.sequence.fetch_add(1, Ordering::Relaxed), ..owner };
         (state.window.version, LeaderCall::Store { owner, progress, wants_turn })
+    }
+
+    /// Returns whether deliveries have paused for it.
+    fn end_write(&self, turn_until: Option<Instant>) -> bool {
+        let mut state = self.queue.lock();
+        let was_stalled = state.is_stalled();
+        (state.turn_until, state.storing_since) = (turn_until, None);
+        was_stalled
     }
 
     fn note_stored(&self, version: u64) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -30,6 +31,9 @@ const SCARCE_LOCKS: i64 = 100;
 pub(super) const TURN_PAUSE: Duration = Duration::from_millis(250);
 /// After a failed last delivery, other nodes have this time to learn that the member has gone.
 const TURN_OVERLAP: Duration = Duration::from_secs(2);
+/// Deliveries pause once a write takes this long, because a later leader would repeat all that work. It is
+/// shorter than the timeout of acknowledgements.
+const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) struct Queue {
     pub(super) broker: Arc<Broker>,
@@ -60,6 +64,8 @@ pub(super) struct QueueState {
     pub(super) pause: Option<(Instant, ReadState)>,
     /// An estimate from the last read.
     pub(super) record_bytes: usize,
+    /// When the keeper has first tried the write that it waits for.
+    pub(super) storing_since: Option<Instant>,
     /// When the last write has asked for the turn, if it has.
     pub(super) turn_asked_at: Option<Instant>,
     pub(super) turn_until: Option<Instant>,
@@ -86,6 +92,7 @@ impl Queue {
             fetched_at: Instant::now(),
             pause: None,
             record_bytes: 1024,
+            storing_since: None,
             turn_asked_at: None,
             turn_until: None,
             exhausted_at: None,
@@ -178,7 +185,8 @@ impl Queue {
 
     /// The next offsets to deliver.
     pub(super) fn offer(&self, state: &QueueState) -> Option<Range<i64>> {
-        if state.pause.is_some_and(|(until, seen)| Instant::now() < until && seen == self.view.read_state()) {
+        let is_paused = |(until, seen)| Instant::now() < until && seen == self.view.read_state();
+        if state.pause.is_some_and(is_paused) || state.is_stalled() {
             return None;
         }
         let end = if state.window.settings.reads_committed {
@@ -196,6 +204,11 @@ impl Queue {
 }
 
 impl QueueState {
+    pub(super) fn is_stalled(&self) -> bool {
+        self.storing_since.is_some_and(|at| at.elapsed() >= STALLED_AFTER)
+            && !planted("delivers-while-stalled")
+    }
+
     pub(super) fn wants_turn(&self) -> bool {
         let is_fetched =
             || self.readers > 0 && (!self.waiting.is_empty() || self.fetched_at.elapsed() < TURN_TIME);

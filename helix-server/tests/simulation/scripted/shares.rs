@@ -15,6 +15,45 @@ async fn fetching(world: &World, name: &str, topic: &str) -> (Member, Vec<(i64, 
     }
 }
 
+/// Creates the topic `single` with one replica. Returns a member that has fetched, and the replica's place.
+async fn member_of_single(world: &World) -> (Member, usize) {
+    admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), "single", 1, 1).await;
+    let (member, _) = fetching(world, "member", "single").await;
+    let image = world.image().expect("it runs");
+    (member, image.topic_named("single").expect("it exists").partitions[0].target_nodes()[0].0 as usize - 1)
+}
+
+async fn write(world: &World) -> Option<i16> {
+    let single = Partition { topic: "single".to_owned(), number: 0 };
+    producer::write_plain(&world.nodes.connect_to_leader("single", 0).await?, &single).await
+}
+
+fn isolate(world: &World, place: usize) {
+    for other in (0..3).filter(|other| *other != place) {
+        world.network.cut(place, other);
+        world.network.cut(other, place);
+    }
+}
+
+#[test]
+fn deliveries_pause_while_no_progress_is_stored() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        let (mut member, place) = member_of_single(&world).await;
+        assert_eq!([write(&world).await, write(&world).await], [Some(0); 2]);
+        assert_eq!(member.fetch(&[], 1).await, Some(vec![(0, 1)]));
+        isolate(&world, place);
+        assert_eq!(member.fetch(&[(0, ACCEPT)], 0).await, None);
+        assert_eq!(member.fetch(&[], 1).await, Some(Vec::new()));
+        world.network.heal();
+        let mut held = Vec::new();
+        for _ in 0..50 {
+            held.extend(member.fetch(&[], 1).await.expect("the leader stays"));
+        }
+        assert_eq!(held.first(), Some(&(1, 1)));
+    });
+}
+
 #[test]
 fn a_leader_that_is_cut_off_neither_confirms_nor_delivers() {
     block_on(async {
@@ -24,10 +63,7 @@ fn a_leader_that_is_cut_off_neither_confirms_nor_delivers() {
         assert!(takes_records(&node).await);
         let (mut holder, held) = fetching(&world, "holder", TOPIC).await;
         assert_eq!(held, [(0, 1)]);
-        for other in (0..3).filter(|other| *other != place) {
-            world.network.cut(place, other);
-            world.network.cut(other, place);
-        }
+        isolate(&world, place);
         assert_eq!(tokio::join!(holder.fetch(&[(0, ACCEPT)], 0), idle.fetch(&[], 1)), (None, None));
         // The next leader does not resolve `latest` again.
         assert_eq!(fetching(&world, "next", TOPIC).await.1, held);
@@ -53,21 +89,12 @@ fn restarts_raise_no_delivery_count() {
 #[test]
 fn new_records_with_the_offsets_of_lost_ones_are_delivered() {
     block_on(async {
-        let (mut world, single) =
-            (calm_cluster(0).await, Partition { topic: "single".to_owned(), number: 0 });
-        let write = async |world: &World| {
-            producer::write_plain(&world.nodes.connect_to_leader("single", 0).await?, &single).await
-        };
-        admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), "single", 1, 1).await;
-        let (mut member, _) = fetching(&world, "member", "single").await;
+        let mut world = calm_cluster(0).await;
+        let (mut member, place) = member_of_single(&world).await;
         assert_eq!(write(&world).await, Some(0));
         assert_eq!(member.fetch(&[], 1).await, Some(vec![(0, 1)]));
         assert_eq!(member.fetch(&[(0, ACCEPT)], 0).await, Some(Vec::new()));
         drop(member);
-        let place = world.image().expect("it runs").topic_named("single").expect("it exists").partitions[0]
-            .target_nodes()[0]
-            .0 as usize
-            - 1;
         world.machines[place].lose_disk(false);
         world.machines[place].power_up();
         world.machines[place].start();
