@@ -31,5 +31,9 @@ pub(crate) fn write(cluster: &Cluster) {
 
 /// Other subjects get the same ids only while the stored fingerprints match.
 pub(crate) fn check(cluster: &Cluster) {
-    assert_eq!(register(cluster, "again-"), [1, 2, 3, 5]);
+    let [known @ .., new] = register(cluster, "again-");
+    assert_eq!(known, [1, 2, 3]);
+    // Nodes that were killed before the machine's last boot may have lost schemas, so new ids skip 100,000.
+    let may_skip = cluster.ids().into_iter().any(|id| cluster.log(id).contains("unclean recovery"));
+    assert!(new == 5 || may_skip && new.as_i64() > Some(100_000), "{new}");
 }
