@@ -43,6 +43,7 @@ pub mod shard;
 mod store;
 mod text_file;
 mod tier;
+mod varint;
 pub mod versioned;
 pub mod watch;
 pub mod wire;

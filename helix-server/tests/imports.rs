@@ -43,6 +43,7 @@ const LAYERS: &[&[&str]] = &[
         "pieces",
         "secrets",
         "text_file",
+        "varint",
         "versioned",
         "watch",
     ],

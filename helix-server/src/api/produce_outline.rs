@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use crate::partition::batch::BATCH_HEADER_BYTES;
 use crate::partition::producers::SentBatch;
+use crate::varint;
 use crate::wire::reader::FrameReader;
 
 /// First version of Produce with compact lengths.
@@ -152,15 +153,14 @@ impl<R: AsyncRead + Unpin> Fields<'_, R> {
     }
 
     async fn varint(&mut self) -> io::Result<u32> {
-        let mut value: u64 = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.fixed::<1>().await?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| malformed());
+        let mut bytes = [0; varint::MAX_BYTES_32];
+        for byte in &mut bytes {
+            [*byte] = self.fixed().await?;
+            if varint::is_last(*byte) {
+                break;
             }
         }
-        Err(malformed())
+        varint::take_u32(&mut &bytes[..]).ok_or_else(malformed)
     }
 
     async fn tags(&mut self) -> io::Result<()> {

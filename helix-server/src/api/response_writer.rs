@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::errors::{self, ApiError};
 use super::leader_endpoints::LeaderEndpoint;
 use crate::partition::slices::Slice;
-use crate::wire::fields::put_varint;
+use crate::varint;
 
 pub(super) struct Writer {
     pub(super) flexible: bool,
@@ -91,7 +91,7 @@ impl Writer {
     }
 
     pub(super) fn varint(&mut self, value: u32) {
-        put_varint(&mut self.buffer, value);
+        varint::put_u32(&mut self.buffer, value);
     }
 
     pub(super) fn finish(mut self) -> Vec<Bytes> {

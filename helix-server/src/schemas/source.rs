@@ -2,6 +2,8 @@
 
 use thiserror::Error;
 
+use crate::varint;
+
 /// The field of a JSON object that names its record or message.
 pub(crate) const TYPE_FIELD: &str = "@type";
 
@@ -76,17 +78,5 @@ pub(super) fn max_json_bytes(record_bytes: usize) -> usize {
 
 /// Takes a zigzag varint.
 pub(super) fn take_long(bytes: &mut &[u8]) -> Result<i64, SchemaError> {
-    let mut value = 0_u64;
-    for (at, byte) in bytes.iter().take(10).enumerate() {
-        value |= u64::from(byte & 0x7F) << (7 * at);
-        if byte & 0x80 == 0 {
-            *bytes = &bytes[at + 1..];
-            return Ok((value >> 1) as i64 ^ -((value & 1) as i64));
-        }
-    }
-    Err(SchemaError::mismatch("a number has no end"))
-}
-
-pub(super) fn put_long(number: i64, out: &mut Vec<u8>) {
-    prost_reflect::prost::encoding::encode_varint(((number << 1) ^ (number >> 63)) as u64, out);
+    varint::take_i64(bytes).ok_or_else(|| SchemaError::mismatch("a number has no end"))
 }

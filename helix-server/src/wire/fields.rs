@@ -2,6 +2,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use crate::varint;
+
 /// Whether a record can hold a text: lengths have 16 bits.
 pub(crate) fn fits(text: &str) -> bool {
     i16::try_from(text.len()).is_ok()
@@ -21,17 +23,11 @@ pub(crate) fn put_optional(out: &mut BytesMut, text: Option<&str>) {
 
 /// A compact string of a flexible version: a varint with the length plus one, then the text.
 pub(crate) fn put_compact_text(out: &mut BytesMut, text: &str) {
-    put_varint(out, u32::try_from(text.len() + 1).expect("texts that are stored were checked with `fits`"));
+    varint::put_u32(
+        out,
+        u32::try_from(text.len() + 1).expect("texts that are stored were checked with `fits`"),
+    );
     out.put_slice(text.as_bytes());
-}
-
-/// Seven bits per byte, lowest first; all bytes but the last have the highest bit set.
-pub(crate) fn put_varint(out: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
 }
 
 pub(crate) fn put_blob(out: &mut BytesMut, bytes: &[u8]) {
@@ -74,16 +70,8 @@ pub(crate) fn compact_text(bytes: &mut &[u8]) -> Result<String, String> {
     String::from_utf8(taken.to_vec()).map_err(|error| error.to_string())
 }
 
-pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u32, String> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = bytes.try_get_u8().map_err(short)?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err("a varint is too long".to_owned())
+pub(crate) fn varint(bytes: &mut impl Buf) -> Result<u32, String> {
+    varint::read_u32(|| bytes.try_get_u8().map_err(short))?.ok_or_else(|| "a varint is too long".to_owned())
 }
 
 pub(crate) fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], String> {

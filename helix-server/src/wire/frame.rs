@@ -10,6 +10,7 @@ use kafka_protocol::messages::ApiKey;
 use thiserror::Error;
 
 use super::guard::{GuardError, check_header};
+use crate::varint;
 
 /// The bytes of the length before every frame.
 pub const LENGTH_BYTES: usize = 4;
@@ -197,13 +198,13 @@ pub struct ProducePeek {
 
 /// Reads acks and timeout from the first bytes of a Produce body. `None` if they have not arrived yet, if it
 /// is another request, or if it is malformed (which the guard will report).
-pub fn peek_produce(head: &RequestHead, body: &[u8]) -> Option<ProducePeek> {
+pub fn peek_produce(head: &RequestHead, mut body: &[u8]) -> Option<ProducePeek> {
     if head.api_key != PRODUCE_KEY {
         return None;
     }
     let rest = if head.api_version >= PRODUCE_FLEXIBLE_FROM {
-        let (length, rest) = split_varint(body)?;
-        rest.get(usize::try_from(length).ok()?.saturating_sub(1)..)?
+        let length = varint::take_u32(&mut body)?;
+        body.get(usize::try_from(length).ok()?.saturating_sub(1)..)?
     } else {
         let (length, rest) = body.split_first_chunk::<2>()?;
         rest.get(usize::try_from(i16::from_be_bytes(*length)).unwrap_or(0)..)?
@@ -211,17 +212,6 @@ pub fn peek_produce(head: &RequestHead, body: &[u8]) -> Option<ProducePeek> {
     let (acks, rest) = rest.split_first_chunk::<2>()?;
     let (timeout_ms, _) = rest.split_first_chunk::<4>()?;
     Some(ProducePeek { acks: i16::from_be_bytes(*acks), timeout_ms: i32::from_be_bytes(*timeout_ms) })
-}
-
-fn split_varint(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    let mut value: u64 = 0;
-    for (at, &byte) in bytes.iter().take(5).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some((u32::try_from(value).ok()?, &bytes[at + 1..]));
-        }
-    }
-    None
 }
 
 #[cfg(test)]

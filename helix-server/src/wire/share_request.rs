@@ -87,10 +87,7 @@ fn limits(body: &mut Bytes, version: i16) -> Result<Limits, bytes::TryGetError> 
 }
 
 fn varint(body: &mut Bytes) -> Result<usize, String> {
-    let mut rest = &body[..];
-    let value = fields::varint(&mut rest)?;
-    body.advance(body.len() - rest.len());
-    Ok(value as usize)
+    Ok(fields::varint(body)? as usize)
 }
 
 fn take(body: &mut Bytes, bytes: usize) -> Result<Bytes, String> {

@@ -9,10 +9,11 @@ use helix_raft::GroupId;
 use super::committed::{CommittedOffset, OffsetKey};
 use super::consumer::records::{self as consumers, Part};
 use crate::coordinator::machine::LogRecord;
+use crate::varint;
 use crate::versioned;
 use crate::wire::fields::{
-    blob, compact_text, ended, optional, put_blob, put_compact_text, put_optional, put_text, put_varint,
-    short, take, text, varint,
+    blob, compact_text, ended, optional, put_blob, put_compact_text, put_optional, put_text, short, take,
+    text, varint,
 };
 
 const OFFSET_KEY: i16 = 1;
@@ -166,10 +167,10 @@ fn encode_group(group: &StoredGroup) -> Bytes {
 
 /// The tagged fields of an offset, in the order of their tags.
 fn put_tagged(out: &mut BytesMut, incarnation: Option<GroupId>, others: &BTreeMap<u32, Bytes>) {
-    put_varint(out, others.len() as u32 + u32::from(incarnation.is_some()));
+    varint::put_u32(out, others.len() as u32 + u32::from(incarnation.is_some()));
     let mut put = |tag: u32, value: &[u8]| {
-        put_varint(out, tag);
-        put_varint(out, value.len() as u32);
+        varint::put_u32(out, tag);
+        varint::put_u32(out, value.len() as u32);
         out.put_slice(value);
     };
     for (tag, value) in others.range(..INCARNATION_TAG) {

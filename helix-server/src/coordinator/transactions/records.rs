@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 use super::state::{Member, Phase, RaisedBy, Transaction};
 use crate::coordinator::machine::LogRecord;
 use crate::partition::batch::Producer;
+use crate::varint;
 use crate::versioned;
-use crate::wire::fields::{
-    compact_text, ended, put_compact_text, put_text, put_varint, short, take, text, varint,
-};
+use crate::wire::fields::{compact_text, ended, put_compact_text, put_text, short, take, text, varint};
 
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
@@ -52,7 +51,7 @@ fn encode(state: &Transaction) -> Bytes {
     let groups = state.members.iter().map(|member| member.group).collect();
     let own = versioned::encode(&Own { number, next_producer_id, previous, groups });
     for number in [1, OWN_TAG, own.len() as u32] {
-        put_varint(&mut out, number);
+        varint::put_u32(&mut out, number);
     }
     out.put_slice(&own);
     out.freeze()
@@ -60,12 +59,12 @@ fn encode(state: &Transaction) -> Bytes {
 
 fn put_members(out: &mut BytesMut, members: &[&Member]) {
     let topics: Vec<_> = members.chunk_by(|one, next| one.topic == next.topic).collect();
-    put_varint(out, topics.len() as u32 + 1);
+    varint::put_u32(out, topics.len() as u32 + 1);
     for members in topics {
         put_compact_text(out, &members[0].topic);
-        put_varint(out, members.len() as u32 + 1);
+        varint::put_u32(out, members.len() as u32 + 1);
         members.iter().for_each(|member| out.put_i32(member.partition));
-        put_varint(out, 0); // no tagged fields
+        varint::put_u32(out, 0); // no tagged fields
     }
 }
 

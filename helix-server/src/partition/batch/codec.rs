@@ -10,6 +10,7 @@ use super::compression::Encoder;
 use super::stored::StoredRecords;
 use super::{Allowance, BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, LENGTH_OVERHEAD_BYTES};
 use crate::config::StoredCompression;
+use crate::varint;
 
 /// A record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub(crate) fn encode(records: &[Record], sequence: Sequence, compression: Stored
     let mut body = Vec::new();
     for (record, delta) in records.iter().zip(0..) {
         let encoded = encode_record(record, delta, record.timestamp_ms - base_timestamp_ms);
-        put_varint(&mut body, encoded.len() as i64);
+        varint::put_i64(&mut body, encoded.len() as i64);
         body.extend_from_slice(&encoded);
     }
     let body = compress(&body, compression).expect("memory can be written");
@@ -85,11 +86,11 @@ fn compress(records: &[u8], compression: StoredCompression) -> io::Result<Vec<u8
 
 fn encode_record(record: &Record, offset_delta: i64, timestamp_delta_ms: i64) -> Vec<u8> {
     let mut out = vec![0]; // attributes: none are defined
-    put_varint(&mut out, timestamp_delta_ms);
-    put_varint(&mut out, offset_delta);
+    varint::put_i64(&mut out, timestamp_delta_ms);
+    varint::put_i64(&mut out, offset_delta);
     put_field(&mut out, record.key.as_deref());
     put_field(&mut out, record.value.as_deref());
-    put_varint(&mut out, record.headers.len() as i64);
+    varint::put_i64(&mut out, record.headers.len() as i64);
     for (name, value) in &record.headers {
         put_field(&mut out, Some(name.as_bytes()));
         put_field(&mut out, value.as_deref());
@@ -98,18 +99,8 @@ fn encode_record(record: &Record, offset_delta: i64, timestamp_delta_ms: i64) ->
 }
 
 fn put_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
-    put_varint(out, field.map_or(-1, |field| field.len() as i64));
+    varint::put_i64(out, field.map_or(-1, |field| field.len() as i64));
     out.extend_from_slice(field.unwrap_or_default());
-}
-
-/// Appends a zigzag varint. Kafka's shorter integers are encoded in the same way.
-fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)) as u64;
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }
 
 /// A whole batch of a fetch response.
@@ -175,11 +166,11 @@ pub(super) fn first_record(header: &BatchHeader, mut body: Bytes) -> Option<Reco
 
 fn decode_record(header: &BatchHeader, mut record: Bytes) -> Option<Record> {
     record.try_get_u8().ok()?; // attributes: none are defined
-    let timestamp_delta_ms = take_varint(&mut record)?;
-    let offset_delta = take_varint(&mut record)?;
+    let timestamp_delta_ms = varint::take_i64(&mut record)?;
+    let offset_delta = varint::take_i64(&mut record)?;
     let (key, value) = (take_field(&mut record)?, take_field(&mut record)?);
     let mut headers = Vec::new();
-    for _ in 0..take_varint(&mut record)? {
+    for _ in 0..varint::take_i64(&mut record)? {
         let name = String::from_utf8_lossy(&take_field(&mut record)??).into_owned();
         headers.push((name, take_field(&mut record)?));
     }
@@ -194,25 +185,13 @@ fn decode_record(header: &BatchHeader, mut record: Bytes) -> Option<Record> {
 
 /// Takes a field with its length in front. The outer `None` means that it is malformed.
 fn take_field(bytes: &mut Bytes) -> Option<Option<Bytes>> {
-    match take_varint(bytes)? {
+    match varint::take_i64(bytes)? {
         -1 => Some(None),
         length => {
             let length = usize::try_from(length).ok().filter(|length| *length <= bytes.len())?;
             Some(Some(bytes.split_to(length)))
         }
     }
-}
-
-fn take_varint(bytes: &mut Bytes) -> Option<i64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7F) << shift;
-        if byte & 0x80 == 0 {
-            return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -26,7 +26,6 @@ mod stream;
 pub(crate) mod testing;
 pub mod thin;
 mod validate;
-mod varint;
 
 use bytes::Buf;
 

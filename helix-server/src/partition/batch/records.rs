@@ -1,6 +1,6 @@
 //! The layout of a record. Checks it without allocating, as strictly as Kafka does.
 
-use super::varint::{read_varint, read_varlong};
+use crate::varint;
 
 pub(super) const PAST_END: &str = "a length reaches past the end";
 
@@ -15,7 +15,7 @@ pub(super) trait Source {
 
     #[inline(always)]
     fn varint(&mut self) -> Result<i32, &'static str> {
-        read_varint(|| self.byte())
+        varint::read_i32(|| self.byte())?.ok_or("a varint is longer than 5 bytes")
     }
 
     /// The length of a field; `None` if the field is null.
@@ -117,7 +117,7 @@ impl<'a> Cursor<'a> {
 
     #[inline(always)]
     fn varlong(&mut self) -> Result<i64, &'static str> {
-        read_varlong(|| self.byte())
+        varint::read_i64(|| self.byte())?.ok_or("a varint is longer than 10 bytes")
     }
 }
 
@@ -143,10 +143,11 @@ impl Source for Cursor<'_> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, lenient_rules, put_varlong};
+    use super::super::testing::{ALL_COMPRESSIONS, BatchBuilder, lenient_rules};
     use super::super::{BatchError, ProduceRules, StoredCompression, validate_produce};
     use super::{Cursor, Source};
     use crate::config::TimestampRule;
+    use crate::varint;
 
     /// Whether the records are accepted. All compressions and both types of timestamps must agree.
     fn is_accepted(records: &[u8], count: usize) -> bool {
@@ -189,7 +190,7 @@ mod tests {
         #[test]
         fn varints_round_trip(value in any::<i64>()) {
             let mut bytes = Vec::new();
-            put_varlong(&mut bytes, value);
+            varint::put_i64(&mut bytes, value);
             prop_assert_eq!(Cursor { rest: &bytes }.varlong(), Ok(value));
             if let Ok(small) = i32::try_from(value) {
                 prop_assert_eq!(Cursor { rest: &bytes }.varint(), Ok(small));
@@ -199,7 +200,7 @@ mod tests {
         #[test]
         fn small_varints_round_trip(value in any::<i32>()) {
             let mut bytes = Vec::new();
-            put_varlong(&mut bytes, i64::from(value));
+            varint::put_i64(&mut bytes, i64::from(value));
             prop_assert_eq!(Cursor { rest: &bytes }.varint(), Ok(value));
         }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{BATCH_HEADER_BYTES, BatchHeader, Compression, ProduceRules};
 use crate::config::{StoredCompression, TimestampRule};
+use crate::varint;
 
 /// The framing of snappy blocks.
 #[derive(Debug, Clone, Copy)]
@@ -186,26 +187,17 @@ pub(crate) fn with_checksum(mut batch: Vec<u8>) -> Bytes {
 
 fn put_record(out: &mut Vec<u8>, timestamp_delta: i64, ordinal: usize, (keyed, value_bytes): (bool, usize)) {
     let mut record = vec![0];
-    put_varlong(&mut record, timestamp_delta);
-    put_varlong(&mut record, ordinal as i64);
-    put_varlong(&mut record, if keyed { 0 } else { -1 });
-    put_varlong(&mut record, value_bytes as i64);
+    varint::put_i64(&mut record, timestamp_delta);
+    varint::put_i64(&mut record, ordinal as i64);
+    varint::put_i64(&mut record, if keyed { 0 } else { -1 });
+    varint::put_i64(&mut record, value_bytes as i64);
     record.resize(record.len() + value_bytes, b'v');
-    put_varlong(&mut record, 1);
-    put_varlong(&mut record, 1);
+    varint::put_i64(&mut record, 1);
+    varint::put_i64(&mut record, 1);
     record.push(b'h');
-    put_varlong(&mut record, -1); // the header has no value
-    put_varlong(out, record.len() as i64);
+    varint::put_i64(&mut record, -1); // the header has no value
+    varint::put_i64(out, record.len() as i64);
     out.extend_from_slice(&record);
-}
-
-pub(crate) fn put_varlong(out: &mut Vec<u8>, value: i64) {
-    let mut zigzag = ((value << 1) ^ (value >> 63)) as u64;
-    while zigzag >= 0x80 {
-        out.push(zigzag as u8 | 0x80);
-        zigzag >>= 7;
-    }
-    out.push(zigzag as u8);
 }
 
 fn compress(records: &[u8], (compression, framing): (Compression, SnappyFraming)) -> Vec<u8> {

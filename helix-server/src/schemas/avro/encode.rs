@@ -8,7 +8,8 @@ use super::clock::Clock;
 use super::types::{Field, Meaning, Named, Type};
 use crate::schemas::decimal::Decimal;
 use crate::schemas::input::{Checked, Input, Invalid, Work};
-use crate::schemas::source::{TYPE_FIELD, put_long};
+use crate::schemas::source::TYPE_FIELD;
+use crate::varint;
 
 /// Defaults can make a record far larger than its JSON.
 const MAX_RECORD_BYTES: usize = 16 << 20;
@@ -40,10 +41,10 @@ impl<'a> Writer<'a> {
             Type::Null | Type::Named(_) => return Err(input.expected("null")),
             Type::Boolean => self.out.push(input.boolean()?.into()),
             Type::Int(Some(clock)) | Type::Long(Some(clock)) if input.0.starts_with('"') => {
-                put_long(time(*clock, input)?, self.out);
+                varint::put_i64(self.out, time(*clock, input)?);
             }
-            Type::Int(_) => put_long(input.integer::<i32>()?.into(), self.out),
-            Type::Long(_) => put_long(input.integer()?, self.out),
+            Type::Int(_) => varint::put_i64(self.out, input.integer::<i32>()?.into()),
+            Type::Long(_) => varint::put_i64(self.out, input.integer()?),
             Type::Float => self.out.extend(input.float::<f32>()?.to_le_bytes()),
             Type::Double => self.out.extend(input.float::<f64>()?.to_le_bytes()),
             Type::Bytes(length, meaning) => self.bytes(*length, *meaning, input)?,
@@ -91,7 +92,7 @@ impl<'a> Writer<'a> {
         write: impl Fn(&mut Self, T) -> Checked,
     ) -> Checked {
         if items.len() > 0 {
-            put_long(items.len() as i64, self.out);
+            varint::put_i64(self.out, items.len() as i64);
         }
         items.try_for_each(|item| write(self, item)).map(|()| self.out.push(0))
     }
@@ -103,7 +104,7 @@ impl<'a> Writer<'a> {
             let first = Vec::from_iter(symbols.iter().take(5).map(|it| format!("{it:.40}")));
             input.expected(format_args!("a symbol such as {}", first.join(", ")))
         })?;
-        put_long(at as i64, self.out);
+        varint::put_i64(self.out, at as i64);
         Ok(())
     }
 
@@ -170,7 +171,7 @@ impl<'a> Writer<'a> {
             if fit.is_some() && (!is_record || self.is_default) {
                 continue;
             }
-            put_long(at as i64, self.out);
+            varint::put_i64(self.out, at as i64);
             match (self.value(&variants[at], input, depth), fit) {
                 (Ok(()), None) if is_record => fit = Some(name),
                 (Ok(()), None) => return Ok(()),
@@ -198,7 +199,7 @@ impl<'a> Writer<'a> {
             Meaning::BigDecimal => {
                 let ((unscaled, scale), mut bytes) = (input.decimal()?, Vec::new());
                 put_bytes(&unscaled.to_signed_bytes_be(), &mut bytes);
-                put_long(scale.into(), &mut bytes);
+                varint::put_i64(&mut bytes, scale.into());
                 bytes
             }
         };
@@ -255,6 +256,6 @@ fn unscaled(input: Input<'_>, precision: i64, scale: i64, min_bytes: usize) -> C
 }
 
 fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    put_long(bytes.len() as i64, out);
+    varint::put_i64(out, bytes.len() as i64);
     out.extend(bytes);
 }

@@ -9,7 +9,8 @@ use super::special::{
     BYTES_FIELD, Special, camel_case, content_of, entry_fields, has_plain_form, map_fields,
 };
 use crate::schemas::input::{Checked, Fields, Input, Invalid, Work};
-use crate::schemas::source::{TYPE_FIELD, put_long};
+use crate::schemas::source::TYPE_FIELD;
+use crate::varint;
 
 /// A message in the tree counts as so much work, which bounds the tree's memory.
 const MESSAGE_BYTES: usize = 2048;
@@ -30,7 +31,7 @@ pub(super) fn write(file: &FileDescriptor, input: Input<'_>, out: &mut Vec<u8>) 
         None => file.messages().next().ok_or_else(|| Invalid::unchecked("the schema has no message"))?,
     };
     let path = Some(path_to(&of)).filter(|path| *path != [0]).unwrap_or_default();
-    [path.len()].iter().chain(&path).for_each(|number| put_long(*number as i64, out));
+    [path.len()].iter().chain(&path).for_each(|number| varint::put_i64(out, *number as i64));
     out.extend(Builder(Work::new()).fields(&of, given)?.encode_to_vec());
     Ok(())
 }

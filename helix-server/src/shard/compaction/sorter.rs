@@ -8,6 +8,8 @@ use std::collections::{BinaryHeap, VecDeque};
 use bytes::{Buf, BufMut};
 use helix_wal::{ImportError, Scratch, Wal};
 
+use crate::varint;
+
 /// The items in a block of the file, unless memory is tiny.
 const BLOCK_ITEMS: std::ops::RangeInclusive<usize> = 256..=4096;
 /// Blocks get small rather than that fewer runs are merged at once: each further merge copies all items.
@@ -24,12 +26,7 @@ fn is_same<const N: usize>(one: &[u64; N], other: &[u64; N]) -> bool {
 fn encode<const N: usize>(items: &[[u64; N]]) -> Vec<u8> {
     let (mut block, mut before) = (Vec::new(), 0);
     for item in items {
-        let mut difference = item[0] - std::mem::replace(&mut before, item[0]);
-        while difference >= 0x80 {
-            block.push(difference as u8 | 0x80);
-            difference >>= 7;
-        }
-        block.push(difference as u8);
+        varint::put_u64(&mut block, item[0] - std::mem::replace(&mut before, item[0]));
         item[1..].iter().for_each(|number| block.put_u64_le(*number));
     }
     block
@@ -38,9 +35,8 @@ fn encode<const N: usize>(items: &[[u64; N]]) -> Vec<u8> {
 /// The block's checksum has been verified.
 fn decode<const N: usize>(mut block: &[u8]) -> Vec<[u64; N]> {
     let (mut items, mut first) = (Vec::new(), 0);
-    while let Some(last) = block.iter().position(|byte| *byte < 0x80) {
-        first += block[..=last].iter().rfold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7F));
-        block.advance(last + 1);
+    while let Some(difference) = varint::take_u64(&mut block) {
+        first += difference;
         items.push(std::array::from_fn(|place| if place == 0 { first } else { block.get_u64_le() }));
     }
     items

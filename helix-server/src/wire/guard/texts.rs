@@ -7,6 +7,8 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::varint;
+
 /// The longest text that every version can carry. A replacement character takes three bytes, so a text may
 /// have to be truncated.
 const MAX_TEXT_BYTES: usize = i16::MAX as usize;
@@ -33,7 +35,7 @@ impl Edit {
         }
         let mut replacement = BytesMut::with_capacity(MAX_LENGTH_BYTES + end);
         if compact {
-            put_varint(&mut replacement, end + 1);
+            varint::put_u64(&mut replacement, end as u64 + 1);
         } else {
             replacement.put_i16(end as i16);
         }
@@ -49,7 +51,7 @@ impl Edit {
         }
         let (removed, added) = size_change(content);
         let mut replacement = BytesMut::with_capacity(MAX_LENGTH_BYTES);
-        put_varint(&mut replacement, size - removed + added);
+        varint::put_u64(&mut replacement, (size - removed + added) as u64);
         Some(Self { range, replacement: replacement.freeze() })
     }
 
@@ -62,14 +64,6 @@ impl Edit {
 /// The bytes that edits remove and add.
 fn size_change(edits: &[Edit]) -> (usize, usize) {
     (edits.iter().map(|edit| edit.range.len()).sum(), edits.iter().map(|edit| edit.replacement.len()).sum())
-}
-
-fn put_varint(out: &mut BytesMut, mut value: usize) {
-    while value >= 0x80 {
-        out.put_u8((value & 0x7f) as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
 }
 
 /// Applies all edits, which are in the order of the request.

@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::GuardError;
 use super::schema::{Field, Kind, Schema};
 use super::texts::Edit;
+use crate::varint;
 
 /// The memory that decoding allocates besides arrays and tagged fields: shared buffer handles, or an error.
 const BASE_DECODED_BYTES: usize = 1024;
@@ -251,15 +252,7 @@ impl<'a> Walker<'a> {
     }
 
     fn varint(&mut self, field: &'static str) -> Result<u32, GuardError> {
-        let mut value: u64 = 0;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.take(field)?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| GuardError::VarInt { field });
-            }
-        }
-        Err(GuardError::VarInt { field })
+        varint::read_u32(|| self.take(field).map(|[byte]| byte))?.ok_or(GuardError::VarInt { field })
     }
 
     fn take<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], GuardError> {
