@@ -5,6 +5,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 pub mod api;
+mod backoff;
 mod backup;
 pub mod broker;
 pub mod budget;

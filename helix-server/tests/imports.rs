@@ -32,6 +32,7 @@ const LAYERS: &[&[&str]] = &[
     &["ops", "env", "durable", "schemas"],
     &["config", "security"],
     &[
+        "backoff",
         "budget",
         "entry",
         "ids",

@@ -2,34 +2,34 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::error::ClientError;
+use crate::backoff::Backoff;
 
 /// After this time, an error is reported instead. Elections take seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// For errors that are worth reporting soon. It covers a usual election.
 const BRIEF_PATIENCE: Duration = Duration::from_secs(4);
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// The attempts of one request.
 pub(crate) struct Retry {
     until: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Retry {
     pub(crate) fn new() -> Self {
-        Self { until: Instant::now() + PATIENCE, pause: FIRST_PAUSE }
+        Self { until: Instant::now() + PATIENCE, backoff: BACKOFF }
     }
 
     pub(crate) fn brief() -> Self {
-        Self { until: Instant::now() + BRIEF_PATIENCE, pause: FIRST_PAUSE }
+        Self { until: Instant::now() + BRIEF_PATIENCE, backoff: BACKOFF }
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        Instant::now() + self.pause > self.until
+        Instant::now() + self.backoff.peek() > self.until
     }
 
     /// Waits before the next attempt, or returns the error of the last one.
@@ -42,7 +42,6 @@ impl Retry {
     }
 
     pub(crate) async fn pause(&mut self) {
-        sleep(self.pause).await;
-        self.pause = (2 * self.pause).min(LONGEST_PAUSE);
+        self.backoff.pause().await;
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::connections::Sender;
 use super::machine::CoordinatorError;
-use super::node_call::{Backoff, Callee};
+use super::node_call::{CALL_BACKOFF, Callee};
 use super::transactions::call::{Answer, Granted, Origin, Request, TransactionError};
 use super::transactions_topic::TransactionCoordinators;
 use crate::ids::NodeId;
@@ -21,7 +21,7 @@ impl TransactionCoordinators {
         if sender.impatient_since.is_none() {
             return self.request(id, request, Origin::Client(sender)).await;
         }
-        let (broker, until, mut backoff) = (self.broker(), Instant::now() + HAND_OVER_TIME, Backoff::new());
+        let (broker, until, mut backoff) = (self.broker(), Instant::now() + HAND_OVER_TIME, CALL_BACKOFF);
         loop {
             let answer = self.request(id, request.clone(), Origin::Client(sender)).await;
             let is_open = matches!(

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use super::groups::GroupCall;
 use super::groups_topic::GroupCoordinators;
-use super::node_call::{Backoff, Callee};
+use super::node_call::{CALL_BACKOFF, Callee};
 use super::transactions::state::Member;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ids::NodeId;
@@ -15,7 +15,7 @@ use crate::partition::batch::Marker;
 
 /// Returns once every partition has committed the marker, or is deleted.
 pub(super) async fn deliver(groups: &GroupCoordinators, marker: Marker, mut members: Vec<Member>) {
-    let (broker, mut backoff) = (groups.broker(), Backoff::new());
+    let (broker, mut backoff) = (groups.broker(), CALL_BACKOFF);
     loop {
         let image = broker.image();
         let mut by_leader: BTreeMap<Option<NodeId>, Vec<Member>> = BTreeMap::new();

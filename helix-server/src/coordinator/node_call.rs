@@ -14,6 +14,7 @@ use super::schema_registry::Forwarded;
 use super::share::held::Held;
 use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
+use crate::backoff::Backoff;
 use crate::broker::Broker;
 use crate::ids::NodeId;
 use crate::ops::journal::ReportCall;
@@ -22,8 +23,8 @@ use crate::partition::batch::Marker;
 use crate::schemas::rest::RestResponse;
 use crate::versioned;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(320);
+/// The pauses between the attempts of a call.
+pub(super) const CALL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(320));
 
 /// A partition, and an offset in it.
 pub(crate) type Place = (GroupId, i64);
@@ -164,19 +165,5 @@ impl<'a> Callee<'a> {
 
     async fn send(self, call: NodeCall) -> Option<Bytes> {
         self.broker.call_node(self.node, versioned::encode(&call).into()).await
-    }
-}
-
-/// The pauses between the attempts of a call.
-pub(super) struct Backoff(Duration);
-
-impl Backoff {
-    pub(super) const fn new() -> Self {
-        Self(FIRST_PAUSE)
-    }
-
-    pub(super) async fn pause(&mut self) {
-        tokio::time::sleep(self.0).await;
-        self.0 = LONGEST_PAUSE.min(2 * self.0);
     }
 }

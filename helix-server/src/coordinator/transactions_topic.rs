@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::groups_topic::GroupCoordinators;
 use super::markers;
-use super::node_call::{Backoff, Callee};
+use super::node_call::{CALL_BACKOFF, Callee};
 use super::registry::Coordinators;
 use super::runtime::Deliver;
 use super::transactions::call::{
@@ -69,7 +69,7 @@ impl TransactionCoordinators {
     /// Tries again until it has a final answer or the time is over.
     pub(crate) async fn join(&self, id: &str, join: &Join, until: Instant) -> Result<u64, TransactionError> {
         let attempts = async {
-            let mut backoff = Backoff::new();
+            let mut backoff = CALL_BACKOFF;
             loop {
                 match self.join_once(id, join.clone()).await {
                     Some(Ok(number)) => return Ok(number),

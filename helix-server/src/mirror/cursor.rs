@@ -13,9 +13,10 @@ use super::marks::Marks;
 use super::position::{Position, Step};
 use super::settings::Rules;
 use super::shared::Shared;
+use crate::backoff::Backoff;
 use crate::client::topics::TopicPartition;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), LONGEST_PAUSE);
 /// A stopped partition is tried again after this time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a copier leaves a partition to another one.
@@ -108,7 +109,7 @@ impl Cursor {
         self.distrust();
         let is_in_a_row = self.failed_at.elapsed() < 30 * LONGEST_PAUSE;
         (self.failures, self.failed_at) = (if is_in_a_row { self.failures + 1 } else { 1 }, Instant::now());
-        self.pause(LONGEST_PAUSE.min(FIRST_PAUSE * (1 << self.failures.min(10))));
+        self.pause(BACKOFF.doubled(self.failures));
         shared.outdated.notify_one();
         if self.failures >= REPORTED_FAILURES {
             shared.report(format!("topic {}: {error}", self.route.partition.0));

@@ -15,7 +15,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use super::addresses::{Address, Addresses, Source};
-use super::backoff::Backoff;
 use super::bulk::Reassembly;
 use super::codec;
 use super::context::PeerContext;
@@ -30,6 +29,7 @@ use super::options::PeerLimits;
 use super::queue::{NotSent, Outgoing, Part, SendQueue};
 use super::reader::{PeerFrameReader, ReadFrameError};
 use super::status::{LaneStatus, PeerStatus};
+use crate::backoff::Backoff;
 use crate::entry::Command;
 use crate::env::PeerStream;
 use crate::ids::NodeId;
@@ -43,6 +43,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const LISTED_GRACE: Duration = Duration::from_millis(500);
 /// A connection that lasted this long is reopened at once when it breaks.
 const STABLE: Duration = Duration::from_secs(1);
+const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// A persistent failure is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Most bytes per write, unless a single message is longer.
@@ -335,7 +336,7 @@ async fn keep_connected(
 ) {
     let lane_link = link.lane(lane);
     let mut renewals = lane_link.renewals.subscribe();
-    let mut backoff = Backoff::default();
+    let mut backoff = RECONNECT_BACKOFF;
     let mut rng = SmallRng::seed_from_u64(context.env.random_u64());
     let mut failure_log = FailureLog::default();
     let mut last_state = None;
@@ -385,10 +386,10 @@ async fn keep_connected(
                 tracing::info!(node = %link.node, ?lane, "disconnected: {why}");
                 report_state(PeerState::Lost);
                 if since.elapsed() >= STABLE {
-                    backoff.succeeded();
+                    backoff = RECONNECT_BACKOFF;
                     continue;
                 }
-                backoff.failed(rng.random())
+                backoff.failed_with_jitter(rng.random())
             }
             Err(error) => {
                 if lane == Lane::Control && matches!(error, ConnectError::Refused) {
@@ -397,7 +398,7 @@ async fn keep_connected(
                 failure_log.report(&link, lane, &error);
                 context.forget_if_stray(&link);
                 report_state(error.state());
-                backoff.failed(rng.random())
+                backoff.failed_with_jitter(rng.random())
             }
         };
         tokio::select! {

@@ -13,7 +13,6 @@
 //! (receiving), `bulk` (messages sent in two parts) and `heartbeats`.
 
 mod addresses;
-mod backoff;
 pub mod board;
 mod bulk;
 pub mod codec;

@@ -7,6 +7,7 @@ use clap::Args;
 use tokio::time::{Instant, sleep_until};
 
 use super::metrics;
+use crate::backoff::Backoff;
 use crate::backup::catalog::{Catalog, RoundError};
 use crate::backup::manifest::Manifest;
 use crate::backup::round::Saver;
@@ -103,7 +104,7 @@ impl RunArgs {
         output: &mut Output,
     ) -> Result<(), Failure> {
         let (every, first_round) = (Duration::from_millis(self.every as u64), saver.manifest.round);
-        let (mut pause, mut retry, mut warned) = (FIRST_PAUSE, None, BTreeSet::new());
+        let (mut backoff, mut retry, mut warned) = (Backoff::new(FIRST_PAUSE, every), None, BTreeSet::new());
         let (mut saved, selects) =
             (metrics::saved(&saver.manifest), |name: &str| Selection::any(topics, name));
         metrics.set("backup", saved.iter().chain(&metrics::work(None, 0)));
@@ -140,8 +141,10 @@ impl RunArgs {
             if self.once && (errors.is_empty() || retry.get_or_insert_with(Retry::new).is_over()) {
                 return Failure::because("not everything was saved", errors.iter().take(MAX_WARNINGS));
             }
-            sleep_until(begun + if errors.is_empty() { every } else { pause.min(every) }).await;
-            pause = if errors.is_empty() { FIRST_PAUSE } else { every.min(2 * pause) };
+            sleep_until(begun + if errors.is_empty() { every } else { backoff.failed() }).await;
+            if errors.is_empty() {
+                backoff = Backoff::new(FIRST_PAUSE, every);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::sender::{Forwarded, Sender};
 use super::service::{PATIENCE, SchemaRegistry};
-use crate::coordinator::node_call::{Backoff, Callee};
+use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::subjects::errors::{Outcome, unavailable, unknown_outcome};
 use crate::coordinator::subjects::question::Parsed;
 use crate::coordinator::subjects::routes::{self, Work};
@@ -32,7 +32,7 @@ impl SchemaRegistry {
         let is_repeatable = work != Work::Change || parsed.method == "POST";
         drop(parsed);
         let arrived = Instant::now();
-        let (mut until, mut backoff, mut may_have_changed) = (arrived + PATIENCE, Backoff::new(), false);
+        let (mut until, mut backoff, mut may_have_changed) = (arrived + PATIENCE, CALL_BACKOFF, false);
         loop {
             if !broker.is_cut_off() && broker.image().levels().helix() >= Level::SCHEMAS {
                 let begun = Instant::now();

@@ -9,7 +9,7 @@ use super::service::SchemaRegistry;
 use crate::budget::Permit;
 use crate::config::WriteDurability;
 use crate::coordinator::machine::{LogRecord, WriteError};
-use crate::coordinator::node_call::Backoff;
+use crate::coordinator::node_call::CALL_BACKOFF;
 use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, unknown_outcome};
 use crate::coordinator::subjects::machine::{Call, Revision};
 use crate::coordinator::subjects::question::{Decision, Parsed, Question, Rights};
@@ -71,7 +71,7 @@ impl SchemaRegistry {
         }
         if adopts && !request.flag("dryRun") && response.is_some() {
             // Compaction begins now, so the opening records can't wait for the first change.
-            let mut backoff = Backoff::new();
+            let mut backoff = CALL_BACKOFF;
             while !self.open().await? {
                 backoff.pause().await;
                 if self.led_view().is_none() || !self.owns_topic() {

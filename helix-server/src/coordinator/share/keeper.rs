@@ -16,7 +16,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::share::call::{LeaderCall, LeaderResponse, ShareCall, TURN_TIME};
 use crate::coordinator::groups::share::progress::{Owned, Owner, Refusal};
-use crate::coordinator::node_call::{Backoff, Callee};
+use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::transactions::state::Member;
 
 /// No lock is shorter, so new ones need not wake the keeper.
@@ -48,7 +48,7 @@ impl Keeper<'_> {
     }
 
     async fn load(&self) -> Result<Owner, ResponseError> {
-        let (queue, mut start, mut backoff) = (self.queue, None, Backoff::new());
+        let (queue, mut start, mut backoff) = (self.queue, None, CALL_BACKOFF);
         // Records that arrive while the coordinator is away are not skipped.
         let (last_stable, high_watermark) = (queue.view.last_stable(), queue.view.high_watermark());
         loop {
@@ -132,7 +132,7 @@ impl Keeper<'_> {
 
     /// One write is in flight, and later changes share the next. Nothing is ever rolled back.
     async fn store(&self, owner: Owner) -> ResponseError {
-        let (queue, mut backoff) = (self.queue, Backoff::new());
+        let (queue, mut backoff) = (self.queue, CALL_BACKOFF);
         loop {
             while Ok(queue.lock().window.version) == queue.stored.get() {
                 queue.has_changes.notified().await;
@@ -149,7 +149,7 @@ impl Keeper<'_> {
                     if has_turn || was_stalled {
                         queue.update(|_| ());
                     }
-                    backoff = Backoff::new();
+                    backoff = CALL_BACKOFF;
                 }
                 LeaderResponse::Refused(Refusal::TryAgain) => backoff.pause().await,
                 _ => return ResponseError::NotLeaderOrFollower,

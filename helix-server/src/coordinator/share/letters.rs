@@ -12,7 +12,7 @@ use super::read::read;
 use crate::broker::Broker;
 use crate::config::StoredCompression;
 use crate::coordinator::groups::share::progress::Fate;
-use crate::coordinator::node_call::{Backoff, Callee};
+use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::transactions::state::Member;
 use crate::partition::append_request::Role;
 use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
@@ -32,7 +32,7 @@ type Letters = BTreeMap<i64, Record>;
 pub(super) async fn send_all(queue: &Queue) -> ResponseError {
     loop {
         queue.has_letters.notified().await;
-        let mut backoff = Backoff::new();
+        let mut backoff = CALL_BACKOFF;
         while let Some((letters, version)) = due(queue) {
             if let Err(reason) = queue.await_stored(version).await {
                 return reason;

@@ -21,6 +21,7 @@ use super::copied::{Copied, Goal, kept_end};
 use super::error::CompactionError;
 use super::parts::CompactionParts;
 use super::source;
+use crate::backoff::Backoff;
 use crate::budget::Budget;
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
@@ -43,7 +44,7 @@ const SOURCE_TIME: Duration = Duration::from_secs(10);
 const ROUNDS: u32 = 2;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed repair doubles within these limits, because each attempt reads the head.
-const RETRY_PAUSE: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 /// A fill gives up after starting again this often, so that the others get their turn.
 const MAX_RESTARTS: u32 = 3;
 /// This many moves run side by side, and as many other fills, which never wait for a move.
@@ -82,7 +83,7 @@ impl Need {
 struct Wanted {
     need: Need,
     due: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// The node that has sent the last part.
     source: Option<NodeId>,
 }
@@ -136,7 +137,7 @@ impl Fills {
             _ => {
                 wanted.insert(
                     group,
-                    Wanted { need, due: Instant::now(), pause: *RETRY_PAUSE.start(), source: None },
+                    Wanted { need, due: Instant::now(), backoff: RETRY_BACKOFF, source: None },
                 );
                 self.0.added.notify_one();
             }
@@ -285,8 +286,7 @@ impl Fills {
             }
             // Leaders and the repair of entries ask again by themselves.
             Some(known) if outcome.is_err() && is_retried => {
-                (known.due, known.source) = (Instant::now() + known.pause, None);
-                known.pause = (2 * known.pause).min(*RETRY_PAUSE.end());
+                (known.due, known.source) = (Instant::now() + known.backoff.failed(), None);
             }
             _ => {
                 wanted.remove(&group);

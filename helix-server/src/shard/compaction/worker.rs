@@ -17,6 +17,7 @@ use super::fill::Fills;
 use super::holds::{FindUnread, Holds, Unread};
 use super::parts::CompactionParts;
 use super::pass;
+use crate::backoff::Backoff;
 use crate::config::compaction::ByteRate;
 use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
@@ -40,8 +41,8 @@ pub(crate) struct Worker {
     repairs: Repairs,
     find_unread: FindUnread,
     holds: Holds,
-    /// When the last pass of a partition failed, how long the next one waits, and its [`state_of`].
-    failures: BTreeMap<GroupId, (Instant, Duration, (u64, i64))>,
+    /// For a partition whose last pass failed: when the next may begin, the later pauses, and its [`state_of`].
+    failures: BTreeMap<GroupId, (Instant, Backoff, (u64, i64))>,
 }
 
 impl Worker {
@@ -127,8 +128,7 @@ impl Worker {
     }
 
     async fn due(&self, mut views: Vec<Arc<PartitionView>>, first_unread: Option<i64>) -> Vec<PassPlan> {
-        let has_failed =
-            |group| self.failures.get(&group).is_some_and(|(at, pause, _)| at.elapsed() < *pause);
+        let has_failed = |group| self.failures.get(&group).is_some_and(|(due, ..)| Instant::now() < *due);
         views.retain(|view| {
             view.compactable().is_some() && !has_failed(view.group) && !self.fills.is_wanted(view.group)
         });
@@ -188,11 +188,11 @@ impl Worker {
                 if let CompactionError::Read(error) = &error {
                     self.repairs.report_failed_read(error);
                 }
-                let pause = before.map_or(self.parts.config.get().cleaner_backoff(), |(_, pause, _)| {
-                    MAX_RETRY_PAUSE.min(2 * pause)
-                });
+                let first = Backoff::new(self.parts.config.get().cleaner_backoff(), MAX_RETRY_PAUSE);
+                let mut backoff = before.map_or(first, |(_, backoff, _)| backoff);
+                let pause = backoff.failed();
                 warn!(%group, %error, retry_in = ?pause, "cannot compact a partition");
-                self.failures.insert(group, (Instant::now(), pause, state_of(&view)));
+                self.failures.insert(group, (Instant::now() + pause, backoff, state_of(&view)));
             }
         }
     }
