@@ -31,6 +31,7 @@ pub mod live;
 pub(crate) mod log_filter;
 pub mod memory;
 pub mod moves;
+mod node_options;
 mod note;
 pub(crate) mod offset_reset;
 mod properties;

@@ -12,6 +12,7 @@ use super::compaction::ByteRate;
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::moves::{self, Balance};
+use super::node_options::NodeOptions;
 use super::registry_url::RegistryUrl;
 use super::topic_defaults::TopicDefaults;
 use super::value::{CompressionType, GzipLevel, NOT_SET, ReplicaSelector, TimestampType, Value};
@@ -121,7 +122,7 @@ macro_rules! properties {
         impl BrokerConfig {
             /// The value of a number that has no field.
             pub(super) fn number(&self, name: &str) -> usize {
-                self.topic_defaults.limits.get(name).copied().unwrap_or_else(|| match name {
+                self.node_options().limits.get(name).copied().unwrap_or_else(|| match name {
                     $($number => $usual,)+
                     _ => unreachable!("{name} is not among the numbers"),
                 })
@@ -154,12 +155,12 @@ macro_rules! properties {
                 dynamic: false,
                 set: |config, text, range| {
                     match <Option<usize> as Value>::read(text, range)? {
-                        Some(bytes) => config.topic_defaults.limits.insert($limit, bytes),
-                        None => config.topic_defaults.limits.remove($limit),
+                        Some(bytes) => config.node_options_mut().limits.insert($limit, bytes),
+                        None => config.node_options_mut().limits.remove($limit),
                     };
                     Ok(())
                 },
-                show: |config| config.topic_defaults.limits.get($limit).copied().show(),
+                show: |config| config.node_options().limits.get($limit).copied().show(),
             },)+
             $(Property {
                 name: $number,
@@ -171,8 +172,8 @@ macro_rules! properties {
                 dynamic: false,
                 set: |config, text, range| {
                     match usize::read(text, range)? {
-                        $usual => config.topic_defaults.limits.remove($number),
-                        other => config.topic_defaults.limits.insert($number, other),
+                        $usual => config.node_options_mut().limits.remove($number),
+                        other => config.node_options_mut().limits.insert($number, other),
                     };
                     Ok(())
                 },
@@ -200,7 +201,7 @@ const DEAD_LETTER_PREFIX: Property = Property {
     narrow_kind: ConfigKind::String,
     dynamic: true,
     set: |config, text, _| {
-        config.topic_defaults.dead_letter_prefix = (text != USUAL_PREFIX).then(|| text.to_owned());
+        config.node_options_mut().dead_letter_prefix = (text != USUAL_PREFIX).then(|| text.to_owned());
         Ok(())
     },
     show: |config| config.dead_letter_prefix().to_owned(),
@@ -218,7 +219,7 @@ const SCRUB_INTERVAL: Property = Property {
     dynamic: true,
     set: |config, text, range| {
         i64::read(text, range).map(|ms| {
-            config.topic_defaults.scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS);
+            config.node_options_mut().scrub_interval_ms = Some(ms).filter(|ms| *ms != SCRUB_INTERVAL_MS);
         })
     },
     show: |config| config.scrub_interval_ms().show(),
@@ -236,7 +237,7 @@ const HEAL_AFTER: Property = Property {
     dynamic: true,
     set: |config, text, range| {
         i64::read(text, range)
-            .map(|ms| config.topic_defaults.heal_after_ms = Some(ms).filter(|ms| *ms != HEAL_AFTER_MS))
+            .map(|ms| config.node_options_mut().heal_after_ms = Some(ms).filter(|ms| *ms != HEAL_AFTER_MS))
     },
     show: |config| config.heal_after_ms().show(),
 };
@@ -250,9 +251,9 @@ const TRANSACTIONS_MIN_ISR: Property = Property {
     narrow_kind: <i32 as Value>::KIND,
     dynamic: false,
     set: |config, text, range| {
-        Value::read(text, range).map(|count| config.topic_defaults.transactions_min_isr = count)
+        Value::read(text, range).map(|count| config.node_options_mut().transactions_min_isr = count)
     },
-    show: |config| config.topic_defaults.transactions_min_isr.show(),
+    show: |config| config.node_options().transactions_min_isr.show(),
 };
 
 const REMOTE_STORE: Property = Property {
@@ -263,7 +264,7 @@ const REMOTE_STORE: Property = Property {
     range: None,
     narrow_kind: ConfigKind::String,
     dynamic: false,
-    set: |config, text, _| tiering::read_store(text).map(|url| config.topic_defaults.remote.store = url),
+    set: |config, text, _| tiering::read_store(text).map(|url| config.node_options_mut().remote.store = url),
     show: |config| config.remote().store.as_deref().unwrap_or(NOT_SET).to_owned(),
 };
 
@@ -276,7 +277,7 @@ const SWEEP_INTERVAL: Property = Property {
     narrow_kind: ConfigKind::Long,
     dynamic: false,
     set: |config, text, range| {
-        u64::read(text, range).map(|ms| config.topic_defaults.remote.sweep_interval_ms = ms)
+        u64::read(text, range).map(|ms| config.node_options_mut().remote.sweep_interval_ms = ms)
     },
     show: |config| config.remote().sweep_interval_ms.show(),
 };
@@ -290,7 +291,7 @@ const UPLOAD_RATE: Property = Property {
     narrow_kind: ConfigKind::Long,
     dynamic: true,
     set: |config, text, range| {
-        i64::read(text, range).map(|rate| config.topic_defaults.remote.upload_bytes_per_s = rate)
+        i64::read(text, range).map(|rate| config.node_options_mut().remote.upload_bytes_per_s = rate)
     },
     show: |config| config.remote().upload_bytes_per_s.show(),
 };
@@ -308,18 +309,26 @@ pub(crate) const REGISTRY_LISTEN: Property = Property {
             .filter(|it| !["", NOT_SET].contains(it))
             .map(str::parse::<HostPort>)
             .transpose();
-        address.map(|it| config.topic_defaults.registry_listen = it).map_err(|error| error.to_string())
+        address.map(|it| config.node_options_mut().registry_listen = it).map_err(|error| error.to_string())
     },
     show: |config| config.registry_listen().map_or(NOT_SET.to_owned(), HostPort::to_string),
 };
 
 impl BrokerConfig {
+    pub(super) const fn node_options(&self) -> &NodeOptions {
+        &self.topic_defaults.node_options
+    }
+
+    pub(super) const fn node_options_mut(&mut self) -> &mut NodeOptions {
+        &mut self.topic_defaults.node_options
+    }
+
     pub(crate) const fn registry_listen(&self) -> Option<&HostPort> {
-        self.topic_defaults.registry_listen.as_ref()
+        self.node_options().registry_listen.as_ref()
     }
 
     pub(crate) const fn registry_listen_mut(&mut self) -> Option<&mut HostPort> {
-        self.topic_defaults.registry_listen.as_mut()
+        self.node_options_mut().registry_listen.as_mut()
     }
 }
 
@@ -681,7 +690,7 @@ properties! {
 
 impl BrokerConfig {
     pub(crate) fn dead_letter_prefix(&self) -> &str {
-        self.topic_defaults.dead_letter_prefix.as_deref().unwrap_or(USUAL_PREFIX)
+        self.node_options().dead_letter_prefix.as_deref().unwrap_or(USUAL_PREFIX)
     }
 
     /// How long records are kept unless the topic overrides it; -1 means forever.
@@ -731,15 +740,15 @@ impl BrokerConfig {
     }
 
     pub(crate) fn transactions_min_isr(&self) -> Option<u32> {
-        self.topic_defaults.transactions_min_isr.map(i32::unsigned_abs)
+        self.node_options().transactions_min_isr.map(i32::unsigned_abs)
     }
 
     pub(crate) fn scrub_interval_ms(&self) -> i64 {
-        self.topic_defaults.scrub_interval_ms.unwrap_or(SCRUB_INTERVAL_MS)
+        self.node_options().scrub_interval_ms.unwrap_or(SCRUB_INTERVAL_MS)
     }
 
     fn heal_after_ms(&self) -> i64 {
-        self.topic_defaults.heal_after_ms.unwrap_or(HEAL_AFTER_MS)
+        self.node_options().heal_after_ms.unwrap_or(HEAL_AFTER_MS)
     }
 
     /// `None` if healing is off.

@@ -64,7 +64,7 @@ pub struct ServerConfig {
 impl ServerConfig {
     /// `--cluster-id`.
     pub(crate) const fn cluster_id(&self) -> Option<ClusterId> {
-        self.broker.topic_defaults.cluster_id
+        self.broker.node_options().cluster_id
     }
 
     /// Whether clients need a login or rights.
@@ -363,7 +363,7 @@ impl RawSettings {
         mut broker: BrokerConfig,
         provenance: Provenance,
     ) -> Result<ServerConfig, ConfigError> {
-        broker.topic_defaults.cluster_id = self.cluster_id;
+        broker.node_options_mut().cluster_id = self.cluster_id;
         let node_id = self.node_id.unwrap_or(NodeId(1));
         let listen = self.listen.unwrap_or_else(|| HostPort::new("127.0.0.1", 9092));
         let peers = self.peers.unwrap_or_default();

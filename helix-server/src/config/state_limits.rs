@@ -11,7 +11,7 @@ pub(crate) struct Limit {
 
 impl BrokerConfig {
     fn limit(&self, property: &'static str, default_bytes: usize) -> Limit {
-        Limit { property, bytes: self.topic_defaults.limits.get(property).copied().unwrap_or(default_bytes) }
+        Limit { property, bytes: self.node_options().limits.get(property).copied().unwrap_or(default_bytes) }
     }
 
     pub(crate) fn all_groups_limit(&self) -> Limit {

@@ -11,7 +11,7 @@ const MAX_SEGMENT_BYTES: usize = 32 << 20;
 
 impl BrokerConfig {
     pub(crate) const fn remote(&self) -> &Remote {
-        &self.topic_defaults.remote
+        &self.node_options().remote
     }
 
     /// Uploads get this much memory, and reads from the store as much again.

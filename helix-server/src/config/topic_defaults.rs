@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::address::HostPort;
-use super::tiering::Remote;
+use super::node_options::NodeOptions;
 use super::topic::{DefaultValue, TOPIC_PROPERTIES, TopicConfigError, TopicProperty};
-use crate::ids::ClusterId;
 
 /// The name of a topic configuration's default on Kafka's brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,23 +29,8 @@ impl OnBrokers {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicDefaults {
     values: BTreeMap<&'static str, String>,
-    /// The broker's limits that have no field, by property. Users build `BrokerConfig`, so it can't get new
-    /// fields, and this is its only opaque one.
-    pub(super) limits: BTreeMap<&'static str, usize>,
-    /// `helix.heal.after.ms`, for the same reason.
-    pub(super) heal_after_ms: Option<i64>,
-    /// `helix.wal.scrub.interval.ms`, for the same reason.
-    pub(super) scrub_interval_ms: Option<i64>,
-    /// `transaction.state.log.min.isr`, for the same reason.
-    pub(super) transactions_min_isr: Option<i32>,
-    /// `--cluster-id`, for the same reason.
-    pub(super) cluster_id: Option<ClusterId>,
-    /// The properties of tiering, for the same reason.
-    pub(super) remote: Remote,
-    /// `--registry-listen`, for the same reason.
-    pub(super) registry_listen: Option<HostPort>,
-    /// `errors.deadletterqueue.topic.name.prefix`, for the same reason.
-    pub(super) dead_letter_prefix: Option<String>,
+    /// They are here because `BrokerConfig` has no other field with private content.
+    pub(super) node_options: NodeOptions,
 }
 
 impl TopicDefaults {

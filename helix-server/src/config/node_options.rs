@@ -1,0 +1,29 @@
+//! The settings of a node that have no field in `BrokerConfig`. Users build that struct, so a new field would
+//! break their code. Add new settings here, and reach them through `BrokerConfig::node_options`.
+
+use std::collections::BTreeMap;
+
+use super::address::HostPort;
+use super::tiering::Remote;
+use crate::ids::ClusterId;
+
+/// A missing value stands for the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct NodeOptions {
+    /// Sizes and counts, by property.
+    pub(super) limits: BTreeMap<&'static str, usize>,
+    /// `helix.heal.after.ms`.
+    pub(super) heal_after_ms: Option<i64>,
+    /// `helix.wal.scrub.interval.ms`.
+    pub(super) scrub_interval_ms: Option<i64>,
+    /// `transaction.state.log.min.isr`.
+    pub(super) transactions_min_isr: Option<i32>,
+    /// `--cluster-id`.
+    pub(super) cluster_id: Option<ClusterId>,
+    /// The properties of tiering.
+    pub(super) remote: Remote,
+    /// `--registry-listen`.
+    pub(super) registry_listen: Option<HostPort>,
+    /// `errors.deadletterqueue.topic.name.prefix`.
+    pub(super) dead_letter_prefix: Option<String>,
+}
