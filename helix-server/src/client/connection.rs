@@ -20,7 +20,7 @@ use super::error::ClientError;
 use super::settings::Settings;
 use super::{login, tls};
 use crate::config::HostPort;
-use crate::security::http_client::Stream;
+use crate::security::http_connection::Stream;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 use crate::wire::share_request;
 

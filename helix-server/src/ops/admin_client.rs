@@ -1,22 +1,27 @@
 //! Sends requests of the command line to a running node.
 
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytes::Bytes;
+use hyper::ext::ReasonPhrase;
+use hyper::{Request, Response, StatusCode, Version, header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::admin_socket::{self, ADMIN_SOCKET};
 use crate::config::HostPort;
+use crate::security::http_connection::{HttpError, Limits, Stream, send_once, text_body};
 
-/// How long the node may take to respond.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer responses can't come from a node.
-const MAX_RESPONSE_BYTES: u64 = 256 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// More time and more bytes than a node takes for any response.
+const LIMITS: Limits =
+    Limits { patience: Duration::from_secs(20), max_bytes: 256 << 20, reads_any_body: true };
 
 /// Where a command reaches the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,8 +64,24 @@ pub enum RequestError {
     },
 }
 
-trait Connection: Read + Write {}
-impl<T: Read + Write> Connection for T {}
+enum Socket {
+    Tcp(TcpStream),
+    Unix(UnixStream),
+}
+
+impl Socket {
+    /// Needs a runtime.
+    fn into_stream(self) -> io::Result<Box<dyn Stream>> {
+        Ok(match self {
+            Self::Tcp(it) => {
+                Box::new(it.set_nonblocking(true).and_then(|()| tokio::net::TcpStream::from_std(it))?)
+            }
+            Self::Unix(it) => {
+                Box::new(it.set_nonblocking(true).and_then(|()| tokio::net::UnixStream::from_std(it))?)
+            }
+        })
+    }
+}
 
 impl NodeAddress {
     /// The first address at which a node accepts connections, or else the last one.
@@ -76,24 +97,14 @@ impl NodeAddress {
         }
     }
 
-    fn connect(&self) -> io::Result<Box<dyn Connection>> {
-        // The node is given more time to respond than it takes for any request.
-        let (read, write) = (Some(2 * RESPONSE_TIMEOUT), Some(RESPONSE_TIMEOUT));
+    fn connect(&self) -> io::Result<Socket> {
         match self {
             Self::Http(address) => {
                 let resolved = (address.host.as_str(), address.port).to_socket_addrs()?.next();
                 let resolved = resolved.ok_or(io::ErrorKind::AddrNotAvailable)?;
-                let stream = TcpStream::connect_timeout(&resolved, RESPONSE_TIMEOUT)?;
-                stream.set_read_timeout(read)?;
-                stream.set_write_timeout(write)?;
-                Ok(Box::new(stream))
+                TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT).map(Socket::Tcp)
             }
-            Self::DataDir(directory) => {
-                let stream = admin_socket::connect(directory)?;
-                stream.set_read_timeout(read)?;
-                stream.set_write_timeout(write)?;
-                Ok(Box::new(stream))
-            }
+            Self::DataDir(directory) => admin_socket::connect(directory).map(Socket::Unix),
         }
     }
 
@@ -107,39 +118,49 @@ impl NodeAddress {
         request: &impl Serialize,
     ) -> Result<T, RequestError> {
         let body = serde_json::to_string(request).expect("names and numbers can be written as JSON");
-        let text =
-            self.post(path, &body).map_err(|source| RequestError::Io { address: self.clone(), source })?;
-        let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-        let status =
-            head.lines().next().and_then(|line| line.split_once(' ')).map_or("", |(_, status)| status);
+        // The caller may be a task, whose thread can't run a second runtime.
+        let posted = std::thread::scope(|scope| scope.spawn(|| self.post(path, body)).join());
+        let response = posted
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            .map_err(|source| RequestError::Io { address: self.clone(), source })?;
         let refused = |reason: String| {
-            let (address, status) = (self.to_string(), status.to_owned());
+            let (address, status) = (self.to_string(), status_text(&response));
             RequestError::Refused { address, status, reason }
         };
-        if !status.starts_with("200") {
+        let body = String::from_utf8_lossy(response.body());
+        if response.status() != StatusCode::OK {
             return Err(refused(body.trim().to_owned()));
         }
-        serde_json::from_str(body).map_err(|error| refused(format!("{error}; is it a node of this version?")))
+        serde_json::from_str(&body)
+            .map_err(|error| refused(format!("{error}; is it a node of this version?")))
     }
 
-    /// Posts JSON to a path, and returns the whole HTTP response.
-    fn post(&self, path: &str, body: &str) -> io::Result<String> {
+    fn post(&self, path: &str, json: String) -> io::Result<Response<Bytes>> {
         let host = match self {
             Self::Http(address) => address.to_string(),
             Self::DataDir(_) => "localhost".to_owned(),
         };
-        let mut stream = self.connect()?;
-        // With HTTP/1.0, the response ends with the connection and is not chunked.
-        let request = format!(
-            "POST {path} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        // In one piece: a node that needs only the head may close the connection before a second write.
-        stream.write_all(request.as_bytes())?;
-        let mut response = String::new();
-        stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response)?;
-        Ok(response)
+        // By this version, nodes tell commands from browsers.
+        let request = Request::post(path).version(Version::HTTP_10).header(header::HOST, host);
+        let request = request.header(header::CONTENT_TYPE, "application/json").body(text_body(json));
+        let (request, socket) = (request.map_err(io::Error::other)?, self.connect()?);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let sent = runtime.block_on(async { send_once(socket.into_stream()?, request, LIMITS).await });
+        sent.map_err(|error| match error {
+            HttpError::Io(error) => error,
+            HttpError::TimedOut(_) => io::ErrorKind::TimedOut.into(),
+            other => io::Error::other(other),
+        })
+    }
+}
+
+/// The status code, with the server's own words if they are not the standard ones.
+fn status_text(response: &Response<Bytes>) -> String {
+    match response.extensions().get::<ReasonPhrase>() {
+        Some(words) => {
+            format!("{} {}", response.status().as_u16(), String::from_utf8_lossy(words.as_bytes()))
+        }
+        None => response.status().to_string(),
     }
 }
 
@@ -157,5 +178,26 @@ mod tests {
         assert_eq!(NodeAddress::first_reachable(&addresses), Some(&addresses[1]), "none is running");
         let _running = admin_socket::listen(directory.path()).unwrap();
         assert_eq!(NodeAddress::first_reachable(&addresses), Some(&addresses[0]));
+    }
+
+    #[tokio::test]
+    async fn a_task_can_ask_and_is_known_as_a_command() {
+        use std::io::{Read, Write};
+
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = NodeAddress::Http(listener.local_addr().unwrap().to_string().parse().unwrap());
+        let node = std::thread::spawn(move || {
+            let (mut socket, mut request) = (listener.accept().unwrap().0, [0; 1000]);
+            let bytes = socket.read(&mut request).unwrap();
+            socket.write_all(b"HTTP/1.0 599 Proxy down\r\n\r\nnot here\n").unwrap();
+            String::from_utf8_lossy(&request[..bytes]).into_owned()
+        });
+        let error = address.request::<()>("/admin/a", &7).unwrap_err();
+        assert_eq!(error.to_string(), format!("the node at {address} answers 599 Proxy down: not here"));
+        let request = node.join().unwrap();
+        assert!(
+            request.starts_with("POST /admin/a HTTP/1.0\r\n") && request.ends_with("\r\n\r\n7"),
+            "{request}"
+        );
     }
 }

@@ -22,7 +22,8 @@ use super::schema::Schema;
 use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
 use crate::env::Env;
-use crate::security::http_client::{HttpCall, HttpError};
+use crate::security::http_client::HttpCall;
+use crate::security::http_connection::HttpError;
 use crate::text_file;
 
 /// For a schema with all its references.
@@ -318,7 +319,7 @@ impl Registry {
             HttpError::Status(StatusCode::UNAUTHORIZED) => {
                 Missing::Outage("it needs a valid user and password".to_owned())
             }
-            HttpError::TooLarge
+            HttpError::TooLarge { .. }
             | HttpError::Status(
                 StatusCode::BAD_REQUEST
                 | StatusCode::URI_TOO_LONG

@@ -1,47 +1,22 @@
 //! Asks an identity provider or a schema registry over HTTP.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::http_connection::{Body, HttpError, Limits, Stream, other, send_once, text_body};
 use super::{certificate_advice, host, tls};
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-const MAX_BYTES: usize = 1 << 20;
+const LIMITS: Limits = Limits { patience: TIME_LIMIT, max_bytes: 1 << 20, reads_any_body: false };
 const MAX_REDIRECTS: usize = 5;
-
-#[derive(Debug, Error)]
-pub(crate) enum HttpError {
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("{0}")]
-    Http(#[from] hyper::Error),
-    #[error("the answer is {0}")]
-    Status(StatusCode),
-    #[error("the answer is larger than {} MiB", MAX_BYTES >> 20)]
-    TooLarge,
-    #[error("{0}")]
-    Other(String),
-}
-
-fn other(reason: impl std::fmt::Display) -> HttpError {
-    HttpError::Other(reason.to_string())
-}
-
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
 
 /// A GET, or a POST if it has a form.
 #[derive(Default)]
@@ -57,8 +32,7 @@ pub(crate) struct HttpCall<'a> {
 impl HttpCall<'_> {
     /// The body of the answer. A GET follows redirects.
     pub(crate) async fn send(&self) -> Result<Bytes, HttpError> {
-        let sent = tokio::time::timeout(TIME_LIMIT, self.follow()).await;
-        sent.unwrap_or_else(|_| Err(other("no answer in time")))
+        tokio::time::timeout(TIME_LIMIT, self.follow()).await?
     }
 
     /// Any request. It follows no redirect, and errors have their bodies.
@@ -70,11 +44,12 @@ impl HttpCall<'_> {
         max_bytes: usize,
     ) -> Result<Response<Bytes>, HttpError> {
         let uri = self.url.parse().map_err(other)?;
-        let mut request = self.request(&uri, self.authorization.as_deref())?.map(|_| body.into());
+        let mut request = self.request(&uri, self.authorization.as_deref())?.map(|_| text_body(body));
         *request.method_mut() = method.parse().map_err(other)?;
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-        let sent = async { exchange(self.connect(&uri).await?, request, |_| Some(max_bytes)).await };
-        tokio::time::timeout(4 * TIME_LIMIT, sent).await.unwrap_or_else(|_| Err(other("no answer in time")))
+        let limits = Limits { patience: 4 * TIME_LIMIT, max_bytes, reads_any_body: true };
+        let sent = async { send_once(self.connect(&uri).await?, request, limits).await };
+        tokio::time::timeout(limits.patience, sent).await?
     }
 
     async fn follow(&self) -> Result<Bytes, HttpError> {
@@ -97,8 +72,7 @@ impl HttpCall<'_> {
 
     async fn ask(&self, uri: &Uri, authorization: Option<&str>) -> Result<Response<Bytes>, HttpError> {
         let request = self.request(uri, authorization)?;
-        exchange(self.connect(uri).await?, request, |status| (status == StatusCode::OK).then_some(MAX_BYTES))
-            .await
+        send_once(self.connect(uri).await?, request, LIMITS).await
     }
 
     pub(crate) async fn connect(&self, uri: &Uri) -> Result<Box<dyn Stream>, HttpError> {
@@ -113,12 +87,8 @@ impl HttpCall<'_> {
         Ok(Box::new(stream.map_err(certificate_advice::added)?))
     }
 
-    fn request(&self, uri: &Uri, authorization: Option<&str>) -> Result<Request<Full<Bytes>>, HttpError> {
-        let authority = uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
-        let mut request = Request::builder()
-            .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, authority.unwrap_or_default())
-            .header(header::USER_AGENT, "helix");
+    fn request(&self, uri: &Uri, authorization: Option<&str>) -> Result<Request<Body>, HttpError> {
+        let mut request = Request::builder().uri(uri).header(header::USER_AGENT, "helix");
         request = match self.form {
             None => request.header(header::ACCEPT, "application/json, application/jwk-set+json"),
             Some(_) => request
@@ -131,7 +101,7 @@ impl HttpCall<'_> {
                 HeaderValue::from_str(authorization).map_err(|_| other("the token is not a single line"))?;
             request = request.header(header::AUTHORIZATION, value);
         }
-        request.body(self.form.clone().unwrap_or_default().into()).map_err(other)
+        request.body(text_body(self.form.clone().unwrap_or_default())).map_err(other)
     }
 
     fn client_config(&self) -> Result<ClientConfig, HttpError> {
@@ -187,32 +157,6 @@ fn redirected(from: &Uri, location: &str) -> Result<Uri, HttpError> {
         }
         _ => Ok(to),
     }
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-    max_bytes: impl Fn(StatusCode) -> Option<usize>,
-) -> Result<Response<Bytes>, HttpError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let answer = async move {
-        let (head, mut body) = sender.send_request(request).await?.into_parts();
-        // Chunks are copied: a list of tiny ones would take many times their bytes.
-        let mut bytes = Vec::new();
-        while let Some(max_bytes) = max_bytes(head.status)
-            && let Some(frame) = body.frame().await
-        {
-            let chunk = frame?.into_data().unwrap_or_default();
-            if bytes.len() + chunk.len() > max_bytes {
-                return Err(HttpError::TooLarge);
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok(Response::from_parts(head, bytes.into()))
-    };
-    // The connection does the work of the request, and may end together with it.
-    let (answer, _ended) = tokio::join!(answer, connection);
-    answer
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub mod authorizer;
 pub(crate) mod certificate_advice;
 pub mod host;
 pub(crate) mod http_client;
+pub(crate) mod http_connection;
 pub mod jwks;
 pub mod listener;
 pub mod login;

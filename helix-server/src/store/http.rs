@@ -4,13 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use http_body_util::BodyExt;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{HOST, HeaderValue};
 use hyper::{StatusCode, Uri};
-use hyper_util::rt::TokioIo;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
-    HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use parking_lot::Mutex;
@@ -18,15 +14,11 @@ use tokio::time::{Instant, timeout};
 
 use crate::env::Env;
 use crate::security::http_client::HttpCall;
+use crate::security::http_connection::{self, HttpError as SendError, Limits, Sender};
 
-/// How long the store may be silent. An upload gets further time for its bytes.
-const PATIENCE: Duration = Duration::from_secs(20);
-const MIN_BYTES_PER_S: usize = 64 << 10;
+const LIMITS: Limits = Limits { patience: Duration::from_secs(20), max_bytes: 1 << 30, reads_any_body: true };
 /// Servers close idle connections soon after this.
 const MAX_IDLE: Duration = Duration::from_secs(4);
-const MAX_RESPONSE_BYTES: usize = 1 << 30;
-
-type Sender = SendRequest<HttpRequestBody>;
 
 #[derive(Debug)]
 pub(super) struct Connector;
@@ -75,37 +67,22 @@ impl Pool {
         Some(idle.remove(place).2)
     }
 
-    async fn send(&self, origin: &str, mut request: HttpRequest) -> io::Result<HttpResponse> {
-        let uri = request.uri().clone();
+    async fn send(&self, origin: &str, request: HttpRequest) -> Result<HttpResponse, SendError> {
         let mut sender = match self.take(origin) {
             Some(sender) => sender,
-            None => timeout(PATIENCE, connect(&uri)).await??,
+            None => timeout(LIMITS.patience, connect(request.uri())).await??,
         };
-        let host = HeaderValue::from_str(uri.authority().map_or("", |it| it.as_str()));
-        request.headers_mut().entry(HOST).or_insert(host.map_err(io::Error::other)?);
-        *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-        let limit =
-            PATIENCE + Duration::from_secs((request.body().content_length() / MIN_BYTES_PER_S) as u64);
-        let (head, mut body) =
-            timeout(limit, sender.send_request(request)).await?.map_err(io::Error::other)?.into_parts();
-        let mut bytes = Vec::new();
-        while let Some(frame) = timeout(PATIENCE, body.frame()).await? {
-            bytes.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
-            if bytes.len() > MAX_RESPONSE_BYTES {
-                return Err(io::Error::other("the response is too large"));
-            }
-        }
+        let request = request.map(|body| body.map_err(Into::into).boxed_unsync());
+        let (head, bytes) = http_connection::send(&mut sender, request, LIMITS).await?.into_parts();
         self.idle.lock().push((origin.to_owned(), Instant::now(), sender));
         let body = if head.status.is_success() { bytes } else { explain(head.status, &bytes).into() };
         Ok(HttpResponse::from_parts(head, body.into()))
     }
 }
 
-async fn connect(uri: &Uri) -> io::Result<Sender> {
-    let stream = HttpCall::default().connect(uri).await.map_err(io::Error::other)?;
-    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // A request gets the errors of its connection.
-    Env::real().spawn(async move { drop(connection.await) });
+async fn connect(uri: &Uri) -> Result<Sender, SendError> {
+    let (sender, connection) = http_connection::open(HttpCall::default().connect(uri).await?).await?;
+    Env::real().spawn(connection);
     Ok(sender)
 }
 
