@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::broker::controller::Controller;
 use crate::controller::commands::{CommandOutcome, MetadataCommand};
 use crate::controller::image::ClusterImage;
-use crate::env::Env;
+use crate::env::{Env, Task};
 
 /// The number of ids per block, which takes one command of the metadata group.
 const BLOCK: u32 = 1000;
@@ -40,7 +39,7 @@ impl ProducerIds {
         env: &Env,
         controller: Controller,
         image: &Arc<ArcSwap<ClusterImage>>,
-    ) -> (Self, JoinHandle<()>) {
+    ) -> (Self, Task<()>) {
         let (requests, queue) = mpsc::channel(MAX_WAITING);
         (Self { requests }, env.spawn(hand_out(queue, controller, Arc::clone(image))))
     }

@@ -41,6 +41,7 @@ use acls::AclsAction;
 use clap::Subcommand;
 use connection::ConnectionArgs;
 use failure::Failure;
+use futures_util::future::LocalBoxFuture;
 
 /// A command for a cluster.
 #[derive(Debug, PartialEq, Eq, Subcommand)]
@@ -82,12 +83,12 @@ impl Request {
     /// # Errors
     /// If the cluster can't be reached, or refuses.
     pub fn run(&self) -> Result<(), Failure> {
-        block_on(async {
+        block_on(Box::pin(async {
             match self {
                 Self::Command(command) => command.run().await,
                 Self::Acls(connection, action) => action.run(connection).await,
             }
-        })
+        }))
     }
 }
 
@@ -110,14 +111,14 @@ impl Tool {
     /// If a cluster can't be reached, or refuses.
     pub fn run(&self) -> Result<(), Failure> {
         match self {
-            Self::Mirror(args) => block_on(args.run()),
-            Self::Schemas(args) => block_on(args.run()),
-            Self::Backup(args) => block_on(args.run()),
+            Self::Mirror(args) => block_on(Box::pin(args.run())),
+            Self::Schemas(args) => block_on(Box::pin(args.run())),
+            Self::Backup(args) => block_on(Box::pin(args.run())),
         }
     }
 }
 
-fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+fn block_on(command: LocalBoxFuture<'_, Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| Failure::new(format!("can't start: {error}")))?.block_on(command)
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use helix_raft::GroupId;
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::{debug, error};
 
@@ -21,6 +20,7 @@ use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::is_coordinated;
+use crate::env::Task;
 use crate::log_limit::LogLimit;
 use crate::partition::view::{Leadership, PartitionView};
 use crate::watch;
@@ -405,7 +405,7 @@ impl LeadershipId {
 struct Running {
     leadership: LeadershipId,
     stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
+    task: Task<()>,
 }
 
 impl Running {

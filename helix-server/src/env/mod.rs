@@ -15,6 +15,7 @@ mod observe;
 pub mod open_files;
 mod real;
 mod stepped;
+mod task;
 mod transport;
 
 use std::future::Future;
@@ -25,6 +26,7 @@ use std::task::{Context, Poll};
 use std::thread::JoinHandle as ThreadHandle;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use helix_raft::GroupId;
 use helix_wal::disk::Disk;
@@ -45,6 +47,8 @@ use crate::levels::Level;
 pub use observe::{Event, Observer};
 pub use real::OperatingSystem;
 pub use stepped::while_running;
+pub(crate) use task::Task;
+use task::{AnyOutput, boxed};
 pub use transport::{PeerConnection, PeerListener, PeerStream, tcp_listener};
 
 /// The platform that a node runs on.
@@ -206,7 +210,7 @@ impl Env {
     }
 
     /// Runs a task on the current runtime.
-    pub(crate) fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
+    pub(crate) fn spawn<F>(&self, task: F) -> Task<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
@@ -214,31 +218,40 @@ impl Env {
     }
 
     /// Runs a task on the given runtime.
-    pub(crate) fn spawn_on<F>(&self, runtime: &Handle, task: F) -> JoinHandle<F::Output>
+    pub(crate) fn spawn_on<F>(&self, runtime: &Handle, task: F) -> Task<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        Task::new(self.spawn_boxed(runtime, Box::pin(task.map(boxed))))
+    }
+
+    fn spawn_boxed(&self, runtime: &Handle, task: BoxFuture<'static, AnyOutput>) -> JoinHandle<AnyOutput> {
         let Some(stepper) = &self.stepper else { return runtime.spawn(task) };
         // The span names the node in the log, because simulated nodes share one thread.
-        let handle = runtime.spawn(while_running(Arc::clone(stepper), Box::pin(task)).in_current_span());
+        let handle = runtime.spawn(while_running(Arc::clone(stepper), task).in_current_span().boxed());
         stepper.adopt(handle.abort_handle());
         handle
     }
 
     /// Runs work that waits for the disk on a thread that may block.
-    #[expect(clippy::disallowed_methods, reason = "this is the production side")]
     pub(crate) fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> JoinHandle<T> {
+    ) -> Task<T> {
+        Task::new(self.spawn_blocking_boxed(Box::new(|| boxed(work()))))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this is the production side")]
+    fn spawn_blocking_boxed(&self, work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
         match &self.stepper {
             None => tokio::task::spawn_blocking(work),
             Some(stepper) => {
                 let pause = stepper.pause_before(Work::Blocking);
-                self.spawn(async move {
+                let delayed = async move {
                     tokio::time::sleep(pause).await;
                     work()
-                })
+                };
+                self.spawn_boxed(&Handle::current(), Box::pin(delayed))
             }
         }
     }
@@ -297,7 +310,7 @@ impl Env {
 /// A thread, or a simulated one, that [`Env::run_on_own_thread`] has started.
 pub(crate) enum Apart {
     Thread(ThreadHandle<()>),
-    Task(JoinHandle<()>),
+    Task(Task<()>),
 }
 
 impl Apart {

@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use helix_wal::{DiskSpace, OutOfSpace, SpaceClass, Wal};
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::config::live::LiveConfig;
-use crate::env::Env;
+use crate::env::{Env, Task};
 use crate::node::parts::Parts;
 
 /// Time between two checks.
@@ -63,7 +62,7 @@ impl std::fmt::Display for Trouble {
 /// Checks the disk every second until this is dropped.
 pub(super) struct DiskWatch {
     report: Arc<Mutex<DiskReport>>,
-    task: JoinHandle<()>,
+    task: Task<()>,
 }
 
 impl DiskWatch {

@@ -7,7 +7,6 @@ use helix_raft::{Durability, GroupId, Index, MultiRaft, MultiRaftConfig};
 use helix_wal::RecoveredGroup;
 use tokio::sync::Notify;
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 
 use super::erasure::Erasures;
 use super::events::Running;
@@ -26,6 +25,7 @@ use crate::durable::state_file::StateFile;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
+use crate::env::Task;
 use crate::node::parts::Parts;
 use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
@@ -58,14 +58,14 @@ pub(super) struct Engine {
     pub(super) moves_due: Arc<Notify>,
     /// Whether the shards have been sent metadata that is newer than this process.
     pub(super) is_current: watch::Receiver<bool>,
-    pub(super) shards: Vec<JoinHandle<()>>,
-    pub(super) reconciler: JoinHandle<()>,
-    pub(super) reclaimer: JoinHandle<()>,
-    pub(super) suspect_log_keeper: JoinHandle<StateFile>,
+    pub(super) shards: Vec<Task<()>>,
+    pub(super) reconciler: Task<()>,
+    pub(super) reclaimer: Task<()>,
+    pub(super) suspect_log_keeper: Task<StateFile>,
     pub(super) repairs: Repairs,
     pub(super) find_unread: FindUnread,
     /// Runs repairs, fills and the passes of compaction.
-    pub(super) repairer: JoinHandle<()>,
+    pub(super) repairer: Task<()>,
     pub(super) leader_requests: LeaderRequests,
     pub(super) tier: Arc<Tier>,
 }
@@ -268,7 +268,7 @@ fn start_shards(
     founded: &FoundedCluster,
     shards: impl Iterator<Item = (Mailbox, HashMap<GroupId, RecoveredGroup>)>,
     context: impl Fn(usize) -> ShardContext,
-) -> Result<Vec<JoinHandle<()>>, NodeError> {
+) -> Result<Vec<Task<()>>, NodeError> {
     let founders: Vec<_> = founded.members.iter().map(|member| member.replica).collect();
     let mut running = Vec::new();
     for (number, (mailbox, recovered)) in shards.enumerate() {
@@ -290,7 +290,7 @@ fn start_reclaimer(
     wal: &helix_wal::Wal,
     directory: &Arc<dyn helix_wal::disk::Disk>,
     metadata_applied: watch::Receiver<Index>,
-) -> JoinHandle<()> {
+) -> Task<()> {
     let (env, partitions, fatal) = (parts.env.clone(), Arc::clone(&parts.partitions), parts.fatal.clone());
     let interval = parts.config.broker.wal_reclaim_interval();
     let segment_bytes = parts.config.broker.wal_segment_bytes;

@@ -36,7 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::task::JoinHandle;
+use futures_util::future::BoxFuture;
 use tracing::{error, info, warn};
 
 use crate::api::Services;
@@ -49,7 +49,7 @@ use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
 use crate::durable::vote_writer::VoteWriter;
-use crate::env::{Env, PeerListener};
+use crate::env::{Env, PeerListener, Task};
 use crate::monitor::recorder::Recorder;
 use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
@@ -97,6 +97,26 @@ pub async fn run(env: Env, mut config: ServerConfig, stop: watch::Receiver<bool>
 /// # Errors
 /// Like [`run`].
 pub async fn run_with(
+    env: Env,
+    listeners: Box<dyn Listeners>,
+    config: ServerConfig,
+    stop: watch::Receiver<bool>,
+) -> Result<(), NodeError> {
+    boxed_node(env, listeners, config, stop).await
+}
+
+/// Each program that awaits an `async fn` compiles it again. This plain function keeps the node in the library.
+#[inline(never)]
+fn boxed_node(
+    env: Env,
+    listeners: Box<dyn Listeners>,
+    config: ServerConfig,
+    stop: watch::Receiver<bool>,
+) -> BoxFuture<'static, Result<(), NodeError>> {
+    Box::pin(run_node(env, listeners, config, stop))
+}
+
+async fn run_node(
     env: Env,
     listeners: Box<dyn Listeners>,
     config: ServerConfig,
@@ -260,7 +280,7 @@ fn serve_health(
     console: &Arc<Console>,
     progress: &Progress<'_>,
     disk: &DiskWatch,
-) -> (JoinHandle<()>, watch::Sender<bool>) {
+) -> (Task<()>, watch::Sender<bool>) {
     let (stop, stopped) = watch::channel(false);
     let (phase, lagging, obstacle) =
         (progress.phase.subscribe(), progress.lagging.subscribe(), parts.obstacle.subscribe());

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use futures_util::future::join3;
 use helix_raft::GroupId;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::replica::{RETRY_ROUNDS, Replica, Shared};
 use super::{Tier, trim, upload};
 use crate::budget::Budget;
 use crate::config::tiering::Tiering;
+use crate::env::Task;
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
 
-struct Running(Arc<Replica>, JoinHandle<()>);
+struct Running(Arc<Replica>, Task<()>);
 
 impl Drop for Running {
     fn drop(&mut self) {

@@ -7,12 +7,12 @@ mod stalls;
 use std::sync::Arc;
 
 use futures_util::future::join;
-use tokio::task::JoinHandle;
 
 use crate::api::Services;
+use crate::env::Task;
 
 /// Records until this is dropped.
-pub(crate) struct Recorder(JoinHandle<()>);
+pub(crate) struct Recorder(Task<()>);
 
 impl Recorder {
     /// `None` in a simulation, which has no console.
