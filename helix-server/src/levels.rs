@@ -8,6 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ordered::CollectOrdered;
+
 /// The feature that covers everything that nodes store or send to each other.
 pub const HELIX_VERSION: &str = "helix.version";
 
@@ -170,6 +172,6 @@ impl Levels {
 
 impl<N: Into<String>> FromIterator<(N, Level)> for Levels {
     fn from_iter<I: IntoIterator<Item = (N, Level)>>(levels: I) -> Self {
-        Self(levels.into_iter().map(|(feature, level)| (feature.into(), level)).collect())
+        Self(levels.into_iter().map(|(feature, level)| (feature.into(), level)).collect_map())
     }
 }

@@ -33,6 +33,7 @@ mod monitor;
 pub mod net;
 pub mod node;
 pub mod ops;
+mod ordered;
 pub mod partition;
 mod pattern;
 pub mod peers;

@@ -40,6 +40,7 @@ const LAYERS: &[&[&str]] = &[
         "log_limit",
         "long_work",
         "manual",
+        "ordered",
         "pattern",
         "pieces",
         "secrets",

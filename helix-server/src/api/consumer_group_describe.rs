@@ -1,7 +1,6 @@
 //! ConsumerGroupDescribe (key 69, KIP-848): the members of groups of the consumer protocol, with their current
 //! and target assignments.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
@@ -22,6 +21,7 @@ use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::consumer::call::DescribedConsumers;
 use crate::coordinator::groups::consumer::member::{self, Partition, Subscription, by_topic};
+use crate::ordered::CollectOrdered;
 
 /// First version with the protocol of each member (KIP-1099).
 const MEMBER_TYPE_FROM: i16 = 1;
@@ -92,7 +92,7 @@ fn shape_member(
         .with_subscribed_topic_regex(Some(
             subscription.pattern.map(|pattern| pattern.text).unwrap_or_default().into(),
         ))
-        .with_assignment(shape_partitions(assignment.held().collect::<BTreeSet<_>>(), image))
+        .with_assignment(shape_partitions(assignment.held().collect_set(), image))
         .with_target_assignment(shape_partitions(&assignment.target, image));
     if version >= MEMBER_TYPE_FROM {
         out.with_member_type(subscription.classic.is_none().into())

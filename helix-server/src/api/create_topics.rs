@@ -28,6 +28,7 @@ use crate::controller::commands::{CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 /// First version whose response contains the new topic's configuration (KIP-525).
 const CONFIGS_FROM: i16 = 5;
@@ -175,7 +176,7 @@ fn assignments(topic: &CreatableTopic) -> Result<Option<Vec<Vec<NodeId>>>, ApiEr
         ));
     }
     let mut sorted: Vec<&CreatableReplicaAssignment> = topic.assignments.iter().collect();
-    sorted.sort_by_key(|a| a.partition_index);
+    sorted.order_by_key(|a| a.partition_index);
     if sorted.iter().enumerate().any(|(expected, a)| a.partition_index != expected as i32) {
         return Err(ApiError::new(
             ResponseError::InvalidReplicaAssignment,
@@ -192,7 +193,7 @@ fn configs(broker: &Broker, topic: &CreatableTopic) -> Vec<CreatableTopicConfigs
         .iter()
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.trim().to_owned())));
     let image = broker.image();
-    let entries = describe::topic(broker.live_config(), &own.collect(), broker.altered(&image));
+    let entries = describe::topic(broker.live_config(), &own.collect_map(), broker.altered(&image));
     let shape = |entry: describe::ConfigEntry| {
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(entry.name))

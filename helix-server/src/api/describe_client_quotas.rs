@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::errors::ApiError;
+use crate::ordered::CollectOrdered;
 use crate::security::host;
 use crate::security::quota::{EntityName, QuotaEntity, QuotaKey, QuotaTable, Rate};
 
@@ -72,7 +73,7 @@ type Filter = BTreeMap<String, Option<EntityName>>;
 
 /// Whether an entity has all types of the filter, and no others if it is strict.
 fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
-    let found: BTreeMap<_, _> = parts(entity).collect();
+    let found: BTreeMap<_, _> = parts(entity).collect_map();
     let has = |(kind, wanted): (&String, &Option<EntityName>)| {
         found.get(kind.as_str()).is_some_and(|name| match (wanted, name) {
             (Some(EntityName::Named(wanted)), EntityName::Named(name)) if kind == IP => {

@@ -17,6 +17,7 @@ use crate::broker::Broker;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::ops::compaction_report::REPORT_TAG;
 use crate::ops::tier_report::{TIER_TAG, TierReport, WHOLE_SIZE_TAG};
+use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
 
 /// What only Helix's commands ask for.
@@ -115,7 +116,7 @@ fn describe(
                 [(REPORT_TAG, report), (TIER_TAG, tier)]
                     .into_iter()
                     .filter_map(|(tag, json)| Some((tag, json?.into())))
-                    .collect(),
+                    .collect_map(),
             )
             .with_partition_index(number)
             .with_partition_size(i64::try_from(bytes).unwrap_or(i64::MAX))

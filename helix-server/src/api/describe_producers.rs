@@ -15,6 +15,7 @@ use super::errors::ApiError;
 use super::names;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
 use crate::broker::Broker;
+use crate::ordered::CollectOrdered;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::transactions::ProducerTransactions;
 
@@ -75,7 +76,7 @@ async fn describe(
     let view = found.and_then(|topic| broker.view_of(&topic, number, -1)).map_err(refused)?;
     let producers = broker.producers(view.group).await.ok_or(refused(ResponseError::NotLeaderOrFollower))?;
     let mut states: BTreeMap<i64, ProducerState> =
-        producers.iter().map(|last| (last.producer_id, shape(last))).collect();
+        producers.iter().map(|last| (last.producer_id, shape(last))).collect_map();
     for (id, standing) in view.transactions().producers() {
         add_transactions(states.entry(*id).or_insert_with(|| unknown(*id)), standing);
     }

@@ -1,6 +1,6 @@
 //! DescribeShareGroupOffsets (key 90, KIP-932): the start offsets of share groups, and their lag.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::BufMut;
@@ -23,6 +23,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::share::call::{ShareCall, Start, Starts};
 use crate::coordinator::lag;
 use crate::ops::share_offsets::Backlog;
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{Operation, ResourceKind};
 
 /// First version with the lag (KIP-1226). Its request is that of version 0.
@@ -100,7 +101,7 @@ async fn find(services: &Services, rights: Option<&Rights>, asked: &Asked) -> Re
             })
             .collect());
     };
-    let all = BTreeMap::from_iter(all.iter().map(|(key, start)| ((&*key.topic, key.partition), *start)));
+    let all = all.iter().map(|(key, start)| ((&*key.topic, key.partition), *start)).collect_map();
     Ok(Vec::from_iter(topics.iter().map(|topic| {
         let name = topic.topic_name.as_str();
         let is_denied = rights.is_some_and(|it| !it.topic(Operation::Describe, name));

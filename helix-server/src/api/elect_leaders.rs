@@ -19,6 +19,7 @@ use super::names;
 use super::response_budget::{ResponseBudget, part_bytes};
 use crate::broker::Broker;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::ordered::CollectOrdered;
 
 /// Kafka's election types: the preferred leader, or any live replica.
 const PREFERRED: i8 = 0;
@@ -147,7 +148,7 @@ async fn elect_each_once(
 fn distinct(requested: &[RequestedPartitions]) -> BTreeMap<GroupId, &PartitionImage> {
     let named =
         requested.iter().flat_map(|topic| topic.numbers.iter().map(|number| topic.partition(*number)));
-    named.flatten().map(|partition| (partition.group, partition)).collect()
+    named.flatten().map(|partition| (partition.group, partition)).collect_map()
 }
 
 fn is_needless(error: &ApiError) -> bool {

@@ -15,6 +15,7 @@ use super::response_budget::{Copied, Copies};
 use super::rights::Rights;
 use crate::coordinator::transactions::call::{Filter, Listed, TransactionCall};
 use crate::coordinator::transactions::state::Phase;
+use crate::ordered::CollectOrdered;
 use crate::pattern::{Alphabet, Expression, PatternError, Search};
 use crate::security::acl::{Operation, ResourceKind};
 
@@ -101,7 +102,7 @@ fn filter(request: &ListTransactionsRequest, now_ms: i64) -> Filter {
 fn unknown_states(states: &[StrBytes]) -> Vec<StrBytes> {
     let is_known =
         |state: &str| Phase::ALL.iter().any(|(_, name)| *name == state) || OTHER_STATES.contains(&state);
-    let unknown: BTreeSet<_> = states.iter().filter(|state| !is_known(state)).collect();
+    let unknown: BTreeSet<_> = states.iter().filter(|state| !is_known(state)).collect_set();
     unknown.into_iter().map(|state| state.to_string().into()).collect()
 }
 

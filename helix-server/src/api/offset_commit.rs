@@ -22,6 +22,7 @@ use crate::coordinator::groups::share::call::ShareCall;
 use crate::coordinator::{CoordinatorError, GroupCoordinators};
 use crate::ops::mirror_fields::{OffsetCopy, is_tagged, tag_value};
 use crate::ops::share_offsets::SHARE_MARK;
+use crate::ordered::CollectOrdered;
 
 /// Last version in which clients set the retention of offsets.
 const RETENTION_UNTIL: i16 = 4;
@@ -111,7 +112,7 @@ async fn commit(
         GroupError::NoRoom { is_final: true, .. } => ResponseError::InvalidCommitOffsetSize.code(),
         error => ResponseError::from(error).code(),
     };
-    Ok(answer.into_iter().map(|(key, error)| (key, error.as_ref().map_or(errors::NONE, code))).collect())
+    Ok(answer.into_iter().map(|(key, error)| (key, error.as_ref().map_or(errors::NONE, code))).collect_map())
 }
 
 fn key(topic: &Arc<str>, partition: i32) -> OffsetKey {

@@ -17,6 +17,7 @@ use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{DeleteOffsets, OffsetKey};
 use crate::coordinator::{CoordinatorError, GroupCoordinators};
+use crate::ordered::CollectOrdered;
 
 pub(super) async fn handle(context: &mut Context, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let groups = context.groups();
@@ -66,5 +67,5 @@ async fn delete(
     let answer = tokio::time::timeout(limit, pending).await.unwrap_or(Err(CoordinatorError::NotAvailable))?;
     let results = answer.map_err(|error| ResponseError::from(&error))?;
     let code = |error: Option<&GroupError>| error.map_or(errors::NONE, |e| ResponseError::from(e).code());
-    Ok(results.into_iter().map(|(key, error)| (key, code(error.as_ref()))).collect())
+    Ok(results.into_iter().map(|(key, error)| (key, code(error.as_ref()))).collect_map())
 }

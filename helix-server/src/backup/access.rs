@@ -12,6 +12,7 @@ use crate::mirror::acls;
 use crate::mirror::quotas::{self, Quota};
 use crate::mirror::site::Site;
 use crate::ops::mirror_fields::{is_tagged, tag_value, tagged};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::Acl;
 use crate::security::scram::ScramCredential;
 
@@ -42,7 +43,7 @@ impl Access {
             .results
             .iter()
             .map(|it| (it.user.to_string(), tag_value(&it.unknown_tagged_fields).unwrap_or_default()));
-        Ok(Self { users: users.collect(), acls: acls?, quotas: quotas::list(site).await? })
+        Ok(Self { users: users.collect_map(), acls: acls?, quotas: quotas::list(site).await? })
     }
 }
 

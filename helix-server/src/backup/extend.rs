@@ -1,6 +1,5 @@
 //! Adds objects to a chain, until it has what the cluster had when the round began.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -20,6 +19,7 @@ use crate::mirror::position::{Position, has_whole_batch};
 use crate::mirror::settings::Rules;
 use crate::mirror::shared::{Shared, now_ms};
 use crate::mirror::site::Site;
+use crate::ordered::CollectOrdered;
 use crate::store::object::Builder;
 use crate::store::{Store, StoreError};
 
@@ -134,7 +134,7 @@ impl Extension<'_> {
             }
         };
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
-        let mut fetched = BTreeMap::from_iter(partitions.map(|it| (it.partition_index as usize, it)));
+        let mut fetched = partitions.map(|it| (it.partition_index as usize, it)).collect_map();
         let had_room = !fetched.values().any(has_whole_batch) && response.throttle_time_ms == 0;
         goals.retain_mut(|goal| {
             let taken = fetched.remove(&goal.index).map_or(Ok(false), |data| {

@@ -1,7 +1,5 @@
 //! Asks the leaders how far the chains have to go, and whether their histories are still the same.
 
-use std::collections::BTreeMap;
-
 use super::chain::{Chain, Part};
 use super::extend::{CUT_OFF, Goal};
 use crate::client::topics::TopicPartition;
@@ -10,6 +8,7 @@ use crate::mirror::lookups::{Bound, EpochEnds, Found, Lookup};
 use crate::mirror::settings::is_purged;
 use crate::mirror::shared::{Shared, now_ms};
 use crate::mirror::site::Site;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 pub(super) struct Bounds<'a> {
     listing: &'a Listing,
@@ -30,7 +29,7 @@ impl<'a> Bounds<'a> {
         let parts = chains.flat_map(|(name, chain)| {
             (0..).zip(&chain.parts).map(|(index, part)| ((name.clone(), index), part))
         });
-        let (parts, asked_ms) = (BTreeMap::from_iter(parts), now_ms());
+        let (parts, asked_ms) = (parts.collect_map(), now_ms());
         let mut all = Vec::from_iter(parts.keys().cloned());
         let starts = Bound::LogStart.at(site, listing, &all).await;
         // A silent node is asked only once.
@@ -38,7 +37,7 @@ impl<'a> Bounds<'a> {
         let epoch = |it: &TopicPartition| {
             Some((it.clone(), (listing.leader(it)?.epoch, parts[it].stored().epoch()?)))
         };
-        let epochs = EpochEnds(all.iter().filter_map(epoch).collect());
+        let epochs = EpochEnds(all.iter().filter_map(epoch).collect_map());
         Self {
             listing,
             asked_ms,
@@ -63,7 +62,7 @@ impl<'a> Bounds<'a> {
                 Err(error) => shared.report(format!("{name}-{index}: {error}")),
             }
         }
-        goals.sort_by_key(|goal| chain.parts[goal.index].saved_ms);
+        goals.order_by_key(|goal| chain.parts[goal.index].saved_ms);
         goals
     }
 

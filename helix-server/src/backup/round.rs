@@ -24,6 +24,7 @@ use crate::mirror::settings::Rules;
 use crate::mirror::shared::{Shared, now_ms};
 use crate::mirror::site::Site;
 use crate::mirror::topics::{self, TOPICS_PER_REQUEST, Wanted};
+use crate::ordered::CollectOrdered;
 use crate::store::Store;
 
 /// So many topics are copied at once, and so many objects are in memory.
@@ -124,7 +125,7 @@ impl<'a> Saver<'a> {
                     .filter(|(key, _)| {
                         !OF_MIRRORS.contains(&key.as_str()) && !key.ends_with(".throttled.replicas")
                     })
-                    .collect();
+                    .collect_map();
                 topic.replication_factor = listed.replication_factor;
             }
         }

@@ -25,6 +25,7 @@ use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::ops::readiness::ReadyClock;
+use crate::ordered::CollectOrdered;
 use crate::partition::table::PartitionTable;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
@@ -368,7 +369,7 @@ impl LeaderRequests {
         };
         let found = join_all(groups.into_iter().map(confirmed)).await;
         let is_synced = self.shared.tier.sync_log().await.is_ok();
-        found.into_iter().flatten().filter(|_| is_synced).collect()
+        found.into_iter().flatten().filter(|_| is_synced).collect_map()
     }
 
     /// Asks a node, which may be this one; `None` without a response in time.

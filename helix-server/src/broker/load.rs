@@ -11,6 +11,7 @@ use crate::config::live::LiveConfig;
 use crate::controller::image::ClusterImage;
 use crate::controller::room::{Allotment, Room};
 use crate::ids::NodeId;
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::stored_bytes;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
@@ -100,14 +101,14 @@ impl LoadGauge {
         sizes.truncate(if detail == Detail::Moves { MAX_SIZES / 2 } else { MAX_SIZES });
         let mut changing = if detail == Detail::Moves { shards.changing().await } else { Vec::new() };
         let bytes_left = changing.iter().map(|one| one.bytes_left).sum();
-        changing.sort_by_key(|one| one.stage == Stage::Queued);
+        changing.order_by_key(|one| one.stage == Stage::Queued);
         changing.truncate(MAX_CHANGING);
         // A leader fills its head only if that is damaged.
         let heads =
             views.iter().filter(|view| view.leadership().serving && view.compaction_status().is_filling);
         let damaged =
             heads.map(|view| (view.group, Some(view.head().end))).chain(self.repairs.beyond_repair());
-        let damaged = damaged.filter(|(group, _)| is_moving(group)).take(MAX_CHANGING).collect();
+        let damaged = damaged.filter(|(group, _)| is_moving(group)).take(MAX_CHANGING).collect_map();
         let (room_bytes, bytes_per_s) = (room.for_moves, self.throttle.bytes_per_s());
         DiskLoad {
             load: NodeLoad { bytes, room_bytes, sizes, changing, bytes_left, bytes_per_s },

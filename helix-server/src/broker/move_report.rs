@@ -15,6 +15,7 @@ use crate::controller::moves::{Move, Reason, ReplicaAssignment};
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::ops::move_report::{MoveLine, MoveReport, NodeReport};
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::shard::stage::{Changing, Stage};
 
 /// The most moves that a report names.
@@ -36,9 +37,10 @@ impl Broker {
     pub(crate) async fn move_report(&self) -> MoveReport {
         let image = &*self.image();
         let loads = &self.loads(image, Detail::Moves).await;
-        let changing = loads.values().flat_map(|it| &it.load.changing).map(|one| (one.group, one)).collect();
+        let changing =
+            loads.values().flat_map(|it| &it.load.changing).map(|one| (one.group, one)).collect_map();
         let unfit = allot(image, loads).copies.into_iter().filter(|copy| copy.fits == Some(false));
-        let unfit = unfit.map(|copy| (copy.group, copy.place.replica)).collect();
+        let unfit = unfit.map(|copy| (copy.group, copy.place.replica)).collect_set();
         Reporter { broker: self, image, loads, changing, unfit }.report()
     }
 }
@@ -51,7 +53,7 @@ impl Reporter<'_> {
     fn report(&self) -> MoveReport {
         let (all, loads) = (self.image.moves(), || self.loads.values().map(|it| &it.load));
         let mut moves: Vec<MoveLine> = all.iter().filter_map(|(group, one)| self.line(group, one)).collect();
-        moves.sort_by_key(|line| (!line.is_stuck, line.waits_for == QUEUED));
+        moves.order_by_key(|line| (!line.is_stuck, line.waits_for == QUEUED));
         moves.truncate(MAX_LINES);
         let is_known = all.iter().all(|(group, _)| self.is_led(group));
         let is_stuck = moves.first().is_some_and(|line| line.is_stuck);

@@ -14,6 +14,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 
 /// The most partitions in one command.
 pub(crate) const PARTITIONS_PER_COMMAND: usize = 2000;
@@ -65,10 +66,10 @@ impl Broker {
         let (requests, until) = (&self.parts.leader_requests, Instant::now() + timeout);
         let alive = image.brokers().map(|broker| broker.node).filter(|node| self.is_alive(*node));
         let ask = async |node: NodeId| Some((node, requests.load(node, detail, until).await?));
-        join_all(alive.map(ask).collect::<Vec<_>>()).await.into_iter().flatten().collect()
+        join_all(alive.map(ask).collect::<Vec<_>>()).await.into_iter().flatten().collect_map()
     }
 
     pub(crate) fn outages(&self, image: &ClusterImage) -> Outages {
-        image.brokers().filter_map(|it| Some((it.node, self.liveness().down_for(it.replica)?))).collect()
+        image.brokers().filter_map(|it| Some((it.node, self.liveness().down_for(it.replica)?))).collect_map()
     }
 }

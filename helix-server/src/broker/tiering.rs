@@ -14,6 +14,7 @@ use crate::config::tiering::ENABLE;
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 use crate::ops::tier_report::{TierReport, TierSample};
+use crate::ordered::CollectOrdered;
 
 /// Pages and commands show the rest without a slow node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,7 +59,7 @@ impl Broker {
         reports
             .into_iter()
             .map(|(group, it)| (group, TierReport { tier_error: errors.remove(&group), ..it }))
-            .collect()
+            .collect_map()
     }
 
     pub(crate) async fn tier_warnings(&self) -> Vec<Warning> {
@@ -99,6 +100,6 @@ impl Broker {
             .await
             .into_iter()
             .flat_map(|(_, found)| found)
-            .collect()
+            .collect_map()
     }
 }

@@ -21,6 +21,7 @@ use super::retry::Retry;
 use super::settings::Settings;
 use crate::config::HostPort;
 use crate::ops::transaction_report::shell_word;
+use crate::ordered::CollectOrdered;
 use crate::wire::guard::responses::Guarded;
 
 /// How long [`Cluster::each`] waits for a node.
@@ -278,7 +279,7 @@ impl Cluster {
             let port = u16::try_from(broker.port).ok()?;
             Some((broker.node_id.0, HostPort::new(broker.host.as_str(), port)))
         });
-        let nodes: BTreeMap<i32, HostPort> = nodes.collect();
+        let nodes: BTreeMap<i32, HostPort> = nodes.collect_map();
         // A node may have come back at another address.
         self.open.retain(|node, _| self.nodes.get(node) == nodes.get(node));
         self.nodes = nodes;

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 use super::cluster::{Cluster, text};
 use super::error::{ClientError, check};
 use crate::ops::move_report::ORIGIN_TAG;
+use crate::ordered::OrderBy;
 use crate::security::acl::Operation;
 
 const SET: i8 = 0;
@@ -128,7 +129,7 @@ impl Cluster {
             check(&resource.to_string(), result.error_code, result.error_message.as_ref())?;
             configs.extend(result.configs.iter().map(Config::of));
         }
-        configs.sort_by(|one, other| one.name.cmp(&other.name));
+        configs.order_by(|one, other| one.name.cmp(&other.name));
         Ok(configs)
     }
 

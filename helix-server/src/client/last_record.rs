@@ -9,6 +9,7 @@ use super::consumer::{batches_of, fetch_request};
 use super::error::ClientError;
 use super::offsets::{Isolation, Offsets};
 use super::topics::TopicPartition;
+use crate::ordered::CollectOrdered;
 use crate::partition::last_record::{Batches, Search};
 
 impl Cluster {
@@ -21,7 +22,7 @@ impl Cluster {
     ) -> Result<Offsets, ClientError> {
         let search =
             |(key, end): (&TopicPartition, &i64)| Some((key.clone(), Search::new(*from.get(key)?..*end)));
-        let mut searches: BTreeMap<TopicPartition, Search> = ends.iter().filter_map(search).collect();
+        let mut searches: BTreeMap<TopicPartition, Search> = ends.iter().filter_map(search).collect_map();
         let unfinished = searches.iter().filter(|(_, search)| search.wanted().is_some());
         let unfinished: Vec<TopicPartition> = unfinished.map(|(key, _)| key.clone()).collect();
         if !unfinished.is_empty() {
@@ -30,7 +31,7 @@ impl Cluster {
                 self.search_on(leader, partitions, &mut searches).await?;
             }
         }
-        Ok(searches.into_iter().map(|(key, search)| (key, search.records_end())).collect())
+        Ok(searches.into_iter().map(|(key, search)| (key, search.records_end())).collect_map())
     }
 
     async fn search_on(

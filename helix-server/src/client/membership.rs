@@ -19,6 +19,7 @@ use super::committed;
 use super::error::{ClientError, check};
 use super::offsets::Offsets;
 use super::topics::TopicPartition;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 /// Also the time for joining again. A read may take 15 seconds while partitions change their leaders.
 const SESSION_TIMEOUT_MS: i32 = 30_000;
@@ -136,7 +137,7 @@ async fn assign(
     cluster: &mut Cluster,
     mut members: Vec<JoinGroupResponseMember>,
 ) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
-    members.sort_by(|one, other| one.member_id.cmp(&other.member_id));
+    members.order_by(|one, other| one.member_id.cmp(&other.member_id));
     let mut reader = MemberReader::default();
     let subscriptions: Vec<BTreeSet<String>> =
         members.iter().map(|member| reader.subscription(&member.metadata)).collect::<Result<_, _>>()?;
@@ -144,7 +145,7 @@ async fn assign(
     let topics = cluster.metadata(Some(&Vec::from_iter(names))).await?.topics;
     let counts =
         topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic.partitions.len())));
-    let assigned = assign_ranges(&subscriptions, &counts.collect());
+    let assigned = assign_ranges(&subscriptions, &counts.collect_map());
     let assignments = members.into_iter().zip(assigned).map(|(member, partitions)| {
         SyncGroupRequestAssignment::default()
             .with_member_id(member.member_id)

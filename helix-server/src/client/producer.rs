@@ -8,6 +8,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use super::cluster::{Cluster, topic_name};
+use crate::ordered::CollectOrdered;
 
 use super::error::{ClientError, check};
 use super::retry::Retry;
@@ -98,8 +99,9 @@ impl Producer {
         let mut result = Ok(());
         for (leader, partitions) in cluster.leaders(&partitions).await? {
             let batch = |(_, index): &TopicPartition| (*index, self.next_batch(*index, &waiting[index]));
-            let batches: BTreeMap<i32, &[Record]> = partitions.iter().map(batch).collect();
-            let counts: BTreeMap<i32, usize> = batches.iter().map(|(index, it)| (*index, it.len())).collect();
+            let batches: BTreeMap<i32, &[Record]> = partitions.iter().map(batch).collect_map();
+            let counts: BTreeMap<i32, usize> =
+                batches.iter().map(|(index, it)| (*index, it.len())).collect_map();
             match cluster.node(leader, &self.request(&batches), 3..=9).await {
                 Ok(response) => result = self.take(&response, &counts, waiting).and(result),
                 Err(error) => {

@@ -12,6 +12,7 @@ use super::tls;
 use super::token::TokenSource;
 use crate::config::jaas::Jaas;
 use crate::config::{HostPort, read_properties};
+use crate::ordered::CollectOrdered;
 use crate::secrets;
 use crate::security::login::Mechanism;
 use crate::security::scram::ScramHash;
@@ -90,7 +91,7 @@ impl Properties {
     fn read(file: Option<&Path>) -> Result<Self, ClientError> {
         let Some(file) = file else { return Ok(Self { values: BTreeMap::new() }) };
         let given = read_properties(file).map_err(|error| ClientError::Usage(error.to_string()))?;
-        Ok(Self { values: given.into_iter().map(|given| (given.name, given.value)).collect() })
+        Ok(Self { values: given.into_iter().map(|given| (given.name, given.value)).collect_map() })
     }
 
     /// The value of a property, unless it is empty.

@@ -22,6 +22,7 @@ use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
+use crate::ordered::CollectOrdered;
 
 /// How long all leaders together wait for new records.
 const MAX_WAIT_MS: i32 = 250;
@@ -183,7 +184,7 @@ impl ShareConsumer {
             epoch: 0,
         };
         self.sessions = cluster.leaders(&partitions).await?.into_iter().map(session).collect();
-        (self.names, self.is_stale) = (ids.into_iter().map(|(name, id)| (id, name)).collect(), false);
+        (self.names, self.is_stale) = (ids.into_iter().map(|(name, id)| (id, name)).collect_map(), false);
         Ok(())
     }
 

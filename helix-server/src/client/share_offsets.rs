@@ -10,6 +10,7 @@ use super::error::{ClientError, check};
 use super::offsets::Offsets;
 use super::topics::TopicPartition;
 use crate::ops::share_offsets::Backlog;
+use crate::ordered::CollectOrdered;
 use crate::wire::share_starts::{self, alter_code, describe_code};
 
 pub(crate) type Backlogs = BTreeMap<TopicPartition, Backlog>;
@@ -17,7 +18,7 @@ pub(crate) type Backlogs = BTreeMap<TopicPartition, Backlog>;
 pub(crate) async fn read(cluster: &mut Cluster, group: &str) -> Result<Offsets, ClientError> {
     let response = cluster.group(group, &share_starts::describe(group), 0..=0, describe_code).await?;
     check(&format!("group {group}"), describe_code(&response), None)?;
-    Ok(share_starts::starts(&response).collect())
+    Ok(share_starts::starts(&response).collect_map())
 }
 
 /// Only Helix has them.
@@ -30,7 +31,7 @@ pub(crate) async fn backlogs(cluster: &mut Cluster, group: &str) -> Result<Backl
         .flat_map(|topic| topic.partitions.iter().map(move |it| (topic.name.to_string(), it)));
     Ok(all
         .filter_map(|(topic, it)| Some(((topic, it.partition_index), Backlog::parse(it.metadata.as_ref()?)?)))
-        .collect())
+        .collect_map())
 }
 
 pub(crate) async fn write(cluster: &mut Cluster, group: &str, starts: &Offsets) -> Result<(), ClientError> {

@@ -8,6 +8,7 @@ use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, Met
 use super::cluster::Cluster;
 use super::error::{ClientError, check};
 use super::retry::Retry;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 /// A partition: its topic, and its number.
 pub(crate) type TopicPartition = (String, i32);
@@ -53,7 +54,7 @@ impl From<&MetadataResponsePartition> for Partition {
         let ids = |nodes: &[kafka_protocol::messages::BrokerId]| nodes.iter().map(|node| node.0).collect();
         // Without a leader, nothing takes dead replicas out of the set.
         let mut in_sync = partition.isr_nodes.clone();
-        let offline = BTreeSet::from_iter(&partition.offline_replicas);
+        let offline = partition.offline_replicas.iter().collect_set();
         in_sync.retain(|node| !offline.contains(node));
         Self {
             index: partition.partition_index,
@@ -67,7 +68,7 @@ impl From<&MetadataResponsePartition> for Partition {
 impl From<&MetadataResponseTopic> for Topic {
     fn from(topic: &MetadataResponseTopic) -> Self {
         let mut partitions: Vec<Partition> = topic.partitions.iter().map(Partition::from).collect();
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.order_by_key(|partition| partition.index);
         let name = topic.name.as_ref().map_or("", |name| name.as_str()).to_owned();
         Self { name, is_internal: topic.is_internal, partitions }
     }
@@ -77,7 +78,7 @@ impl From<&MetadataResponseTopic> for Topic {
 pub(crate) fn partition_list(mut partitions: Vec<(&str, i32)>) -> String {
     const MAX_NAMED: usize = 6;
     // The user's own topics come before internal ones.
-    partitions.sort_by_key(|(topic, index)| (topic.starts_with("__"), *topic, *index));
+    partitions.order_by_key(|(topic, index)| (topic.starts_with("__"), *topic, *index));
     let named: Vec<String> =
         partitions.iter().take(MAX_NAMED).map(|(topic, index)| format!("{topic}-{index}")).collect();
     match partitions.len() - named.len() {
@@ -113,7 +114,7 @@ impl Cluster {
     /// All topics, in the order of their names.
     pub(crate) async fn all_topics(&mut self) -> Result<Vec<Topic>, ClientError> {
         let mut topics: Vec<Topic> = self.metadata(None).await?.topics.iter().map(Topic::from).collect();
-        topics.sort_by(|one, other| one.name.cmp(&other.name));
+        topics.order_by(|one, other| one.name.cmp(&other.name));
         Ok(topics)
     }
 
@@ -177,7 +178,7 @@ impl Cluster {
     ) -> Result<(ByLeader, Vec<TopicPartition>), ClientError> {
         let names: BTreeSet<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
         let topics = self.topics(&Vec::from_iter(names)).await?;
-        let topics: BTreeMap<&String, &Topic> = topics.iter().map(|topic| (&topic.name, topic)).collect();
+        let topics: BTreeMap<&String, &Topic> = topics.iter().map(|topic| (&topic.name, topic)).collect_map();
         let (mut by_leader, mut without) = (ByLeader::new(), Vec::new());
         for partition in partitions {
             match topics.get(&partition.0).and_then(|topic| topic.partition(partition.1)?.leader) {

@@ -12,6 +12,7 @@ use super::error::{ClientError, check};
 use super::topics::{Topic, TopicPartition, unknown};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::ops::transaction_report::shell_word;
+use crate::ordered::OrderBy;
 
 /// Kafka's states in which partitions wait for a marker.
 pub(crate) const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
@@ -110,7 +111,7 @@ impl Cluster {
             errors.extend(self.add_details(node, &mut listed).await.err());
             all.extend(listed);
         }
-        all.sort_by(|one, other| one.id.cmp(&other.id));
+        all.order_by(|one, other| one.id.cmp(&other.id));
         (all, errors)
     }
 

@@ -6,6 +6,7 @@ use helix_raft::{GroupId, ReplicaId, Term};
 use parking_lot::{Mutex, RwLock};
 
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 use crate::peers::control::{ControlMessage, LeaderDelta};
 use crate::watch;
 
@@ -153,7 +154,7 @@ impl LeaderTable {
             .filter(|(_, info)| wanted(info.leader))
             .map(|(group, info)| (*group, info.clone()))
             .collect();
-        led.sort_by_key(|(group, _)| *group);
+        led.order_by_key(|(group, _)| *group);
         led
     }
 

@@ -13,6 +13,7 @@ use crate::client::transactions::OPEN_STATES;
 use crate::commands::table::Table;
 use crate::commands::time::now_ms;
 use crate::ops::transaction_report::shell_word;
+use crate::ordered::CollectOrdered;
 
 /// The oldest open transaction of a partition. The user may lack the rights to learn more than its offset.
 #[derive(Default)]
@@ -33,7 +34,7 @@ impl BlockedPartitions {
         let held = stable.into_iter().filter(|(partition, stable)| ends.get(partition) > Some(stable));
         let held = held
             .map(|(partition, start_offset)| (partition, Blocking { start_offset, ..Blocking::default() }));
-        let mut found: BTreeMap<TopicPartition, Blocking> = held.collect();
+        let mut found: BTreeMap<TopicPartition, Blocking> = held.collect_map();
         if found.is_empty() {
             return Self(found);
         }

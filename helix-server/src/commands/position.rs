@@ -7,6 +7,7 @@ use crate::client::cluster::Cluster;
 use crate::client::error::ClientError;
 use crate::client::offsets::{EARLIEST, Isolation, LATEST, Offsets};
 use crate::client::topics::TopicPartition;
+use crate::ordered::CollectOrdered;
 
 /// A position in every partition of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Position {
                 Self::Time(_) => at_time.get(partition).copied().unwrap_or(next),
             }
         };
-        Ok(partitions.iter().map(|partition| (partition.clone(), offset(partition))).collect())
+        Ok(partitions.iter().map(|partition| (partition.clone(), offset(partition))).collect_map())
     }
 }
 

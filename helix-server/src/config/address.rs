@@ -7,6 +7,7 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 
 /// A host name or IP address, and a port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -139,7 +140,7 @@ pub fn parse_peers(text: &str) -> Result<Vec<Peer>, AddressError> {
         }
         peers.push(Peer { node, address });
     }
-    peers.sort_by_key(|peer| peer.node);
+    peers.order_by_key(|peer| peer.node);
     Ok(peers)
 }
 

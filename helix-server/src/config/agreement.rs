@@ -14,6 +14,7 @@ use super::topic::{self, DefaultValue, TopicProperty};
 use super::topic_defaults;
 use super::value::{NOT_SET, WriteDurability};
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 
 type Values = BTreeMap<String, String>;
 /// Values by name, each with a node that had it.
@@ -160,7 +161,7 @@ impl Comparison<'_> {
             self.chosen(name, rule).filter(|it| !it.0.is_empty()).or_else(|| self.chosen(name, Rule::Usual))
         };
         let chosen = open.filter_map(|(name, rule)| Some((name.to_owned(), real(name, rule)?)));
-        chosen.filter(|(name, (value, _))| *value != get(&self.defaults, name)).collect()
+        chosen.filter(|(name, (value, _))| *value != get(&self.defaults, name)).collect_map()
     }
 
     pub(super) fn differences(&self) -> Vec<Difference> {

@@ -8,6 +8,7 @@ use super::given::{Given, Source};
 use super::listeners::ListenerConfig;
 use super::properties::REGISTRY_LISTEN;
 use super::settings::ServerConfig;
+use crate::ordered::OrderBy;
 
 const FLAG: &str = "--dev";
 const LOOPBACK: &str = "127.0.0.1";
@@ -63,5 +64,5 @@ pub(super) fn add_defaults(given: &mut Vec<Given>, listener: Option<&ListenerCon
         place: FLAG.to_owned(),
     };
     given.extend(defaults.into_iter().map(default));
-    given.sort_by_key(|it| it.source);
+    given.order_by_key(|it| it.source);
 }

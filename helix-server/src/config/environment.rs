@@ -7,6 +7,7 @@ use super::given::Source;
 use super::{
     ConfigError, Given, Note, PROPERTIES, SETTINGS, access, inert, suggest, topic_defaults, translate,
 };
+use crate::ordered::OrderBy;
 
 const PREFIX: &str = "HELIX_";
 /// The variable of `--config`, which [`read`] leaves to the caller.
@@ -63,7 +64,7 @@ pub(super) fn read(variables: impl IntoIterator<Item = (OsString, OsString)>) ->
         .filter(|(name, value)| (name.starts_with(PREFIX) || name == LOG_FILTER) && !value.trim().is_empty())
         .collect();
     // HELIX_LOG_LEVEL comes after RUST_LOG, so that it wins.
-    variables.sort_by_key(|(name, _)| (name != LOG_FILTER, name.clone()));
+    variables.order_by_key(|(name, _)| (name != LOG_FILTER, name.clone()));
     for (variable, value) in variables {
         let given = |name: &str| Given {
             source: Source::Environment,

@@ -7,6 +7,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::{ConfigError, Given, properties_file};
+use crate::ordered::OrderBy;
 use crate::text_file;
 
 /// The settings in a file, and its errors.
@@ -66,8 +67,8 @@ fn read_toml(path: &Path, text: &str) -> Contents {
     }
     reader.flatten("", table.get_ref());
     // The table is sorted by name. Report in the order of lines.
-    reader.given.sort_by_key(|(line, _)| *line);
-    reader.problems.sort_by_key(|(line, _)| *line);
+    reader.given.order_by_key(|(line, _)| *line);
+    reader.problems.order_by_key(|(line, _)| *line);
     Contents {
         given: reader.given.into_iter().map(|(_, given)| given).collect(),
         problems: reader.problems.into_iter().map(|(_, problem)| problem).collect(),

@@ -16,6 +16,7 @@ use super::tiering;
 use super::topic::TopicConfigError;
 use super::units::Quantity;
 use super::{access, dev, environment, file, inert, suggest, topic_defaults, translate};
+use crate::ordered::OrderBy;
 use crate::secrets::is_secret;
 
 /// The values from all sources, and the errors so far.
@@ -57,7 +58,7 @@ impl Gathered {
     /// must not ignore.
     pub fn resolve(self) -> Result<ServerConfig, ConfigErrors> {
         let Self { mut given, mut notes, mut problems, dev_directory } = self;
-        given.sort_by_key(|given| given.source); // stable: order within a source is kept
+        given.order_by_key(|given| given.source); // stable: order within a source is kept
         // The image's values only fill gaps: nothing else may give way to them, or conflict with them.
         let mut of_image: Vec<Given> = given.extract_if(.., |given| given.source == Source::Image).collect();
         let translated = translate::translate(&given);
@@ -66,7 +67,7 @@ impl Gathered {
         // Helix's own names override Kafka's.
         given.retain(|given| !translate::is_translated(&given.name));
         given.splice(0..0, of_image.into_iter().chain(translated.given));
-        given.sort_by_key(|given| given.source);
+        given.order_by_key(|given| given.source);
         if let Some(directory) = dev_directory {
             problems.extend(dev::refusals(&given));
             dev::add_defaults(&mut given, translated.listeners.first(), &directory);

@@ -16,6 +16,7 @@ use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::api::scram_code;
+use crate::ordered::OrderBy;
 use crate::security::acl::{Acl, CLUSTER, Operation, ResourceKind};
 use crate::security::host;
 use crate::security::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramHash};
@@ -63,7 +64,7 @@ pub(super) fn acls(viewer: &Viewer, wanted: &Wanted) -> Result<Acls, Refusal> {
     let all = viewer.image.access().acls.iter();
     let mut named: Vec<&Acl> =
         all.filter(|acl| wanted.names(&acl.principal) || wanted.names(&acl.name)).collect();
-    named.sort_by_key(|acl| &acl.principal);
+    named.order_by_key(|acl| &acl.principal);
     let list = Page::of(named, wanted.page).map(Acl::clone);
     Ok(Acls { list, is_enforced: viewer.broker().config().authorizer.is_on() })
 }

@@ -7,6 +7,7 @@ use super::words::{plural, sentence_case};
 use crate::ids::NodeId;
 use crate::monitor::Affected;
 use crate::ops::move_report::Warning;
+use crate::ordered::OrderBy;
 use crate::security::listener::CertificateInUse;
 
 /// A disk with less free space than this part of it is nearly full.
@@ -119,7 +120,7 @@ impl Findings {
         alarms.extend(self.disks.iter().filter_map(|(node, space)| disk(*node, *space)));
         alarms.extend(self.certificates.iter().filter_map(|used| certificate(used, self.now_s)));
         alarms.extend(self.consumers.iter().cloned());
-        alarms.sort_by_key(|alarm| alarm.level);
+        alarms.order_by_key(|alarm| alarm.level);
         alarms
     }
 }

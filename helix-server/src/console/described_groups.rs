@@ -14,6 +14,7 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::ops::transaction_report::shell_word;
+use crate::ordered::CollectOrdered;
 use crate::wire::described::{self, Assigned, DEAD, Group, Topics};
 
 const CLASSIC_VERSION: i16 = 5;
@@ -85,7 +86,7 @@ pub(super) async fn describe(
     let mut all: BTreeMap<_, _> = groups
         .into_iter()
         .map(|group| (group.group_id.to_string(), shown(viewer, &Group::of_classic(&group))))
-        .collect();
+        .collect_map();
     if !request.group_ids.is_empty() && viewer.broker().has_consumer_groups() {
         let groups = viewer.call_on(node, CONSUMER_VERSION, &request).await?.groups.into_iter();
         let found = groups.filter(|group| group.error_code != ResponseError::GroupIdNotFound.code());
@@ -135,7 +136,9 @@ fn shown(viewer: &Viewer, group: &Group<'_>) -> Result<Described, Refusal> {
         let (assignment, target) = match member.assigned {
             Assigned::ByLeader(bytes) => (members::assignment(bytes), None),
             Assigned::Shared(topics) => (
-                Some(topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect()),
+                Some(
+                    topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect_map(),
+                ),
                 None,
             ),
             Assigned::ByBroker { current, target } => (Some(by_topic(current)), Some(by_topic(target))),
@@ -154,5 +157,5 @@ fn shown(viewer: &Viewer, group: &Group<'_>) -> Result<Described, Refusal> {
 }
 
 fn by_topic(topics: Topics<'_>) -> Assignment {
-    topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect()
+    topics.iter().map(|it| (it.topic_name.to_string(), it.partitions.clone())).collect_map()
 }

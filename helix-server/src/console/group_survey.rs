@@ -14,6 +14,7 @@ use super::viewer::Viewer;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ids::NodeId;
 use crate::ops::share_offsets::Backlog;
+use crate::ordered::CollectOrdered;
 
 const LIST_VERSION: i16 = 4;
 const OFFSETS_VERSION: i16 = 8;
@@ -34,7 +35,7 @@ pub(super) struct Surveyed {
 /// The groups that the user may see, by name and with their coordinators, and why others may be missing.
 pub(super) async fn ids(viewer: &Viewer) -> (Vec<(String, NodeId)>, Vec<String>) {
     let stored_in = viewer.image.topic_named(GROUPS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
-    let leaders: BTreeSet<_> = stored_in.map(|one| viewer.broker().live_leader(one.group)).collect();
+    let leaders: BTreeSet<_> = stored_in.map(|one| viewer.broker().live_leader(one.group)).collect_set();
     let (mut found, mut missing) = (Vec::new(), Vec::new());
     if leaders.contains(&None) {
         missing.push("their coordinators are down, or waiting for a majority of the nodes".to_owned());
@@ -124,18 +125,19 @@ async fn committed(viewer: &Viewer, node: NodeId, ids: &[String]) -> ByGroup<BTr
                     },
                 )
             });
-            (topic.name.to_string(), commits.collect())
+            (topic.name.to_string(), commits.collect_map())
         });
-        (group.group_id.to_string(), Refusal::check(group.error_code, None).map(|()| topics.collect()))
+        (group.group_id.to_string(), Refusal::check(group.error_code, None).map(|()| topics.collect_map()))
     });
-    Ok(groups.collect())
+    Ok(groups.collect_map())
 }
 
 /// The offsets of the given topics that exist and that the user may see.
 pub(super) async fn extents(viewer: &Viewer, topics: BTreeSet<&String>) -> BTreeMap<String, Extents> {
     let existing = topics.into_iter().filter_map(|name| viewer.image.topic_named(name));
     let seen: Vec<_> = existing.filter(|topic| viewer.sees_topic(&topic.name)).collect();
-    let wanted: Partitions = seen.iter().map(|topic| (topic.name.clone(), offsets::numbers(topic))).collect();
+    let wanted: Partitions =
+        seen.iter().map(|topic| (topic.name.clone(), offsets::numbers(topic))).collect_map();
     let (oldest, newest) = tokio::join!(
         offsets::find(viewer, &wanted, Spot::Oldest),
         offsets::find(viewer, &wanted, Spot::Newest)
@@ -148,5 +150,5 @@ pub(super) async fn extents(viewer: &Viewer, topics: BTreeSet<&String>) -> BTree
         };
         (topic.name.clone(), Extents::new(offsets::numbers(topic).into_iter().map(extent).collect()))
     });
-    all.collect()
+    all.collect_map()
 }

@@ -17,6 +17,7 @@ use super::viewer::Viewer;
 use super::{stuck, transactions};
 use crate::coordinator::share::held::Held;
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 use crate::security::acl::Operation;
 use crate::wire::described::SHARE;
 
@@ -131,7 +132,7 @@ pub(super) async fn consumers(viewer: &Viewer, question: &ConsumersQuestion) -> 
 /// An unknown lag may be the largest.
 fn by_lag(mut rows: Vec<GroupRow>) -> Vec<GroupRow> {
     let unknown = |row: &GroupRow| if row.partitions == Some(0) { 0 } else { i64::MAX };
-    rows.sort_by_key(|row| Reverse(row.lag.lag.unwrap_or_else(|| unknown(row))));
+    rows.order_by_key(|row| Reverse(row.lag.lag.unwrap_or_else(|| unknown(row))));
     rows
 }
 
@@ -158,7 +159,7 @@ async fn rows(viewer: &Viewer, groups: Vec<Surveyed>) -> Vec<GroupRow> {
         }
     };
     let mut rows: Vec<GroupRow> = groups.into_iter().map(row).collect();
-    rows.sort_by(|one, other| one.group.cmp(&other.group));
+    rows.order_by(|one, other| one.group.cmp(&other.group));
     rows
 }
 
@@ -192,7 +193,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
         read_topics(&commits, &extents).flat_map(|(topic, one, all)| offset_rows(topic, one, all, stalled));
     let mut rows: Vec<OffsetRow> = rows.collect();
     if question.sort == Order::Lag {
-        rows.sort_by_key(|row| Reverse((row.is_stuck, row.lag.unwrap_or(i64::MAX))));
+        rows.order_by_key(|row| Reverse((row.is_stuck, row.lag.unwrap_or(i64::MAX))));
     }
     let offsets = Page::of(rows, question.page).map(|row| row.with_reader(&described));
     let (held, unfinished) = if described.protocol == SHARE {

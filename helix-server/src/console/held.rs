@@ -10,6 +10,7 @@ use super::alarms::{Alarm, Level};
 use super::viewer::Viewer;
 use crate::coordinator::node_call::Callee;
 use crate::coordinator::share::held::Held;
+use crate::ordered::CollectOrdered;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -17,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) async fn find(viewer: &Viewer, group: &str, topics: BTreeSet<String>) -> (Held, Vec<Alarm>) {
     let partitions =
         topics.iter().filter_map(|name| viewer.image.topic_named(name)).flat_map(|it| &it.partitions);
-    let leaders = BTreeSet::from_iter(partitions.map(|it| viewer.broker().live_leader(it.group)));
+    let leaders = partitions.map(|it| viewer.broker().live_leader(it.group)).collect_set();
     let ask = async |node: Option<_>| match node? == viewer.node() {
         true => Some(viewer.services.shares.held(group, &topics)),
         false => {

@@ -10,6 +10,7 @@ use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::monitor::reports;
 use crate::ops::journal::{Rates, SAMPLE_INTERVAL_MS, Sample};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 /// A sample that is missing for a shorter time may still come.
@@ -81,8 +82,8 @@ impl Moment {
             under_replicated: all().map(|one| one.under_replicated).sum(),
             // One node reports them all, or one on each side of a cut.
             without_leader: all().map(|one| one.without_leader).max().unwrap_or(0),
-            produce_p99_us: all().filter_map(|one| Some((one.node, one.produce_p99_us?))).collect(),
-            log_bytes: all().map(|one| (one.node, one.log_bytes)).collect(),
+            produce_p99_us: all().filter_map(|one| Some((one.node, one.produce_p99_us?))).collect_map(),
+            log_bytes: all().map(|one| (one.node, one.log_bytes)).collect_map(),
         }
     }
 }

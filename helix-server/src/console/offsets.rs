@@ -15,6 +15,7 @@ use crate::broker::lookup;
 use crate::controller::image::TopicImage;
 use crate::coordinator::lag;
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 use crate::partition::view::PartitionView;
 
 const LIST_OFFSETS_VERSION: i16 = 6;
@@ -86,7 +87,7 @@ pub(super) async fn in_topic(
     spot: Spot,
 ) -> BTreeMap<i32, i64> {
     let found = find(viewer, &Partitions::from([(topic.to_owned(), numbers.clone())]), spot).await;
-    found.into_iter().map(|((_, number), offset)| (number, offset)).collect()
+    found.into_iter().map(|((_, number), offset)| (number, offset)).collect_map()
 }
 
 /// The numbers of a topic's partitions.
@@ -176,5 +177,5 @@ async fn request(viewer: &Viewer, node: NodeId, partitions: &Partitions, spot: S
     answered
         .filter(|(_, partition)| partition.error_code == 0)
         .map(|(name, partition)| ((name, partition.partition_index), partition.offset))
-        .collect()
+        .collect_map()
 }

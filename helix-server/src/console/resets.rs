@@ -18,6 +18,7 @@ use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::api::audit;
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 use crate::security::acl::Operation;
 use crate::wire::described::SHARE;
 use crate::wire::share_starts;
@@ -91,7 +92,7 @@ async fn plan(viewer: &Viewer, reset: &Reset) -> Result<(NodeId, &'static str, V
         Target::Oldest => oldest.clone(),
         Target::Newest => newest.clone(),
         Target::Time(time_ms) => find(Spot::Time(*time_ms)).await,
-        Target::Offset(offset) => numbers.iter().map(|number| (*number, *offset)).collect(),
+        Target::Offset(offset) => numbers.iter().map(|number| (*number, *offset)).collect_map(),
         Target::Offsets(given) => given.clone(),
     };
     let step = |number: &i32| {
@@ -115,7 +116,7 @@ pub(super) async fn reset(viewer: &Viewer, reset: &Reset) -> Result<BTreeMap<i32
     } else {
         commit(viewer, reset, coordinator, &steps).await?;
     }
-    Ok(steps.iter().map(|step| (step.partition, step.to)).collect())
+    Ok(steps.iter().map(|step| (step.partition, step.to)).collect_map())
 }
 
 async fn commit(viewer: &Viewer, reset: &Reset, coordinator: NodeId, steps: &[Step]) -> Result<(), Refusal> {

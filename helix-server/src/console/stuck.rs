@@ -9,6 +9,7 @@ use super::group_survey::{self, Surveyed};
 use super::turns::Turns;
 use super::viewer::Viewer;
 use super::words::age;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 use crate::monitor::{Affected, reports};
 use crate::ops::journal::{NO_COMMIT, Stall};
@@ -50,7 +51,7 @@ async fn stalls_after(viewer: &Viewer, turn: impl Future<Output: Send>) -> Stall
     let uncommitted = reported.iter().filter(|it| it.offset == NO_COMMIT).map(|it| &it.topic).collect();
     let (groups, extents) =
         tokio::join!(group_survey::groups(viewer, ids), group_survey::extents(viewer, uncommitted));
-    let groups = BTreeMap::from_iter(groups.iter().map(|group| (&group.id, group)));
+    let groups = groups.iter().map(|group| (&group.id, group)).collect_map();
     let mut all = Stalls::new();
     for stall in reported.into_iter().filter(|it| groups.get(&it.group).is_none_or(|group| lasts(it, group)))
     {
@@ -82,7 +83,7 @@ fn lasts(stall: &Stall, group: &Surveyed) -> bool {
 pub(super) fn alarms(stalls: &Stalls) -> Vec<Alarm> {
     let mut groups: Vec<&Vec<Stuck>> = stalls.values().collect();
     // Nodes differ a little on ages, which must not change the order with each answer.
-    groups.sort_by_key(|stalls| (stalls[0].stall.offset == NO_COMMIT, -stalls[0].stall.age_ms / 60_000));
+    groups.order_by_key(|stalls| (stalls[0].stall.offset == NO_COMMIT, -stalls[0].stall.age_ms / 60_000));
     let mut alarms: Vec<Alarm> = groups.iter().take(MAX_ALARMS).map(|stalls| alarm(stalls)).collect();
     if groups.len() > MAX_ALARMS {
         let title = format!("{} groups are stuck in all", groups.len());

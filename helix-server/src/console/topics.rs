@@ -19,6 +19,7 @@ use crate::monitor::reports::DiskUse;
 use crate::ops::compaction_report::CompactionReport;
 use crate::ops::journal::Rates;
 use crate::ops::tier_report::TierReport;
+use crate::ordered::OrderBy;
 use crate::partition::reader::dirt;
 use crate::security::acl::Operation;
 
@@ -62,7 +63,7 @@ fn rows(viewer: &Viewer, usage: &ClusterUse, wanted: &Wanted) -> Page<TopicRow> 
         Order::Read => row.rates.map_or(0.0, |rates| rates.bytes_out),
         Order::Name | Order::Lag => 0.0,
     };
-    rows.sort_by(|one, other| {
+    rows.order_by(|one, other| {
         let by_name = || (one.is_internal, &one.name).cmp(&(other.is_internal, &other.name));
         weight(other).total_cmp(&weight(one)).then_with(by_name)
     });

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::room::Room;
 use crate::ids::NodeId;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 /// Nodes are even while none is further from the mean than this share.
 const TOLERANCE: f64 = 0.1;
@@ -76,7 +77,7 @@ pub(crate) struct Balancer<'a> {
 impl<'a> Balancer<'a> {
     /// `nodes` must have the nodes of all replicas.
     pub(crate) fn new(nodes: &'a [Node], partitions: &'a [Partition]) -> Self {
-        let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect();
+        let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect_map();
         let topics = partitions.iter().map(|one| one.topic + 1).max().unwrap_or(0);
         let mut balancer = Self {
             nodes,
@@ -167,7 +168,7 @@ impl<'a> Balancer<'a> {
 
     fn largest_first(&self) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.partitions.len()).collect();
-        all.sort_by_key(|partition| Reverse(self.partitions[*partition].bytes));
+        all.order_by_key(|partition| Reverse(self.partitions[*partition].bytes));
         all
     }
 

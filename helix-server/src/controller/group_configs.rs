@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ordered::CollectOrdered;
+
 /// A change of one group's configurations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupConfigChange {
@@ -21,7 +23,7 @@ impl GroupConfigChange {
     pub fn apply_to(&self, before: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let kept = before.iter().filter(|(name, _)| !self.replace && !self.values.contains_key(*name));
         let set = self.values.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
-        kept.chain(set).map(|(name, value)| (name.clone(), value.clone())).collect()
+        kept.chain(set).map(|(name, value)| (name.clone(), value.clone())).collect_map()
     }
 }
 

@@ -1,7 +1,5 @@
 //! Decides which feature levels the cluster can use. Pure.
 
-use std::collections::BTreeSet;
-
 use helix_raft::{Incarnation, ReplicaId};
 
 use super::commands::{BrokerRegistration, CommandError};
@@ -10,6 +8,7 @@ use super::registration::not_supported;
 use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels, SupportedLevels};
+use crate::ordered::CollectOrdered;
 
 /// The disk of a connected node, and what its release supports.
 pub(crate) type Connected = Option<(ReplicaId, SupportedLevels)>;
@@ -103,7 +102,7 @@ pub(crate) fn is_new_cluster(image: &ClusterImage, founded: &FoundedCluster) -> 
 pub(crate) fn nodes(founded: &FoundedCluster, image: &ClusterImage) -> Vec<NodeId> {
     let has_left = |node: &NodeId| image.removed_disks().values().any(|removed| removed == node);
     let founders = founded.members.iter().map(|member| member.node).filter(|node| !has_left(node));
-    BTreeSet::from_iter(founders.chain(image.brokers().map(|broker| broker.node))).into_iter().collect()
+    founders.chain(image.brokers().map(|broker| broker.node)).collect_set().into_iter().collect()
 }
 
 /// The number of those that stay.

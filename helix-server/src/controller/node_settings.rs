@@ -11,6 +11,7 @@ use super::commands::{
 use super::image::ClusterImage;
 use crate::config::agreement::{AllSettings, Declared, Inherited, NodeSettings};
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 
 impl ClusterImage {
     pub(crate) fn settings_of(&self, node: NodeId) -> Option<&NodeSettings> {
@@ -20,7 +21,7 @@ impl ClusterImage {
     /// Lacks the nodes that have been down since level 10 began.
     pub(crate) fn all_settings(&self) -> AllSettings {
         let nodes = self.settings.iter().filter(|_| !planted("own-defaults-count"));
-        nodes.map(|(node, it)| (*node, (it.clone(), self.broker_configs(Some(*node)).clone()))).collect()
+        nodes.map(|(node, it)| (*node, (it.clone(), self.broker_configs(Some(*node)).clone()))).collect_map()
     }
 
     /// The other nodes that advertise an address of these listeners. Beside the first one, each machine may have

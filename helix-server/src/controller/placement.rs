@@ -14,6 +14,7 @@ use super::commands::MAX_TOPIC_PARTITIONS;
 use super::image::PartitionImage;
 use super::topics::BrokerLoad;
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 
 /// A broker that can hold replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,7 +98,7 @@ impl Placer {
             chosen.push(best);
         }
         // If the leader fails, the next replica in this order takes over first.
-        chosen.sort_by_key(|one| !one.is_alive);
+        chosen.order_by_key(|one| !one.is_alive);
         let nodes: Vec<NodeId> = chosen.into_iter().map(|one| one.node).collect();
         note(topic_load, nodes.iter().copied());
         for one in &mut self.candidates {

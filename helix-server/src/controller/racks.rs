@@ -1,9 +1,8 @@
 //! Whether replicas are spread over the racks. Nodes without a rack count as one.
 
-use std::collections::BTreeSet;
-
 use super::image::ClusterImage;
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 
 impl ClusterImage {
     pub(crate) fn rack_of(&self, node: NodeId) -> Option<&str> {
@@ -22,7 +21,7 @@ impl ClusterImage {
 
     /// The number of racks with nodes that stay.
     pub(crate) fn rack_count(&self) -> usize {
-        BTreeSet::from_iter(self.staying_nodes().map(|node| self.rack_of(node))).len()
+        self.staying_nodes().map(|node| self.rack_of(node)).collect_set().len()
     }
 
     /// Whether another node in the place of one of these would spread them better.

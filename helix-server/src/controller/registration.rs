@@ -13,6 +13,7 @@ use super::image::{ClusterImage, TopicImage};
 use super::node_states::NodeState;
 use crate::ids::NodeId;
 use crate::levels::{HELIX_VERSION, Level, SupportedLevels};
+use crate::ordered::CollectOrdered;
 
 /// A disk that a node has, or has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,7 +177,7 @@ impl ClusterImage {
             let disk = |broker: &BrokerRegistration| {
                 (broker.replica, Disk { node: broker.node, incarnation: broker.incarnation, process: 0 })
             };
-            self.disks = self.brokers.values().map(disk).collect();
+            self.disks = self.brokers.values().map(disk).collect_map();
             self.voters = change.voters;
             self.epochs_from_zero = Some(GroupId(self.next_group));
         }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::image::{ClusterImage, ReplicaAssignment};
 use crate::ids::NodeId;
+use crate::ordered::{CollectOrdered, OrderBy};
 
 /// How many more bytes a disk takes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,12 +113,12 @@ impl Allotment {
             let spare_bytes = self.rooms[&place.node].bytes(is_healing) / counts[&place.node];
             ((group, place.replica), self.sizes.get(&group).unwrap_or(&0).saturating_add(spare_bytes))
         };
-        fitting.map(permit).collect()
+        fitting.map(permit).collect_map()
     }
 
     /// Copies that are nearly done come first, and then the oldest moves.
     fn allot(&mut self) {
-        self.copies.sort_by_key(|it| if it.has_begun { (0, it.bytes_left) } else { (1, it.number) });
+        self.copies.order_by_key(|it| if it.has_begun { (0, it.bytes_left) } else { (1, it.number) });
         for copy in &mut self.copies {
             let Some(room) = self.rooms.get_mut(&copy.place.node) else { continue };
             let NewReplica { bytes_left, is_healing, .. } = *copy;

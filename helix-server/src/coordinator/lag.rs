@@ -14,6 +14,7 @@ use crate::broker::{Broker, fetch};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::coordinator::node_call::{Callee, Place};
 use crate::ids::NodeId;
+use crate::ordered::CollectOrdered;
 use crate::partition::batch::BatchHeader;
 use crate::partition::last_record::{Batches, Search};
 use crate::partition::reader::by_time;
@@ -78,7 +79,7 @@ pub(crate) async fn records_ends(broker: &Broker, groups: BTreeSet<GroupId>) -> 
 /// The same of those that this node leads.
 pub(crate) async fn records_ends_here(broker: &Broker, groups: &[GroupId]) -> Vec<(GroupId, i64)> {
     let led = groups.iter().filter_map(|group| broker.partition(*group)).filter(|it| it.leadership().serving);
-    let mut ends = BTreeMap::from_iter(led.map(|it| (it.group, it.high_watermark())));
+    let mut ends = led.map(|it| (it.group, it.high_watermark())).collect_map();
     ends.extend(
         empty_ends(broker, ends.keys().copied().collect())
             .await

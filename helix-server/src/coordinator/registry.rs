@@ -22,6 +22,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::internal_topics::is_coordinated;
 use crate::env::Task;
 use crate::log_limit::LogLimit;
+use crate::ordered::CollectOrdered;
 use crate::partition::view::{Leadership, PartitionView};
 use crate::watch;
 
@@ -276,7 +277,7 @@ impl<M: StateMachine> Coordinators<M> {
             let leadership = view.leadership();
             leadership.serving.then_some((number, (view, leadership.epoch)))
         });
-        led.collect()
+        led.collect_map()
     }
 
     async fn update_running(&self, running: &mut BTreeMap<usize, Running>) {

@@ -19,6 +19,7 @@ use super::settings::Rules;
 use super::shared::{Shared, now_ms};
 use crate::client::fetch_session::{FetchSession, PartitionId, Read};
 use crate::ops::mirror_fields::tagged;
+use crate::ordered::CollectOrdered;
 
 const MAX_WAIT_MS: i32 = 500;
 const IDLE_PAUSE: Duration = Duration::from_millis(50);
@@ -123,7 +124,7 @@ impl<'a> Lane<'a> {
         let epoch = |route: &Route| {
             Some((route.partition.clone(), (route.source_epoch, stored(route).ok()?.epoch()?)))
         };
-        let epochs = EpochEnds(due.iter().filter_map(|it| epoch(&it.route)).collect());
+        let epochs = EpochEnds(due.iter().filter_map(|it| epoch(&it.route)).collect_map());
         let epoch_ends = epochs.over(&mut self.source, &epochs.partitions()).await?;
         let position = |route: &Route| {
             let (stored, start) = (stored(route)?, *starts.of(&route.partition)?);

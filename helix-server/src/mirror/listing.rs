@@ -10,6 +10,7 @@ use crate::client::topics::TopicPartition;
 use crate::config::HostPort;
 use crate::ids::ClusterId;
 use crate::ops::mirror_fields::{is_tagged, tag_value};
+use crate::ordered::CollectOrdered;
 
 /// Kafka's brokers write it, but don't mark it as internal.
 const TIERING_TOPIC: &str = "__remote_log_metadata";
@@ -77,8 +78,8 @@ impl Listing {
         Self {
             cluster_id: response.cluster_id.as_deref().unwrap_or_default().to_owned(),
             has_mirrors: is_tagged(&response.unknown_tagged_fields),
-            nodes: nodes.collect(),
-            topics: response.topics.iter().filter_map(Listed::of).collect(),
+            nodes: nodes.collect_map(),
+            topics: response.topics.iter().filter_map(Listed::of).collect_map(),
         }
     }
 

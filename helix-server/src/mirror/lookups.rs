@@ -20,6 +20,7 @@ use crate::client::cluster::topic_name;
 use crate::client::offsets::{self, EARLIEST, Isolation, LATEST};
 use crate::client::topics::{ByLeader, TopicPartition};
 use crate::ops::mirror_fields::{MirrorReport, tag_value, tagged};
+use crate::ordered::CollectOrdered;
 use crate::wire::guard::responses::Guarded;
 
 pub(crate) struct Found<T> {
@@ -92,7 +93,7 @@ pub(crate) trait Lookup {
         for (leader, partition) in partitions.iter().filter_map(|it| Some((listing.leader(it)?, it))) {
             led.entry(leader.node).or_default().push(partition.clone());
         }
-        let requests = led.iter().map(|(node, partitions)| (*node, self.request(partitions))).collect();
+        let requests = led.iter().map(|(node, partitions)| (*node, self.request(partitions))).collect_map();
         for (node, response) in site.each(requests, Self::VERSIONS).await {
             match response {
                 Ok(response) => Self::read(&response, &mut found),

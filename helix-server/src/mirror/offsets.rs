@@ -26,6 +26,7 @@ use crate::client::topics::TopicPartition;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::{OffsetCopy, tag_value, tagged};
 use crate::ops::share_offsets::SHARE_MARK;
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::wire::described::SHARE;
 use crate::wire::share_starts;
 
@@ -76,7 +77,7 @@ pub(crate) async fn list(
     }
     let mut groups = Vec::new();
     for (node, response) in site
-        .each(source.nodes.keys().map(|node| (*node, ListGroupsRequest::default())).collect(), 4..=5)
+        .each(source.nodes.keys().map(|node| (*node, ListGroupsRequest::default())).collect_map(), 4..=5)
         .await
     {
         match response.and_then(|it| site.side.check(it.error_code, None).map(|()| it.groups)) {
@@ -84,7 +85,7 @@ pub(crate) async fn list(
             Err(error) => drop(errors.insert(format!("can't list the groups of {error}"))),
         }
     }
-    groups.sort_by(|(_, one), (_, other)| one.group_id.cmp(&other.group_id));
+    groups.order_by(|(_, one), (_, other)| one.group_id.cmp(&other.group_id));
     groups
 }
 
@@ -205,7 +206,7 @@ pub(crate) async fn coordinators(
 ) -> Result<BTreeMap<GroupId, i32>, String> {
     let found = site.any(&FindCoordinatorRequest::default().with_coordinator_keys(groups), 4..=4).await?;
     let found = found.coordinators.into_iter().filter(|it| it.error_code == 0);
-    Ok(found.map(|it| (GroupId(it.key), it.node_id.0)).collect())
+    Ok(found.map(|it| (GroupId(it.key), it.node_id.0)).collect_map())
 }
 
 pub(crate) fn copy_of(
@@ -245,7 +246,7 @@ pub(crate) async fn fetch_listed(
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
     let (shared, others): (Vec<_>, Vec<_>) = listed.iter().partition(|(_, it)| is_shared(it));
     let mut found =
-        fetch(site, others.into_iter().map(|(node, it)| (it.group_id.clone(), *node)).collect()).await;
+        fetch(site, others.into_iter().map(|(node, it)| (it.group_id.clone(), *node)).collect_map()).await;
     let marked = |(key, start)| {
         (
             key,
@@ -258,7 +259,10 @@ pub(crate) async fn fetch_listed(
         for (_, response) in site.each([(*node, share_starts::describe(group_id))].into(), 0..=0).await {
             let checked =
                 response.and_then(|it| site.side.check(share_starts::describe_code(&it), None).map(|()| it));
-            found.insert(group_id.clone(), checked.map(|it| share_starts::starts(&it).map(marked).collect()));
+            found.insert(
+                group_id.clone(),
+                checked.map(|it| share_starts::starts(&it).map(marked).collect_map()),
+            );
         }
     }
     found
@@ -293,7 +297,8 @@ pub(crate) async fn fetch(
             let all = group.topics.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |it| ((topic.name.to_string(), it.partition_index), it))
             });
-            let committed = all.filter(|(_, it)| it.committed_offset >= 0 || it.error_code != 0).collect();
+            let committed =
+                all.filter(|(_, it)| it.committed_offset >= 0 || it.error_code != 0).collect_map();
             found.insert(group.group_id, side.check(group.error_code, None).map(|()| committed));
         }
     }
@@ -308,7 +313,7 @@ pub(crate) async fn commit(
     // Another copier, a client or a promotion was faster.
     let overtaken =
         [ResponseError::RebalanceInProgress, ResponseError::UnknownTopicOrPartition].map(|it| it.code());
-    let requests = BTreeMap::from_iter((!request.topics.is_empty()).then_some((coordinator, request)));
+    let requests = (!request.topics.is_empty()).then_some((coordinator, request)).into_iter().collect_map();
     for (_, response) in helix.each(requests, 8..=8).await {
         let codes = response?.topics.into_iter().flat_map(|topic| topic.partitions).map(|it| it.error_code);
         for code in codes.filter(|code| !overtaken.contains(code)) {

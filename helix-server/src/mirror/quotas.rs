@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::cluster::text;
 use crate::mirror::site::Site;
+use crate::ordered::CollectOrdered;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Quota {
@@ -32,18 +33,17 @@ pub(crate) async fn list(site: &mut Site) -> Result<BTreeMap<Quota, f64>, String
         .check(response.error_code, None)
         .map_err(|error| format!("can't list the quotas of {error}"))?;
     let all = response.entries.into_iter().flatten().flat_map(|entry| {
-        let entity = BTreeMap::from_iter(
-            entry
-                .entity
-                .into_iter()
-                .map(|it| (it.entity_type.to_string(), it.entity_name.map(|name| name.to_string()))),
-        );
+        let entity = entry
+            .entity
+            .into_iter()
+            .map(|it| (it.entity_type.to_string(), it.entity_name.map(|name| name.to_string())))
+            .collect_map();
         entry
             .values
             .into_iter()
             .map(move |it| (Quota { entity: entity.clone(), key: it.key.to_string() }, it.value))
     });
-    Ok(all.collect())
+    Ok(all.collect_map())
 }
 
 /// Without a value, it removes the quota.

@@ -19,6 +19,7 @@ use crate::client::settings::Settings;
 use crate::config::HostPort;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::tagged;
+use crate::ordered::CollectOrdered;
 use crate::wire::guard::responses::Guarded;
 
 /// How long a node may be silent.
@@ -143,7 +144,7 @@ impl Site {
         requests: BTreeMap<i32, R>,
         versions: RangeInclusive<i16>,
     ) -> Vec<(i32, Result<R::Response, String>)> {
-        let (side, mut links) = (self.side, BTreeMap::from_iter(&mut self.links));
+        let (side, mut links) = (self.side, self.links.iter_mut().collect_map());
         let calls = requests.iter().map(|(node, request)| {
             let (link, versions) = (links.remove(node), versions.clone());
             let call = async move {

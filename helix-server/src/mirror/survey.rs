@@ -8,6 +8,7 @@ use super::lookups::{Bound, EpochEnds, Found, Lookup, Reports};
 use super::settings::is_purged;
 use super::site::{Listings, Site, Sites};
 use crate::client::topics::TopicPartition;
+use crate::ordered::CollectOrdered;
 
 const DOUBT: &str = "the copier was behind for longer than delete.retention.ms, so deleted keys may remain: run `mirror verify`";
 
@@ -89,7 +90,7 @@ pub(crate) async fn survey(sites: &mut Sites, listings: &Listings) -> Survey {
             stored.map(|stored| line(&partition, &listings.helix.topics[&partition.0], &stored, &answers));
         (partition, stored.unwrap_or_else(|error| Line::default().with(State::Stopped, error)))
     });
-    lines.collect()
+    lines.collect_map()
 }
 
 async fn mirrors(helix: &mut Site, Listings { source, helix: listing }: &Listings) -> Mirrors {
@@ -144,7 +145,7 @@ impl<'a> Answers<'a> {
         let epoch = |it: &TopicPartition| {
             Some((it.clone(), (listing.leader(it)?.epoch, mirrors[it].as_ref().ok()?.epoch()?)))
         };
-        let epochs = EpochEnds(all.iter().filter_map(epoch).collect());
+        let epochs = EpochEnds(all.iter().filter_map(epoch).collect_map());
         let epoch_ends = epochs.at(site, listing, &epochs.partitions()).await;
         let ends = Bound::HighWatermark.at(site, listing, &all).await;
         all.retain(|it| {

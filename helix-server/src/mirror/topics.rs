@@ -21,6 +21,7 @@ use crate::client::cluster::{text, topic_name};
 use crate::config::describe::ConfigSource;
 use crate::config::topic::{MIRROR, MIRROR_OWN_CONFIGS};
 use crate::ops::mirror_fields::tagged;
+use crate::ordered::CollectOrdered;
 
 /// Kafka's type of the resource.
 const TOPIC: i8 = 2;
@@ -61,8 +62,7 @@ pub(crate) async fn configs(
     });
     let response =
         site.any(&DescribeConfigsRequest::default().with_resources(resources.collect()), 1..=4).await?;
-    let results =
-        BTreeMap::from_iter(response.results.iter().map(|result| (result.resource_name.as_str(), result)));
+    let results = response.results.iter().map(|result| (result.resource_name.as_str(), result)).collect_map();
     let read = |name: &&String| {
         let result = results.get(name.as_str()).ok_or_else(|| site.side.says("its settings are missing"))?;
         site.side
@@ -72,7 +72,7 @@ pub(crate) async fn configs(
             .configs
             .iter()
             .filter(|it| wanted == Wanted::Copied || it.config_source == ConfigSource::DynamicTopic as i8);
-        Ok(configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect())
+        Ok(configs.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect_map())
     };
     Ok(names.iter().map(read).collect())
 }

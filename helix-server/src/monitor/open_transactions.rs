@@ -16,6 +16,7 @@ use crate::coordinator::transactions::call::{Filter, TransactionCall};
 use crate::ids::NodeId;
 use crate::ops::metrics::OpenTransactions;
 use crate::ops::transaction_report::BlockingTransaction;
+use crate::ordered::OrderBy;
 use crate::partition::view::PartitionView;
 
 /// A transaction is named from this age on, or once it hangs.
@@ -66,7 +67,7 @@ fn add(found: &mut OpenTransactions, broker: &Broker, view: &PartitionView, (top
 }
 
 fn keep_oldest(blocking: &mut Vec<BlockingTransaction>, count: usize) {
-    blocking.sort_by_key(|one| Reverse(one.age_ms));
+    blocking.order_by_key(|one| Reverse(one.age_ms));
     blocking.truncate(count);
 }
 

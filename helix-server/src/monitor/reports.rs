@@ -15,6 +15,7 @@ use crate::broker::Broker;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
 use crate::ops::journal::{Excerpt, NO_COMMIT, Rates, ReportCall, Stall};
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::stored_bytes;
 use crate::partition::view::PartitionView;
 use crate::peers::hello::Protocol;
@@ -132,7 +133,7 @@ async fn ask<T: DeserializeOwned>(services: &Services, node: NodeId, call: Repor
 async fn ask_all<T: DeserializeOwned>(services: &Services, call: ReportCall) -> BTreeMap<NodeId, Option<T>> {
     let nodes: Vec<NodeId> = services.broker.image().brokers().map(|one| one.node).collect();
     let asked = nodes.into_iter().map(|node| async move { (node, ask(services, node, call).await) });
-    join_all(asked).await.into_iter().collect()
+    join_all(asked).await.into_iter().collect_map()
 }
 
 /// The stalls that any node knows of, the oldest first. This node remembers them too, but only from their
@@ -146,11 +147,11 @@ pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
         services.journal.lock().add_stalls(first_hand, broker.env().unix_ms());
         all.extend(stalls.into_iter().flatten());
     }
-    all.sort_by(|one, other| {
+    all.order_by(|one, other| {
         (one.place(), one.offset, one.rank()).cmp(&(other.place(), other.offset, other.rank()))
     });
     all.dedup_by(|one, other| (one.place(), one.offset) == (other.place(), other.offset));
-    all.sort_by_key(Stall::rank);
+    all.order_by_key(Stall::rank);
     all
 }
 

@@ -12,6 +12,7 @@ use crate::api::Services;
 use crate::controller::internal_topics::{GROUPS_TOPIC, is_internal};
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::node_call::{Callee, UnreadOnNode};
+use crate::ordered::CollectOrdered;
 use crate::peers::hello::Protocol;
 use crate::shard::compaction::holds::Unread;
 
@@ -49,9 +50,9 @@ pub(crate) async fn find_here(services: &Services, groups: &BTreeSet<GroupId>) -
         .topics()
         .filter(|topic| !is_internal(topic) && topic.partitions.iter().any(|it| groups.contains(&it.group)));
     let topics = Vec::from_iter(topics);
-    let names = Arc::new(BTreeMap::from_iter(
-        topics.iter().map(|topic| (topic.name.as_str().into(), topic.partitions.len())),
-    ));
+    let names = Arc::new(
+        topics.iter().map(|topic| (topic.name.as_str().into(), topic.partitions.len())).collect_map(),
+    );
     let call = |reply| GroupCall::ActiveOffsets(Arc::clone(&names), reply);
     let answers = services.groups.call_serving(Instant::now() + COORDINATOR_TIMEOUT, call).await;
     let committed = answers.iter().flatten().filter_map(|(key, offset)| {

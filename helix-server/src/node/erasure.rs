@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use crate::durable::to_erase;
 use crate::entry::ToWal;
 use crate::env::Env;
+use crate::ordered::CollectOrdered;
 use crate::partition::table::PartitionTable;
 
 /// The pause between two erasures, unless `segment.ms` is shorter.
@@ -57,7 +58,7 @@ impl Erasures {
         let watched = stored
             .iter()
             .map(|group| (*group, Watched { period: Duration::ZERO, has_removed: true }))
-            .collect();
+            .collect_map();
         Self { directory, stored, watched, recent: BTreeMap::new(), running: None }
     }
 

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 
 /// All nodes take their samples at the multiples of this time.
 pub(crate) const SAMPLE_INTERVAL_MS: i64 = 10_000;
@@ -148,15 +149,15 @@ impl Journal {
     pub(crate) fn add_stalls(&mut self, stalls: impl IntoIterator<Item = Stall>, now_ms: i64) {
         self.stalls.retain(|(_, at_ms)| now_ms - at_ms < STALL_MEMORY_MS);
         self.stalls.splice(..0, stalls.into_iter().map(|stall| (stall, now_ms)));
-        self.stalls.sort_by(|(one, _), (other, _)| one.place().cmp(&other.place()));
+        self.stalls.order_by(|(one, _), (other, _)| one.place().cmp(&other.place()));
         self.stalls.dedup_by(|(one, _), (other, _)| one.place() == other.place());
-        self.stalls.sort_by_key(|(stall, _)| stall.rank());
+        self.stalls.order_by_key(|(stall, _)| stall.rank());
         // Groups take turns, so that one with many partitions displaces no other.
         let mut counts = BTreeMap::<String, usize>::new();
         let mut turn =
             |stall: &Stall| *counts.entry(stall.group.clone()).and_modify(|it| *it += 1).or_default();
         let mut turns = Vec::from_iter(self.stalls.drain(..).map(|it| (turn(&it.0), it)));
-        turns.sort_by_key(|(turn, _)| *turn);
+        turns.order_by_key(|(turn, _)| *turn);
         self.stalls.extend(turns.into_iter().take(MAX_STALLS).map(|(_, it)| it));
     }
 

@@ -13,6 +13,7 @@ use super::hello::{EarlierRun, Identity, Introduction, Refusal};
 use super::link::Link;
 use super::options::PeerLimits;
 use crate::ids::{Incarnation, NodeId, ReplicaId};
+use crate::ordered::CollectOrdered;
 
 pub(super) struct Roster {
     /// The other nodes of `--peers`.
@@ -43,7 +44,7 @@ impl Roster {
     ) -> (Self, mpsc::UnboundedReceiver<Arc<Link>>) {
         let (added, links) = mpsc::unbounded_channel();
         let roster = Self {
-            listed: peers.iter().filter(|(node, _)| *node != me).cloned().collect(),
+            listed: peers.iter().filter(|(node, _)| *node != me).cloned().collect_map(),
             limits,
             links: ArcSwap::default(),
             added: Mutex::new(added),

@@ -9,6 +9,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 
 use super::scram::{DEFAULT_ITERATIONS, SALT_BYTES, ScramCredential, ScramHash};
+use crate::ordered::CollectOrdered;
 
 /// The most credentials whose forms a login looks at.
 const MAX_SAMPLED: usize = 256;
@@ -86,7 +87,7 @@ impl StandIn {
         known: impl Iterator<Item = &'a ScramCredential>,
     ) -> Self {
         let forms: BTreeSet<Form> =
-            known.take(MAX_SAMPLED).filter(|one| one.hash == hash).map(Form::of).collect();
+            known.take(MAX_SAMPLED).filter(|one| one.hash == hash).map(Form::of).collect_set();
         // Each name ranks the forms in its own order, so another user of a known form changes no stand-in.
         let form = forms.into_iter().max_by_key(|form| secret.derive(&form.label(hash), name));
         let form = form.unwrap_or(Form::OWN);

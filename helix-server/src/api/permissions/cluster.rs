@@ -29,6 +29,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::super::rights::Rights;
 use super::{Checked, Restricted, message};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 /// Requests that need one right for the cluster, or fail as a whole. The number is the first version whose
@@ -182,7 +183,7 @@ impl Restricted for AlterUserScramCredentialsRequest {
         Checked::refused_unless(rights.cluster(Operation::Alter), || {
             let named = self.deletions.iter().map(|one| &one.name);
             let users: BTreeSet<&StrBytes> =
-                named.chain(self.upsertions.iter().map(|one| &one.name)).collect();
+                named.chain(self.upsertions.iter().map(|one| &one.name)).collect_set();
             let refused = users.into_iter().map(|user| {
                 AlterUserScramCredentialsResult::default()
                     .with_user(user.clone())

@@ -19,6 +19,7 @@ use super::super::errors::ApiError;
 use super::super::rights::Rights;
 use super::super::{consumer_group_describe, consumer_group_heartbeat, describe_groups, join_group};
 use super::{Checked, DENIED, Restricted, message, take};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 /// Requests of the members of a group.
@@ -154,7 +155,7 @@ impl Restricted for DeleteGroupsRequest {
 
     fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
         let denied = take(&mut self.groups_names, |id| rights.group(Operation::Delete, id));
-        let denied: BTreeSet<GroupId> = denied.into_iter().collect();
+        let denied: BTreeSet<GroupId> = denied.into_iter().collect_set();
         Checked::with(denied.into_iter().collect(), |response: &mut Self::Response, denied| {
             response.results.extend(denied.into_iter().map(|id| {
                 DeletableGroupResult::default()

@@ -21,6 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::super::rights::Rights;
 use super::{Checked, Restricted, take};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{Operation, ResourceKind};
 
 impl Restricted for OffsetCommitRequest {
@@ -149,7 +150,7 @@ impl OffsetFetchChecks for OffsetFetchRequest {
             .iter()
             .filter(|group| group.topics.is_none())
             .map(|group| group.group_id.clone())
-            .collect();
+            .collect_set();
         let rights = rights.clone();
         Checked::amended(move |response: &mut OffsetFetchResponse| {
             for group in response.groups.iter_mut().filter(|group| all.contains(&group.group_id)) {

@@ -35,6 +35,7 @@ use super::super::delete_topics;
 use super::super::duplicates::{Occurrence, occurrences};
 use super::super::rights::Rights;
 use super::{Checked, Restricted, message, take};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
 fn undisclosed(name: Option<TopicName>, topic_id: Uuid, version: i16) -> MetadataResponseTopic {
@@ -73,7 +74,7 @@ impl Restricted for MetadataRequest {
         let missing: Vec<TopicName> = missing.into_iter().filter_map(|topic| topic.name).collect();
         let rights = rights.clone();
         Checked::amended(move |response: &mut Self::Response| {
-            let taken: BTreeSet<&TopicName> = missing.iter().collect();
+            let taken: BTreeSet<&TopicName> = missing.iter().collect_set();
             response.topics.retain(|topic| topic.name.as_ref().is_none_or(|name| !taken.contains(name)));
             let describes = |name: &TopicName| {
                 if all {
@@ -277,7 +278,7 @@ impl Restricted for DeleteTopicsRequest {
             (name, topic.topic_id)
         });
         let denied: BTreeSet<(Option<TopicName>, Uuid)> =
-            names.into_iter().map(|name| (Some(name), Uuid::nil())).chain(by_state).collect();
+            names.into_iter().map(|name| (Some(name), Uuid::nil())).chain(by_state).collect_set();
         Checked::amended(move |response: &mut Self::Response| {
             let occurrences = occurrences(unknown.iter().map(|topic| topic.topic_id));
             response.responses.extend(unknown.iter().zip(occurrences).filter_map(|(topic, occurrence)| {

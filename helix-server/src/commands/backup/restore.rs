@@ -23,6 +23,7 @@ use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::listing::Listing;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, acls, topics};
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::store::Store;
 
 const NOT_ADOPTED: &str =
@@ -128,7 +129,7 @@ impl RestoreArgs {
         let mut targets = copy::records(site, store, &begun, faults).await;
         showing(|| "restoring the offsets of groups".to_owned(), copy::groups(site, &targets, faults))
             .await?;
-        targets.sort_by_key(|target| (target.name != SCHEMAS_TOPIC, target.name));
+        targets.order_by_key(|target| (target.name != SCHEMAS_TOPIC, target.name));
         let mut line = StatusLine::late();
         for (choice, target) in begun.into_iter().zip(&targets) {
             if !faults.contains_key(target.name) {
@@ -167,7 +168,7 @@ impl RestoreArgs {
                     .into_iter()
                     .filter(|(name, _)| name != REGISTRY)
                     .chain(own.cloned())
-                    .collect();
+                    .collect_map();
                 let mirror = topics::creatable(name, pin.clone(), configs, topic.chain.parts.len())
                     .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor));
                 let response =
@@ -228,7 +229,7 @@ async fn adopt(registry: &Api, choice: &Choice) -> Result<(), String> {
 
 /// No topic takes records before its schemas are back.
 fn put_schemas_first(choices: &mut [Choice], manifest: &Manifest, listing: &Listing) {
-    choices.sort_by_key(|choice| choice.name != SCHEMAS_TOPIC);
+    choices.order_by_key(|choice| choice.name != SCHEMAS_TOPIC);
     let has_schemas = manifest.choose(SCHEMAS_TOPIC).is_some_and(|it| it.is_registry());
     if has_schemas && manifest.cluster_id != listing.cluster_id && !choices.iter().any(Choice::is_registry) {
         warn(

@@ -7,6 +7,7 @@ use crate::client::offsets::Offsets;
 use crate::client::topics::TopicPartition;
 use crate::commands::blocking::BlockedPartitions;
 use crate::commands::output::{counted, warn};
+use crate::ordered::CollectOrdered;
 
 const MAX_NAMED: usize = 10;
 
@@ -31,7 +32,7 @@ impl HeldBack {
             );
             (partition, line)
         });
-        Self(lines.collect())
+        Self(lines.collect_map())
     }
 
     /// The user wants no more of this partition anyway.

@@ -11,6 +11,7 @@ use crate::client::share_offsets::{self, Backlogs};
 use crate::client::topics::{Topic, TopicPartition, exists};
 use crate::commands::position::limits_now;
 use crate::ops::share_offsets::Backlog;
+use crate::ordered::CollectOrdered;
 
 /// What its coordinator knows of a group.
 pub(super) struct Group {
@@ -40,7 +41,7 @@ impl Group {
             false => (committed::read(cluster, &name).await?, Backlogs::new()),
         };
         let assigned = state.readers.keys().chain(state.targets.iter().flat_map(BTreeMap::keys));
-        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
+        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect_set();
         Ok(Self { name, state, committed, backlogs, partitions: Vec::from_iter(partitions) })
     }
 
@@ -67,8 +68,7 @@ impl Extents {
     ) -> Self {
         // Groups keep the offsets of deleted topics for a while.
         let read = groups.iter().flat_map(|group| &group.partitions).filter(|it| exists(topics, it));
-        let (starts, ends, missing) =
-            limits_now(cluster, &Vec::from_iter(BTreeSet::from_iter(read.cloned()))).await;
+        let (starts, ends, missing) = limits_now(cluster, &Vec::from_iter(read.cloned().collect_set())).await;
         errors.extend(missing);
         let mut lowest = Offsets::new();
         for (key, from) in groups.iter().flat_map(|group| group.unread(&starts)) {
@@ -92,7 +92,7 @@ impl Extents {
                     Backlog::lag(group.backlogs.get(key).copied(), from, *self.records_ends.get(key)?),
                 ))
             })
-            .collect()
+            .collect_map()
     }
 }
 

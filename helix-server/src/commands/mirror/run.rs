@@ -28,6 +28,7 @@ use crate::mirror::site::Site;
 use crate::mirror::site::Sites;
 use crate::mirror::survey::{State, Survey, survey};
 use crate::mirror::topics::{self, Choices};
+use crate::ordered::CollectOrdered;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const ONCE_INTERVAL: Duration = Duration::from_millis(500);
@@ -134,7 +135,7 @@ impl RunArgs {
 
     fn choices(&self) -> Choices {
         Choices {
-            configs: self.config.iter().cloned().collect(),
+            configs: self.config.iter().cloned().collect_map(),
             replication_factor: self.replication_factor,
             accepts_gaps: self.accept_gaps,
         }

@@ -3,8 +3,6 @@
 mod expiry;
 mod policy;
 
-use std::collections::BTreeMap;
-
 use super::confirm::Confirmation;
 use super::failure::Failure;
 use super::output::counted;
@@ -15,6 +13,7 @@ use crate::client::cluster::Cluster;
 use crate::client::configs::{Config, Resource};
 use crate::client::offsets::Isolation;
 use crate::client::topics::Topic;
+use crate::ordered::CollectOrdered;
 pub(super) use expiry::Expiry;
 use policy::{Changes, Policy, Removal};
 
@@ -121,7 +120,7 @@ async fn losses(
 }
 
 fn excess(replicas: &[(i32, i64)], max_bytes: i64) -> Option<String> {
-    let larger = BTreeMap::from_iter(replicas.iter().copied().filter(|(_, bytes)| *bytes > max_bytes));
+    let larger = replicas.iter().copied().filter(|(_, bytes)| *bytes > max_bytes).collect_map();
     let (all, partitions): (i64, _) = (larger.values().sum(), counted(larger.len(), "partition"));
     let percent = 100 - (100 * larger.len() as i64 * max_bytes).checked_div(all)?;
     Some(format!("This deletes the oldest records of {partitions}: up to {percent} % of {all} bytes."))

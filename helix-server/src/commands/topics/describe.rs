@@ -18,6 +18,7 @@ use crate::config::tiering::ENABLE;
 use crate::config::units::with_unit;
 use crate::ops::compaction_report::{CompactionReport, REPORT_TAG};
 use crate::ops::tier_report::{TIER_TAG, TierReport};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::Operation;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -165,7 +166,7 @@ fn as_json(
     sections: &[(&str, Table)],
 ) -> Value {
     let configs: Option<BTreeMap<String, Option<String>>> =
-        configs.map(|configs| configs.into_iter().map(|config| (config.name, config.value)).collect());
+        configs.map(|configs| configs.into_iter().map(|config| (config.name, config.value)).collect_map());
     let mut described = json!({
         "topic": topic.name,
         "internal": topic.is_internal,

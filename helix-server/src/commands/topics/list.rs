@@ -11,6 +11,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
 use crate::ops::tier_report::WHOLE_SIZE_TAG;
+use crate::ordered::CollectOrdered;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct ListArgs {
@@ -55,7 +56,7 @@ pub(in crate::commands) async fn sizes(
     for node in &down {
         warn(&format!("the sizes leave out the replicas of node {node}, which is down"));
     }
-    let tags = with_store.then_some((WHOLE_SIZE_TAG, Default::default())).into_iter().collect();
+    let tags = with_store.then_some((WHOLE_SIZE_TAG, Default::default())).into_iter().collect_map();
     let request = DescribeLogDirsRequest::default().with_topics(None).with_unknown_tagged_fields(tags);
     let nodes: Vec<i32> = cluster.nodes().keys().copied().filter(|node| !down.contains(node)).collect();
     for node in nodes {

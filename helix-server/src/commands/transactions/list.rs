@@ -16,6 +16,7 @@ use crate::commands::table::Table;
 use crate::commands::time::{now_ms, parse_duration};
 use crate::controller::internal_topics::TRANSACTIONS_TOPIC;
 use crate::ops::transaction_report::{abort_in_partition, shell_word};
+use crate::ordered::OrderBy;
 
 /// The state of a transaction that is open in a partition, but not at its coordinator.
 const HANGING: &str = "Hanging";
@@ -120,7 +121,7 @@ impl ListArgs {
 /// Keeps what no coordinator will end. It may just have ended, so its leader is asked again.
 async fn keep_hanging(cluster: &mut Cluster, topics: &[Topic], known: &[Transaction], search: &mut Search) {
     let mut ending: Vec<&Transaction> = known.iter().filter(|one| one.is_open()).collect();
-    ending.sort_by_key(|one| one.producer_id);
+    ending.order_by_key(|one| one.producer_id);
     search.open.retain(|open| {
         let at = ending.binary_search_by_key(&open.producer_id, |one| one.producer_id);
         !at.is_ok_and(|at| ending[at].will_end(open.producer_id, &open.partition))

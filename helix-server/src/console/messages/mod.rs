@@ -32,6 +32,7 @@ use crate::config::topic::TopicConfig;
 use crate::controller::image::TopicImage;
 use crate::decoding::Decoding;
 use crate::monitor::Affected;
+use crate::ordered::CollectOrdered;
 use crate::partition::batch::codec::Record;
 use crate::partition::batch::export;
 use crate::security::acl::Operation;
@@ -275,7 +276,7 @@ async fn read(
         let source = offsets::source(viewer, topic.partitions[*number as usize].group);
         (*number, source.err().map_or("the leader doesn't answer".to_owned(), |refusal| refusal.reason))
     };
-    let mut tally = Tally { missing: numbers.difference(&begun).map(why).collect(), ..Tally::default() };
+    let mut tally = Tally { missing: numbers.difference(&begun).map(why).collect_map(), ..Tally::default() };
     if cursors.is_empty() {
         return Err(Refusal::unavailable(reasons(&topic.name, &tally.missing).join("; ")));
     }
@@ -285,7 +286,7 @@ async fn read(
         |number: &i32| (*number, given.and_then(|edges| edges.get(number)).copied().unwrap_or(NOT_BEGUN));
     let edges = |edge: fn(i64, i64) -> i64| -> Edges {
         let read = cursors.iter().map(|cursor| (cursor.number, edge(cursor.began, cursor.edge)));
-        read.chain(numbers.difference(&begun).map(kept)).collect()
+        read.chain(numbers.difference(&begun).map(kept)).collect_map()
     };
     let coverage = Coverage {
         before: edges(i64::min),

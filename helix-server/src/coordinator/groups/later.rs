@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::call::{GroupCall, GroupError};
 use super::{Groups, records};
 use crate::coordinator::machine::LogRecord;
+use crate::ordered::CollectOrdered;
 
 /// The latest record of each key, if this release cannot read it.
 #[derive(Debug, Default)]
@@ -61,7 +62,7 @@ impl LaterRecords {
     /// All of them, in the order in which they were written: a later release may rely on it.
     pub(super) fn records(&self) -> impl Iterator<Item = LogRecord> {
         let ordered: BTreeMap<u64, (&Bytes, &Bytes)> =
-            self.values.iter().map(|(key, (written, value))| (*written, (key, value))).collect();
+            self.values.iter().map(|(key, (written, value))| (*written, (key, value))).collect_map();
         ordered.into_values().map(|(key, value)| LogRecord { key: key.clone(), value: Some(value.clone()) })
     }
 }

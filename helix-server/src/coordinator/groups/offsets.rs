@@ -1,6 +1,6 @@
 //! Committed offsets: OffsetCommit, OffsetFetch, OffsetDelete, and their expiry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use helix_raft::{GroupId, planted};
@@ -17,6 +17,7 @@ use super::group::Group;
 use super::undecided::Change;
 use crate::coordinator::connections::Late;
 use crate::coordinator::machine::Now;
+use crate::ordered::CollectOrdered;
 use crate::partition::append_request::{AppendError, Role};
 use crate::wire::fields;
 
@@ -102,7 +103,7 @@ impl Groups {
                     committed_ms: now.unix_ms,
                     expires_ms,
                     incarnation: new.incarnation,
-                    other_fields: BTreeMap::from_iter(new.copy.map(|_| (COPY_TAG, Default::default()))),
+                    other_fields: new.copy.map(|_| (COPY_TAG, Default::default())).into_iter().collect_map(),
                 };
                 change.set_offset(&group.id, new.key.clone(), &committed);
             }
@@ -160,7 +161,7 @@ impl Groups {
                 partitions.into_iter().map(|partition| (partition, committed(&topic, partition))).collect();
             (topic, found)
         };
-        Ok(requested.into_iter().map(of_topic).collect())
+        Ok(requested.into_iter().map(of_topic).collect_map())
     }
 
     pub(super) fn delete_offsets(

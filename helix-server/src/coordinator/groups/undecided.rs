@@ -14,6 +14,7 @@ use super::continuation::{Action, Continuation, Effects};
 use super::group::Group;
 use super::records::{self, StoredGroup};
 use crate::coordinator::machine::LogRecord;
+use crate::ordered::CollectOrdered;
 use crate::partition::append_request::Role;
 
 /// Records of one group that are written together.
@@ -171,6 +172,6 @@ impl Group {
     pub(super) fn expected_offsets(&self) -> BTreeMap<&OffsetKey, Option<GroupId>> {
         let committed =
             self.offsets.iter().chain(self.pending.newest()).map(|(key, it)| (key, it.incarnation));
-        committed.chain(self.undecided.offsets()).collect()
+        committed.chain(self.undecided.offsets()).collect_map()
     }
 }

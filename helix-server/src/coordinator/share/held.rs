@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::queue::Queue;
+use crate::ordered::OrderBy;
 
 const MAX_RUNS: usize = 100;
 
@@ -43,7 +44,7 @@ impl Held {
     pub(super) fn of(queue: &Queue) -> Self {
         let state = queue.lock();
         let mut open = Vec::from_iter(state.window.open());
-        open.sort_by_key(|(_, it)| Reverse(it.failures));
+        open.order_by_key(|(_, it)| Reverse(it.failures));
         let runs = open.into_iter().take(MAX_RUNS).map(|(offsets, it)| HeldRun {
             topic: queue.partition.topic.clone(),
             partition: queue.partition.partition,
@@ -68,7 +69,7 @@ impl Held {
         self.total += more.total;
         self.obstacles.extend(more.obstacles);
         self.runs.extend(more.runs);
-        self.runs.sort_by_key(|it| (Reverse(it.deliveries), it.partition, it.first));
+        self.runs.order_by_key(|it| (Reverse(it.deliveries), it.partition, it.first));
         self.runs.truncate(MAX_RUNS);
     }
 }

@@ -14,6 +14,7 @@ use crate::config::StoredCompression;
 use crate::coordinator::groups::share::progress::Fate;
 use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::transactions::state::Member;
+use crate::ordered::CollectOrdered;
 use crate::partition::append_request::Role;
 use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
 use crate::partition::batch::stored::{Visited, for_each_within};
@@ -75,7 +76,7 @@ fn first_within(letters: impl IntoIterator<Item = (i64, Record)>, max_bytes: usi
             bytes += it.size();
             bytes <= max_bytes.max(it.size())
         })
-        .collect()
+        .collect_map()
 }
 
 fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {

@@ -1,11 +1,11 @@
 //! Reads batches for a queue, from the log or from the store.
 
-use std::collections::BTreeMap;
 use std::task::Poll;
 
 use super::queue::Queue;
 use super::window::Batch;
 use crate::broker::fetch;
+use crate::ordered::CollectOrdered;
 use crate::partition::batch::BatchHeader;
 use crate::partition::reader::records::end_of_head;
 use crate::partition::reader::trimmed_end;
@@ -33,7 +33,7 @@ pub(super) async fn read(
         local.map_err(|error| error.to_string())?.unwrap_or_default()
     };
     let aborted =
-        BTreeMap::from_iter(aborted.iter().map(|it| ((it.producer_id, it.marker_offset), it.first_offset)));
+        aborted.iter().map(|it| ((it.producer_id, it.marker_offset), it.first_offset)).collect_map();
     let is_aborted = |it: &BatchHeader| {
         let mut later = aborted.range((it.producer_id, it.base_offset)..(it.producer_id, i64::MAX));
         it.is_transactional() && later.next().is_some_and(|(_, first)| *first < it.next_offset())

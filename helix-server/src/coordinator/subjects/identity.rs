@@ -11,6 +11,7 @@ use super::errors::{Outcome, invalid_schema};
 use super::question::Question;
 use super::records::Stored;
 use super::state::{State, target};
+use crate::ordered::CollectOrdered;
 use crate::schemas::rest::RestError;
 use crate::schemas::{Definition, Source};
 use crate::security::acl::Operation;
@@ -34,7 +35,7 @@ pub(super) fn parse(state: &State, stored: &Stored) -> Outcome<Understood> {
     let definition =
         Definition::parse(stored.schema_type, &stored.schema, &closure.sources).map_err(invalid_schema)?;
     let references =
-        BTreeSet::from_iter(stored.references.iter().map(|it| (&it.name, target(stored, it), it.version)));
+        stored.references.iter().map(|it| (&it.name, target(stored, it), it.version)).collect_set();
     let fingerprint = hash(&format!("{}{}", json!([stored.schema_type, references]), definition.normal_form));
     Ok(Understood { definition, fingerprint, text_bytes: stored.schema.len() + closure.bytes })
 }

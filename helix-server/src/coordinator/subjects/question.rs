@@ -12,6 +12,7 @@ use super::records::Stored;
 use super::state::State;
 use crate::config::state_limits::Limit;
 use crate::coordinator::machine::LogRecord;
+use crate::ordered::CollectOrdered;
 use crate::schemas::rest::{MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, RestError, RestRequest, RestResponse};
 use crate::security::acl::Operation;
 
@@ -63,7 +64,7 @@ impl Parsed {
             );
             segments.drain(..2);
         }
-        let parameters = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        let parameters = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect_map();
         Ok(Self { method, segments, context, parameters, body })
     }
 

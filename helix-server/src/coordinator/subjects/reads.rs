@@ -11,6 +11,7 @@ use super::question::{Decision, Question};
 use super::records::Stored;
 use super::settings::{level_of, mode_of};
 use super::state::By;
+use crate::ordered::CollectOrdered;
 use crate::schemas::Kind;
 use crate::schemas::rest::RestError;
 use crate::security::acl::Operation;
@@ -105,8 +106,7 @@ fn visible<'a>(it: &Question<'_>, all: impl Iterator<Item = &'a Stored>) -> Outc
 }
 
 pub(super) fn subjects_among(it: &Question<'_>, uses: &[&Stored]) -> Outcome<Decision> {
-    it.request
-        .page(BTreeSet::from_iter(uses.iter().filter(|one| selects(it, one.deleted)).map(|one| &one.subject)))
+    it.request.page(uses.iter().filter(|one| selects(it, one.deleted)).map(|one| &one.subject).collect_set())
 }
 
 pub(super) fn versions_among(it: &Question<'_>, uses: &[&Stored]) -> Outcome<Decision> {
@@ -118,7 +118,7 @@ pub(super) fn versions_among(it: &Question<'_>, uses: &[&Stored]) -> Outcome<Dec
 }
 
 pub(super) fn ids_among(it: &Question<'_>, uses: &[&Stored]) -> Outcome<Decision> {
-    let ids = BTreeSet::from_iter(uses.iter().map(|one| (context_of(&one.subject), one.id)));
+    let ids = uses.iter().map(|one| (context_of(&one.subject), one.id)).collect_set();
     it.request.page(ids.iter().map(|(context, id)| json!({ "context": context, "id": id })))
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::state::{Member, Phase, RaisedBy, Transaction};
 use crate::coordinator::machine::LogRecord;
+use crate::ordered::CollectOrdered;
 use crate::partition::batch::Producer;
 use crate::varint;
 use crate::versioned;
@@ -131,7 +132,7 @@ fn decode_value(mut bytes: &[u8]) -> Result<Transaction, String> {
         partition,
         group,
     };
-    let members = partitions.zip(groups).map(member).collect();
+    let members = partitions.zip(groups).map(member).collect_set();
     Ok(Transaction {
         producer,
         next_producer_id,

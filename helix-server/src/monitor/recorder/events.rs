@@ -11,6 +11,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::ids::NodeId;
 use crate::monitor::Affected;
 use crate::ops::journal::Happening;
+use crate::ordered::CollectOrdered;
 
 /// Elections within this time become one event.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +43,7 @@ pub(super) async fn record(services: &Services) {
 }
 
 fn nodes(broker: &Broker) -> Nodes {
-    broker.image().brokers().map(|one| (one.node, broker.is_running(one.node))).collect()
+    broker.image().brokers().map(|one| (one.node, broker.is_running(one.node))).collect_map()
 }
 
 fn changes(before: &Nodes, now: &Nodes) -> Vec<Happening> {

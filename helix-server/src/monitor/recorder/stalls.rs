@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::ops::journal::{MAX_STALLS, NO_COMMIT, Stall};
 use crate::ops::metrics::GroupSample;
+use crate::ordered::OrderBy;
 
 /// Members that commit nothing new for this time, although there is more to read, are stuck.
 const STUCK_AFTER_MS: i64 = 60_000;
@@ -61,7 +62,7 @@ impl Stalls {
         self.0.extend(before.into_iter().take(MAX_WATCHED - self.0.len()));
         let mut stuck: Vec<_> =
             self.0.iter().filter(|(_, it)| it.last_ms - it.first_ms >= STUCK_AFTER_MS).collect();
-        stuck.sort_by_key(|(key, waiting)| (waiting.offset == NO_COMMIT, waiting.first_ms, *key));
+        stuck.order_by_key(|(key, waiting)| (waiting.offset == NO_COMMIT, waiting.first_ms, *key));
         let reported = stuck.into_iter().take(MAX_STALLS).map(|((group, topic, partition), waiting)| Stall {
             group: group.to_string(),
             topic: topic.to_string(),

@@ -29,6 +29,7 @@ use crate::ops::metrics::{
     ClusterSample, CompactedSample, GroupSample, OffsetSample, PartitionSample, TopicSample, Traffic,
 };
 use crate::ops::share_offsets::Backlog;
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::{by_time, dirt};
 use crate::partition::view::PartitionView;
 use remote::Growth;
@@ -124,7 +125,7 @@ impl Surveyor {
                 (*high_watermarks.get(&group)? > Some(*next)).then_some((group, *next))
             },
         );
-        unread.collect()
+        unread.collect_set()
     }
 }
 
@@ -180,7 +181,7 @@ impl<'a> Survey<'a> {
         let image = Arc::clone(&self.image);
         let mut topics: Vec<&Arc<TopicImage>> = image.topics().collect();
         // Older topics come first, so that new ones don't displace them when series are left out.
-        topics.sort_by_key(|topic| topic.partitions.first().map(|first| first.group));
+        topics.order_by_key(|topic| topic.partitions.first().map(|first| first.group));
         let reports = self.reports_partitions_without_leader();
         for topic in topics {
             if reports {

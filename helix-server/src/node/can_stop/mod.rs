@@ -20,6 +20,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::levels::metadata_replicas;
 use crate::durable::founded::FoundedCluster;
 use crate::ops::readiness::Readiness;
+use crate::ordered::CollectOrdered;
 use crate::peers::hello::Identity;
 use majority::{Effect, Groups, Nodes};
 
@@ -68,7 +69,7 @@ impl CanStop {
         let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
         let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
         let members =
-            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect();
+            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect_map();
         let mut readiness = member.judge(&broker, &image, &nodes, &members);
         if !readiness.is_ready() {
             readiness.reasons.extend(absent);

@@ -8,6 +8,7 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
 use crate::config::log_filter::filter;
+use crate::ordered::CollectOrdered;
 
 /// Stands for everything without a level of its own. Kafka's name for it.
 pub(crate) const ROOT: &str = "root";
@@ -111,7 +112,7 @@ impl Levels {
     fn all(&self) -> BTreeMap<String, LevelFilter> {
         let names = [ROOT].into_iter().chain(MODULES.iter().copied());
         let names = names.chain(self.of_modules.keys().map(String::as_str));
-        names.map(|name| (name.to_owned(), self.of(name))).collect()
+        names.map(|name| (name.to_owned(), self.of(name))).collect_map()
     }
 
     /// The level in force for a module: that of the longest name with which its own begins.

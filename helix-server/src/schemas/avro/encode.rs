@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::clock::Clock;
 use super::types::{Field, Meaning, Named, Type};
+use crate::ordered::OrderBy;
 use crate::schemas::decimal::Decimal;
 use crate::schemas::input::{Checked, Input, Invalid, Work};
 use crate::schemas::source::TYPE_FIELD;
@@ -162,7 +163,7 @@ impl<'a> Writer<'a> {
         depth: usize,
     ) -> Checked {
         if !self.is_default {
-            places.sort_by_key(|at| rank(self.resolve(&variants[*at]).1, input));
+            places.order_by_key(|at| rank(self.resolve(&variants[*at]).1, input));
         }
         let (mut fit, mut failure) = (None::<&str>, None);
         for at in places {

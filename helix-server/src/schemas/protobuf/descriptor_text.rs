@@ -8,6 +8,7 @@ use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{DynamicMessage, Value};
 
 use super::option_text::{options, quoted};
+use crate::ordered::{CollectOrdered, OrderBy};
 use crate::schemas::cost::Cost;
 use crate::schemas::source::SchemaError;
 
@@ -86,7 +87,7 @@ struct Scope<'a> {
 
 impl<'a> Scope<'a> {
     fn new(of: Part<'a>, messages: &str) -> Self {
-        let mut plain = BTreeMap::from_iter(of.parts(messages).into_iter().enumerate());
+        let mut plain = of.parts(messages).into_iter().enumerate().collect_map();
         let places: HashMap<_, _> = plain.iter().map(|(at, it)| (it.text("name"), *at)).collect();
         let implied = |field: Part<'a>| {
             let name = field.text("type_name").rsplit('.').next()?;
@@ -199,7 +200,7 @@ impl Printer {
         let (mut fields, oneofs) = (message.parts("field"), message.parts("oneof_decl"));
         let mut scope = Scope::new(message, "nested_type");
         if self.order == Order::Sorted {
-            fields.sort_by_key(|it| it.number("number"));
+            fields.order_by_key(|it| it.number("number"));
         }
         let mut members = HashMap::<_, Vec<_>>::new();
         fields.iter().for_each(|it| members.entry(it.oneof()).or_default().push(*it));

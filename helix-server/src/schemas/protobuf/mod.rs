@@ -22,6 +22,7 @@ use super::cost::Cost;
 use super::framing::Framed;
 use super::input::{Checked, Input};
 use super::source::{MAX_DEPTH, Remarks, SchemaError, Source, max_json_bytes, take_long};
+use crate::ordered::OrderBy;
 pub(super) use compare::reads;
 pub(super) use compiled::{Compiled, to_text};
 use print::Printer;
@@ -86,7 +87,7 @@ impl Protobuf {
             Vec::from_iter(candidates.iter().map(|message| tree::decode(message, payload, 0, &mut cost)));
         let misfit =
             |it: &Result<DynamicMessage, _>| it.as_ref().map_or(usize::MAX, |it| it.unknown_fields().count());
-        decoded.sort_by_key(misfit);
+        decoded.order_by_key(misfit);
         let rival = decoded.get(1).filter(|it| misfit(it) == misfit(&decoded[0])).and(candidates.pop());
         // The one that was too large may be the right one.
         cost.check()?;

@@ -1,12 +1,11 @@
 //! Prints a decoded message as JSON. The library's printer fails at an `Any` of a foreign type, and knows neither
 //! Confluent's decimals nor maps that are spelled out.
 
-use std::collections::BTreeMap;
-
 use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, ReflectMessage, SerializeOptions, Value};
 
 use super::special::{BYTES_FIELD, Special, content_of, has_plain_form, map_fields};
+use crate::ordered::CollectOrdered;
 use crate::schemas::bounded::{DepthLimit, SizeLimit};
 use crate::schemas::decimal;
 use crate::schemas::source::{MAX_DEPTH, SchemaError, TYPE_FIELD};
@@ -102,7 +101,7 @@ impl Printer<'_> {
             self.0.raw(quote).and_then(|()| self.0.raw(":"))?;
             self.value(value, &values.kind(), depth)
         };
-        for (key, value) in BTreeMap::from_iter(map.as_map().into_iter().flatten()) {
+        for (key, value) in map.as_map().into_iter().flatten().collect_map() {
             entry(&key.clone().into(), value)?;
         }
         let mut listed = map.as_list().into_iter().flatten().filter_map(Value::as_message);

@@ -28,6 +28,7 @@ use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
 use crate::entry::Command;
 use crate::ids::NodeId;
+use crate::ordered::OrderBy;
 use crate::partition::compaction_status::Activity;
 use crate::partition::head::{Head, HeadChange, Piece};
 use crate::partition::reader::head::HEAD_INDEX;
@@ -340,7 +341,7 @@ impl Fills {
         let last_epoch = goal.epochs.epoch_at(goal.end - 1).ok_or(CompactionError::NoSource)?;
         let mut nodes = self.0.cluster.nodes_leader_first(&self.0.leaders, group);
         let source = self.0.wanted.lock().get(&group).and_then(|it| it.source);
-        nodes.sort_by_key(|node| Some(*node) != source);
+        nodes.order_by_key(|node| Some(*node) != source);
         let mut restarts = 0;
         while copied.next < goal.end {
             if own.is_gone(parts) {

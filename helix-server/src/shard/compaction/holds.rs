@@ -10,6 +10,8 @@ use futures_util::future::BoxFuture;
 use helix_raft::GroupId;
 use tokio::time::Instant;
 
+use crate::ordered::CollectOrdered;
+
 /// The consumers and groups of a node that has failed are expected elsewhere within this time.
 const FAILOVER_TIME: Duration = Duration::from_secs(60);
 
@@ -56,7 +58,7 @@ impl Holds {
             self.known.extend(lowest.map(|lowest| (*group, lowest)));
             Some((*group, if holds_all { 0 } else { lowest?.0 }))
         };
-        groups.iter().filter_map(hold).collect()
+        groups.iter().filter_map(hold).collect_map()
     }
 }
 

@@ -19,6 +19,7 @@ use super::parts::CompactionParts;
 use super::pass;
 use crate::backoff::Backoff;
 use crate::config::compaction::ByteRate;
+use crate::ordered::OrderBy;
 use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
 use crate::shard::repair::Repairs;
@@ -77,7 +78,7 @@ impl Worker {
         let views = self.parts.partitions.all();
         views.iter().filter(|view| view.config().compacts).for_each(|view| self.note_copied(view));
         let mut due = self.due(views, None).await;
-        due.sort_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
+        due.order_by_key(|plan| (Reverse(plan.dirty_ppm), plan.view.group));
         let groups = Vec::from_iter(due.iter().map(|plan| plan.view.group));
         let (mut held, mut asked_at) = (BTreeMap::new(), None::<Instant>);
         let mut running = FuturesUnordered::new();
@@ -135,7 +136,7 @@ impl Worker {
         if views.is_empty() {
             return Vec::new();
         }
-        views.sort_by_key(|view| view.group);
+        views.order_by_key(|view| view.group);
         let now = Circumstances {
             now_ms: self.parts.env.unix_ms(),
             least_log_bytes: self.parts.config.get().compaction_least_bytes,

@@ -11,6 +11,7 @@ use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::undecided::Change;
 use crate::coordinator::machine::Now;
+use crate::ordered::CollectOrdered;
 use crate::wire::fields;
 
 /// How long a new member's JoinGroup may wait. It has no member id yet with which to send heartbeats, and the
@@ -206,7 +207,7 @@ impl Groups {
             joined.members.clear();
         }
         let assignments =
-            group.classic.members.values().map(|m| (m.id.as_str(), m.assignment.clone())).collect();
+            group.classic.members.values().map(|m| (m.id.as_str(), m.assignment.clone())).collect_map();
         let stored = group.classic.to_store(&assignments);
         if let Some(member) = group.classic.members.get_mut(&id) {
             member.replacing = Some((joined, reply));

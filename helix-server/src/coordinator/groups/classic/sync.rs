@@ -9,6 +9,7 @@ use crate::coordinator::groups::continuation::{Action, Effects};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::undecided::Change;
 use crate::coordinator::machine::Now;
+use crate::ordered::CollectOrdered;
 
 impl Groups {
     pub(in super::super) fn sync(
@@ -60,7 +61,7 @@ impl Groups {
 
     fn store_assignments(&self, group: &mut Group, request: &SyncGroup, now: Now, effects: &mut Effects) {
         let assignments: BTreeMap<&str, _> =
-            request.assignments.iter().map(|(member, bytes)| (member.as_str(), bytes.clone())).collect();
+            request.assignments.iter().map(|(member, bytes)| (member.as_str(), bytes.clone())).collect_map();
         let (record, generation) = (group.classic.to_store(&assignments), group.classic.generation);
         if let Err(error) = self.admit_record(group, &record) {
             return self.assignment_refused(group, generation, &error, now, effects);

@@ -7,6 +7,7 @@ use super::members::Members;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::committed::{CommitOffsets, NewOffset};
+use crate::ordered::CollectOrdered;
 
 impl Members {
     /// A member may not have heard of its newest epoch yet. It may then commit for the partitions that it has
@@ -50,8 +51,8 @@ impl Members {
         let subscriptions = || self.all.values().map(|member| &member.subscription);
         // Members share lists and patterns, so each is visited once.
         let lists: BTreeMap<_, _> =
-            subscriptions().map(|it| (Arc::as_ptr(&it.topics), &*it.topics)).collect();
-        let patterns: BTreeSet<_> = subscriptions().filter_map(|it| it.pattern.as_ref()).collect();
+            subscriptions().map(|it| (Arc::as_ptr(&it.topics), &*it.topics)).collect_map();
+        let patterns: BTreeSet<_> = subscriptions().filter_map(|it| it.pattern.as_ref()).collect_set();
         let matches = patterns.into_iter().filter_map(|pattern| self.patterns.matches.get(pattern));
         lists.into_values().chain(matches).flatten().map(String::as_str)
     }

@@ -17,6 +17,7 @@ use crate::config::group::GroupSettings;
 use crate::coordinator::groups::call::{GroupError, duration_of};
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::{LogRecord, Now};
+use crate::ordered::CollectOrdered;
 use crate::partition::append_request::AppendError;
 
 /// The most bytes of subscriptions in one write. The rest of a batch is for assignments.
@@ -159,7 +160,7 @@ impl Members {
     }
 
     pub(super) fn drop_unused_patterns(&mut self) {
-        let used = self.all.values().filter_map(|it| it.subscription.pattern.as_ref()).collect();
+        let used = self.all.values().filter_map(|it| it.subscription.pattern.as_ref()).collect_set();
         self.changed.extend(self.patterns.keep(&used).then_some(Part::Matches));
     }
 

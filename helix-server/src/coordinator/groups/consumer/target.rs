@@ -18,6 +18,7 @@ use crate::coordinator::groups::call::GroupError;
 use crate::coordinator::groups::space::Space;
 use crate::coordinator::machine::Now;
 use crate::long_work;
+use crate::ordered::CollectOrdered;
 use crate::pattern::PatternError;
 
 /// How long a new coordinator waits for the metadata that its predecessor had. After an unclean recovery it
@@ -136,7 +137,7 @@ impl Members {
         }
         self.drop_unused_patterns();
         let counts = problem.topics.iter().map(|topic| topic.partitions.len());
-        self.targeted_topics = ids.iter().copied().zip(counts).filter(|(_, count)| *count > 0).collect();
+        self.targeted_topics = ids.iter().copied().zip(counts).filter(|(_, count)| *count > 0).collect_map();
         let targets = if self.are_sharing {
             let before =
                 Vec::from_iter(self.in_order().into_iter().map(|id| &self.all[id].assignment.target));
@@ -192,8 +193,9 @@ impl Members {
     fn matched_pairs(&self) -> usize {
         let subscriptions = self.all.values().map(|member| &member.subscription);
         // Equal lists are shared.
-        let classes: BTreeSet<_> =
-            subscriptions.filter_map(|it| Some((Arc::as_ptr(&it.topics), it.pattern.as_ref()?))).collect();
+        let classes: BTreeSet<_> = subscriptions
+            .filter_map(|it| Some((Arc::as_ptr(&it.topics), it.pattern.as_ref()?)))
+            .collect_set();
         classes
             .into_iter()
             .filter_map(|(_, pattern)| self.patterns.matches.get(pattern))
