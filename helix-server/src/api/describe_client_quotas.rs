@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (key 48).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
@@ -10,7 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::context::Context;
 use super::errors::ApiError;
-use crate::ordered::CollectOrdered;
 use crate::security::host;
 use crate::security::quota::{EntityName, QuotaEntity, QuotaKey, QuotaTable, Rate};
 
@@ -73,7 +72,7 @@ type Filter = BTreeMap<String, Option<EntityName>>;
 
 /// Whether an entity has all types of the filter, and no others if it is strict.
 fn fits(entity: &QuotaEntity, filter: &Filter, strict: bool) -> bool {
-    let found: BTreeMap<_, _> = parts(entity).collect_map();
+    let found: HashMap<_, _> = parts(entity).collect();
     let has = |(kind, wanted): (&String, &Option<EntityName>)| {
         found.get(kind.as_str()).is_some_and(|name| match (wanted, name) {
             (Some(EntityName::Named(wanted)), EntityName::Named(name)) if kind == IP => {

@@ -23,7 +23,6 @@ use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::share::call::{ShareCall, Start, Starts};
 use crate::coordinator::lag;
 use crate::ops::share_offsets::Backlog;
-use crate::ordered::CollectOrdered;
 use crate::security::acl::{Operation, ResourceKind};
 
 /// First version with the lag (KIP-1226). Its request is that of version 0.
@@ -101,7 +100,8 @@ async fn find(services: &Services, rights: Option<&Rights>, asked: &Asked) -> Re
             })
             .collect());
     };
-    let all = all.iter().map(|(key, start)| ((&*key.topic, key.partition), *start)).collect_map();
+    let all =
+        all.iter().map(|(key, start)| ((&*key.topic, key.partition), *start)).collect::<HashMap<_, _>>();
     Ok(Vec::from_iter(topics.iter().map(|topic| {
         let name = topic.topic_name.as_str();
         let is_denied = rights.is_some_and(|it| !it.topic(Operation::Describe, name));

@@ -1,6 +1,6 @@
 //! TxnOffsetCommit (key 28): stores offsets of a consumer group that take effect if a transaction commits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) async fn handle(
         return Some(response(&request, |_, _| ResponseError::InvalidGroupId.code()));
     }
     let offsets = new_offsets(&context.broker().image(), &request);
-    let mut codes: BTreeMap<(Arc<str>, i32), i16> = BTreeMap::new();
+    let mut codes: HashMap<(Arc<str>, i32), i16> = HashMap::new();
     let keys: Vec<OffsetKey> = offsets.iter().map(|offset| offset.key.clone()).collect();
     let results = if offsets.is_empty() { Ok(Vec::new()) } else { commit(context, &request, offsets).await };
     match results {

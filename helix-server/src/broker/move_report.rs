@@ -1,6 +1,6 @@
 //! Reports how far moves, drains and healing are, and what they wait for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use helix_raft::{GroupId, ReplicaId};
 
@@ -27,7 +27,7 @@ struct Reporter<'a> {
     broker: &'a Broker,
     image: &'a ClusterImage,
     loads: &'a Loads,
-    changing: BTreeMap<GroupId, &'a Changing>,
+    changing: HashMap<GroupId, &'a Changing>,
     /// The new replicas that lack room.
     unfit: BTreeSet<(GroupId, ReplicaId)>,
 }
@@ -37,8 +37,7 @@ impl Broker {
     pub(crate) async fn move_report(&self) -> MoveReport {
         let image = &*self.image();
         let loads = &self.loads(image, Detail::Moves).await;
-        let changing =
-            loads.values().flat_map(|it| &it.load.changing).map(|one| (one.group, one)).collect_map();
+        let changing = loads.values().flat_map(|it| &it.load.changing).map(|one| (one.group, one)).collect();
         let unfit = allot(image, loads).copies.into_iter().filter(|copy| copy.fits == Some(false));
         let unfit = unfit.map(|copy| (copy.group, copy.place.replica)).collect_set();
         Reporter { broker: self, image, loads, changing, unfit }.report()
@@ -78,7 +77,7 @@ impl Reporter<'_> {
     }
 
     fn nodes(&self) -> Vec<NodeReport> {
-        let (image, mut leaders) = (self.image, BTreeMap::<NodeId, usize>::new());
+        let (image, mut leaders) = (self.image, HashMap::<NodeId, usize>::new());
         let partitions = image.topics().flat_map(|topic| &topic.partitions);
         for leader in partitions.filter_map(|partition| self.broker.running_leader(partition.group)) {
             *leaders.entry(leader).or_default() += 1;

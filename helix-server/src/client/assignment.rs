@@ -1,6 +1,6 @@
 //! The subscriptions and assignments that consumers exchange through their coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::{BufMut, Bytes};
 
@@ -108,7 +108,7 @@ pub(super) fn assign_ranges(
     partition_counts: &BTreeMap<String, usize>,
 ) -> Vec<Vec<TopicPartition>> {
     let mut assigned = vec![Vec::new(); subscriptions.len()];
-    let mut subscribers: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
+    let mut subscribers: HashMap<&String, Vec<usize>> = HashMap::new();
     for (at, topics) in subscriptions.iter().enumerate() {
         topics.iter().for_each(|topic| subscribers.entry(topic).or_default().push(at));
     }

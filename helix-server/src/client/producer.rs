@@ -1,6 +1,6 @@
 //! Writes records to a topic: each once, in order, with `acks=all`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -32,7 +32,7 @@ pub(crate) struct Producer {
     producer_id: i64,
     producer_epoch: i16,
     /// The number of the next record of each partition.
-    sequences: BTreeMap<i32, i32>,
+    sequences: HashMap<i32, i32>,
     batch_bytes: usize,
     /// The partitions that may have stored their waiting batch, with its number of records.
     in_doubt: BTreeMap<i32, usize>,
@@ -56,7 +56,7 @@ impl Producer {
                     compression,
                     producer_id: response.producer_id.0,
                     producer_epoch: response.producer_epoch,
-                    sequences: BTreeMap::new(),
+                    sequences: HashMap::new(),
                     batch_bytes: batch_bytes(cluster, topic).await,
                     in_doubt: BTreeMap::new(),
                 });

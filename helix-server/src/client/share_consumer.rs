@@ -1,6 +1,6 @@
 //! A member of a share group. It asks one leader at a time, so it never holds more records than it wants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,7 +22,6 @@ use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::topics::TopicPartition;
-use crate::ordered::CollectOrdered;
 
 /// How long all leaders together wait for new records.
 const MAX_WAIT_MS: i32 = 250;
@@ -49,7 +48,7 @@ pub(crate) struct ShareConsumer {
     heartbeat: ShareGroupHeartbeatRequest,
     heartbeat_at: Instant,
     assigned: Vec<(Uuid, i32)>,
-    names: BTreeMap<Uuid, String>,
+    names: HashMap<Uuid, String>,
     /// The first has made the last delivery.
     sessions: Vec<Session>,
     /// The leaders have to be looked up again.
@@ -70,7 +69,7 @@ impl ShareConsumer {
             heartbeat,
             heartbeat_at: Instant::now(),
             assigned: Vec::new(),
-            names: BTreeMap::new(),
+            names: HashMap::new(),
             sessions: Vec::new(),
             is_stale: false,
             idle: 0,
@@ -184,7 +183,7 @@ impl ShareConsumer {
             epoch: 0,
         };
         self.sessions = cluster.leaders(&partitions).await?.into_iter().map(session).collect();
-        (self.names, self.is_stale) = (ids.into_iter().map(|(name, id)| (id, name)).collect_map(), false);
+        (self.names, self.is_stale) = (ids.into_iter().map(|(name, id)| (id, name)).collect(), false);
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Topics and their partitions, as of now.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -178,7 +178,7 @@ impl Cluster {
     ) -> Result<(ByLeader, Vec<TopicPartition>), ClientError> {
         let names: BTreeSet<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
         let topics = self.topics(&Vec::from_iter(names)).await?;
-        let topics: BTreeMap<&String, &Topic> = topics.iter().map(|topic| (&topic.name, topic)).collect_map();
+        let topics: HashMap<&String, &Topic> = topics.iter().map(|topic| (&topic.name, topic)).collect();
         let (mut by_leader, mut without) = (ByLeader::new(), Vec::new());
         for partition in partitions {
             match topics.get(&partition.0).and_then(|topic| topic.partition(partition.1)?.leader) {

@@ -1,6 +1,6 @@
 //! The state of the cluster: its nodes and its alarms.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ struct Survey {
     topics: usize,
     partitions: usize,
     /// By node: leaders and replicas.
-    places: BTreeMap<NodeId, (usize, usize)>,
+    places: HashMap<NodeId, (usize, usize)>,
 }
 
 pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Overview, Refusal> {
@@ -139,7 +139,7 @@ impl Console {
 fn survey(viewer: &Viewer) -> Survey {
     let nodes = Nodes::of(viewer);
     let mut survey =
-        Survey { findings: Findings::default(), topics: 0, partitions: 0, places: BTreeMap::new() };
+        Survey { findings: Findings::default(), topics: 0, partitions: 0, places: HashMap::new() };
     if viewer.sees_cluster() {
         survey.findings.warnings =
             viewer.broker().warnings(viewer.sees(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER));
@@ -166,7 +166,7 @@ fn survey(viewer: &Viewer) -> Survey {
 
 async fn nodes(
     viewer: &Viewer,
-    places: &BTreeMap<NodeId, (usize, usize)>,
+    places: &HashMap<NodeId, (usize, usize)>,
     sees_cluster: bool,
 ) -> Vec<NodeRow> {
     // A leader without a majority takes a moment to notice.

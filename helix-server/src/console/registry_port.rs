@@ -1,6 +1,6 @@
 //! The port of the schema registry. It shares the console's logins.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,7 +40,7 @@ struct RegistryPort {
     bodies: Budget,
     long_responses: Turns,
     /// By a keyed hash of the header.
-    verified: Mutex<BTreeMap<Vec<u8>, (ProvenUser, Instant)>>,
+    verified: Mutex<HashMap<Vec<u8>, (ProvenUser, Instant)>>,
     key: hmac::Key,
 }
 

@@ -1,6 +1,6 @@
 //! Groups whose members don't get past a message.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use axum::http::StatusCode;
 
@@ -9,7 +9,7 @@ use super::group_survey::{self, Surveyed};
 use super::turns::Turns;
 use super::viewer::Viewer;
 use super::words::age;
-use crate::ordered::{CollectOrdered, OrderBy};
+use crate::ordered::OrderBy;
 
 use crate::monitor::{Affected, reports};
 use crate::ops::journal::{NO_COMMIT, Stall};
@@ -51,7 +51,7 @@ async fn stalls_after(viewer: &Viewer, turn: impl Future<Output: Send>) -> Stall
     let uncommitted = reported.iter().filter(|it| it.offset == NO_COMMIT).map(|it| &it.topic).collect();
     let (groups, extents) =
         tokio::join!(group_survey::groups(viewer, ids), group_survey::extents(viewer, uncommitted));
-    let groups = groups.iter().map(|group| (&group.id, group)).collect_map();
+    let groups = groups.iter().map(|group| (&group.id, group)).collect::<HashMap<_, _>>();
     let mut all = Stalls::new();
     for stall in reported.into_iter().filter(|it| groups.get(&it.group).is_none_or(|group| lasts(it, group)))
     {

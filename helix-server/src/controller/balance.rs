@@ -3,11 +3,11 @@
 //! Racks come first. Then each topic is spread, because traffic is by topic, and then bytes and counts.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use super::room::Room;
 use crate::ids::NodeId;
-use crate::ordered::{CollectOrdered, OrderBy};
+use crate::ordered::OrderBy;
 
 /// Nodes are even while none is further from the mean than this share.
 const TOLERANCE: f64 = 0.1;
@@ -77,7 +77,7 @@ pub(crate) struct Balancer<'a> {
 impl<'a> Balancer<'a> {
     /// `nodes` must have the nodes of all replicas.
     pub(crate) fn new(nodes: &'a [Node], partitions: &'a [Partition]) -> Self {
-        let places: BTreeMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect_map();
+        let places: HashMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect();
         let topics = partitions.iter().map(|one| one.topic + 1).max().unwrap_or(0);
         let mut balancer = Self {
             nodes,

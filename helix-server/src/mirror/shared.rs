@@ -1,7 +1,7 @@
 //! What the parts of a running copier tell each other. They share one thread.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -13,7 +13,7 @@ const MAX_ERRORS: usize = 100;
 #[derive(Default)]
 pub(crate) struct Shared {
     /// By the id of the mirror. A mirror without rules is not copied.
-    pub(super) rules: RefCell<BTreeMap<Uuid, Rules>>,
+    pub(super) rules: RefCell<HashMap<Uuid, Rules>>,
     /// The routes may be out of date.
     pub(super) outdated: Notify,
     pub(crate) copied_bytes: Cell<u64>,

@@ -1,6 +1,6 @@
 //! One of the two clusters. If a node fails, requests to the other nodes still succeed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +19,6 @@ use crate::client::settings::Settings;
 use crate::config::HostPort;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::tagged;
-use crate::ordered::CollectOrdered;
 use crate::wire::guard::responses::Guarded;
 
 /// How long a node may be silent.
@@ -30,7 +29,7 @@ pub(crate) struct Site {
     settings: Rc<Settings>,
     cluster: Option<Cluster>,
     /// To the nodes of the last listing.
-    links: BTreeMap<i32, Link>,
+    links: HashMap<i32, Link>,
 }
 
 /// Both clusters, and the topics that matter.
@@ -48,7 +47,7 @@ pub(crate) struct Listings {
 
 impl Site {
     pub(crate) fn new(side: Side, settings: Settings) -> Self {
-        Self { side, settings: Rc::new(settings), cluster: None, links: BTreeMap::new() }
+        Self { side, settings: Rc::new(settings), cluster: None, links: HashMap::new() }
     }
 
     /// The same with connections of its own.
@@ -144,7 +143,7 @@ impl Site {
         requests: BTreeMap<i32, R>,
         versions: RangeInclusive<i16>,
     ) -> Vec<(i32, Result<R::Response, String>)> {
-        let (side, mut links) = (self.side, self.links.iter_mut().collect_map());
+        let (side, mut links) = (self.side, self.links.iter_mut().collect::<HashMap<_, _>>());
         let calls = requests.iter().map(|(node, request)| {
             let (link, versions) = (links.remove(node), versions.clone());
             let call = async move {

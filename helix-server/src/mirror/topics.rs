@@ -1,6 +1,6 @@
 //! Creates mirrors, and gives them the partitions and settings of their sources.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -62,7 +62,11 @@ pub(crate) async fn configs(
     });
     let response =
         site.any(&DescribeConfigsRequest::default().with_resources(resources.collect()), 1..=4).await?;
-    let results = response.results.iter().map(|result| (result.resource_name.as_str(), result)).collect_map();
+    let results = response
+        .results
+        .iter()
+        .map(|result| (result.resource_name.as_str(), result))
+        .collect::<HashMap<_, _>>();
     let read = |name: &&String| {
         let result = results.get(name.as_str()).ok_or_else(|| site.side.says("its settings are missing"))?;
         site.side

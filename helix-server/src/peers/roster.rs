@@ -1,6 +1,6 @@
 //! The other nodes of the cluster: the links to them, their disks, and the newest process seen on each disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -29,9 +29,9 @@ pub(super) struct Roster {
     /// The link to the node that has each disk.
     routes: ArcSwap<BTreeMap<ReplicaId, Arc<Link>>>,
     /// The newest incarnation seen of each disk.
-    incarnations: Mutex<BTreeMap<ReplicaId, Incarnation>>,
+    incarnations: Mutex<HashMap<ReplicaId, Incarnation>>,
     /// The last process that was seen on each disk.
-    runs: Mutex<BTreeMap<ReplicaId, EarlierRun>>,
+    runs: Mutex<HashMap<ReplicaId, EarlierRun>>,
 }
 
 impl Roster {

@@ -1,6 +1,6 @@
 //! What the registry keeps on each node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(crate) struct SchemaRegistry {
     pub(super) changes: Budget,
     pub(super) slow_reads: Budget,
     /// By subject: its ids, and since when they are known.
-    pub(super) valid_ids: Mutex<BTreeMap<String, (BTreeSet<u32>, Instant)>>,
+    pub(super) valid_ids: Mutex<HashMap<String, (BTreeSet<u32>, Instant)>>,
     /// Everything that the metadata had before this time is in the node's image.
     current_since: tokio::sync::Mutex<Option<Instant>>,
 }

@@ -5,7 +5,7 @@
 
 mod majority;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -20,7 +20,6 @@ use crate::controller::image::ClusterImage;
 use crate::controller::levels::metadata_replicas;
 use crate::durable::founded::FoundedCluster;
 use crate::ops::readiness::Readiness;
-use crate::ordered::CollectOrdered;
 use crate::peers::hello::Identity;
 use majority::{Effect, Groups, Nodes};
 
@@ -69,7 +68,7 @@ impl CanStop {
         let changing = image.moves().iter().map(|(group, _)| group).chain([METADATA_GROUP]).collect();
         let standings = broker.parts.shards.standings(Some(&changing), false).await.into_iter();
         let members =
-            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect_map();
+            standings.filter_map(|status| Some((status.group, status.standing?.membership))).collect();
         let mut readiness = member.judge(&broker, &image, &nodes, &members);
         if !readiness.is_ready() {
             readiness.reasons.extend(absent);
@@ -85,7 +84,7 @@ impl Member {
         broker: &Broker,
         image: &ClusterImage,
         nodes: &Nodes,
-        members: &BTreeMap<GroupId, Membership>,
+        members: &HashMap<GroupId, Membership>,
     ) -> Readiness {
         let (mut without_leader, mut stopped, mut paused) =
             (Groups::default(), Groups::default(), Groups::default());

@@ -1,7 +1,7 @@
 //! Decides when leaderships may return. Each return interrupts the clients of a partition for a moment. So a
 //! replica that doesn't keep its leadership, or a node that doesn't take over, has to wait longer each time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use helix_raft::{GroupId, ReplicaId};
@@ -32,13 +32,13 @@ struct Pause {
 pub(super) struct Schedule {
     delay: Duration,
     candidates: BTreeMap<GroupId, Candidate>,
-    pauses: BTreeMap<ReplicaId, Pause>,
+    pauses: HashMap<ReplicaId, Pause>,
 }
 
 impl Schedule {
     /// Leaderships return after `delay` at first.
     pub(super) fn new(delay: Duration) -> Self {
-        Self { delay, candidates: BTreeMap::new(), pauses: BTreeMap::new() }
+        Self { delay, candidates: BTreeMap::new(), pauses: HashMap::new() }
     }
 
     /// The wait after a number of attempts.

@@ -2,7 +2,7 @@
 //!
 //! Each replica asks for itself, so that it can ignore the answer on a full disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) type FindUnread =
 /// Bridges the time in which answers are incomplete.
 #[derive(Default)]
 pub(super) struct Holds {
-    known: BTreeMap<GroupId, (i64, Instant)>,
+    known: HashMap<GroupId, (i64, Instant)>,
     lacks_groups_since: Option<Instant>,
 }
 

@@ -1,7 +1,7 @@
 //! The task that runs a node's passes, a few at a time and the dirtiest partition first.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(crate) struct Worker {
     find_unread: FindUnread,
     holds: Holds,
     /// For a partition whose last pass failed: when the next may begin, the later pauses, and its [`state_of`].
-    failures: BTreeMap<GroupId, (Instant, Backoff, (u64, i64))>,
+    failures: HashMap<GroupId, (Instant, Backoff, (u64, i64))>,
 }
 
 impl Worker {
@@ -53,7 +53,7 @@ impl Worker {
         repairs: Repairs,
         find_unread: FindUnread,
     ) -> Self {
-        Self { parts, fills, repairs, find_unread, holds: Holds::default(), failures: BTreeMap::new() }
+        Self { parts, fills, repairs, find_unread, holds: Holds::default(), failures: HashMap::new() }
     }
 
     /// Runs until the task is aborted.
