@@ -23,7 +23,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::net::TcpStream;
 
 use message::{MessageId, NOT_IDEMPOTENT};
-use support::allocations::{held, take_peak};
+use support::allocations::{held, take_peak, take_totals};
 use support::node::{ANY_TIME, Node, call, until};
 use support::records::expanding;
 
@@ -139,6 +139,31 @@ async fn a_large_budget_is_used_only_while_a_consumer_needs_it() {
     assert!(tail_mib() >= 64, "{} MiB are kept for a consumer that lags by 70 MB", tail_mib());
     while read_all(&mut connection, &mut offsets).await > 0 {}
     until("a small tail once it has caught up", async || (tail_mib() < 48).then_some(())).await;
+    node.end().await;
+}
+
+/// Allocations and copies take CPU time, but a busy machine does not change their number. Those of the
+/// client are included.
+#[tokio::test]
+async fn writes_stay_within_their_budget_of_allocations_and_copies() {
+    let _alone = ALONE.lock().await;
+    let node = Node::alone(&[ANY_TIME, "num.partitions=50", "helix.shards=2"]);
+    let mut connection = node.connect_to(TOPIC).await;
+    until("leaders of all partitions", async || write_to_all(&mut connection, 88).await.then_some(())).await;
+    let batch = message::batch(MessageId { lane: 0, number: 0 }, 16, 1000, NOT_IDEMPOTENT, -1);
+    // The cheapest request has none of the node's periodic work.
+    let (mut calls, mut bytes) = (usize::MAX, usize::MAX);
+    for _ in 0..50 {
+        take_totals();
+        assert!(write(&mut connection, PARTITIONS, &batch).await);
+        let totals = take_totals();
+        (calls, bytes) = (calls.min(totals.0), bytes.min(totals.1));
+    }
+    let batches = PARTITIONS as usize;
+    let copies = bytes as f64 / (batches * batch.len()) as f64;
+    // Measured: 13 and 7.3.
+    assert!(calls <= 16 * batches, "{} allocations for a batch", calls / batches);
+    assert!(copies < 8.0, "{copies:.1} bytes allocated for a byte");
     node.end().await;
 }
 

@@ -25,8 +25,8 @@ use std::ops::Range;
 
 /// The seeds of every test run. Each kind of fault is the focus of several.
 const SEEDS: Range<u64> = 0..84;
-/// Number of new seeds in each test run.
-const NEW_SEEDS: u64 = 5;
+/// As large as the new seeds of `scripts/simulate`. Random ones could fail a change that has no fault.
+const LARGE_SEEDS: Range<u64> = 1 << 47..(1 << 47) + 5;
 
 fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok()?;
@@ -59,9 +59,8 @@ fn schedules_break_no_promise() {
 }
 
 #[test]
-fn new_schedules_break_no_promise() {
-    let first = u64::from(rand::random::<u32>()) << 16;
-    explore(first..first + NEW_SEEDS);
+fn large_seeds_break_no_promise() {
+    explore(LARGE_SEEDS);
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod compaction;
 mod compaction_lags;
 mod compaction_space;
 mod coordinators;
+mod costs;
 mod disks;
 mod moves;
 mod scaling;

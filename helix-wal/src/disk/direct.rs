@@ -45,10 +45,18 @@ pub(super) struct DirectReads {
 impl DirectReads {
     /// The file for a direct read, if this range suits one.
     pub(super) fn suit<'a>(&self, file: &'a OpenFile, position: u64, len: u64) -> Option<&'a DirectFile> {
+        self.suit_with(file, len, || CachedPages::of(file, position, len))
+    }
+
+    fn suit_with<'a>(
+        &self,
+        file: &'a OpenFile,
+        len: u64,
+        pages: impl FnOnce() -> Option<CachedPages>,
+    ) -> Option<&'a DirectFile> {
         let suits = len >= MIN_BYTES
             && self.pace.lock().is_fast(Instant::now())
-            && CachedPages::of(file, position, len)
-                .is_some_and(|pages| pages.are_few(len, rustix::param::page_size() as u64));
+            && pages().is_some_and(|pages| pages.are_few(len, rustix::param::page_size() as u64));
         let direct = if suits { file.direct() } else { None };
         direct.filter(|direct| direct.left_bytes.load(Ordering::Relaxed) > 0)
     }
@@ -250,18 +258,25 @@ mod tests {
         assert!(!suits(0, LEN), "its pages are cached");
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         assert!(!suits(0, MIN_BYTES - 1), "too short");
-        if CachedPages::of(&file, 0, 1).is_none() {
-            return;
-        }
-        assert!(suits(0, LEN) && suits(5, MIN_BYTES));
+        let system_tells = CachedPages::of(&file, 0, 1).is_some();
+        assert_eq!([suits(0, LEN), suits(5, MIN_BYTES)], [system_tells; 2]);
+    }
+
+    #[test]
+    fn an_uncached_range_suits_unless_the_disk_is_slow_or_it_is_read_often() {
+        const LEN: u64 = 4 * MIN_BYTES;
+        let (file, reads) = (file(&[1; LEN as usize]), DirectReads::default());
+        assert!(reads.suit_with(&file, LEN, || None).is_none(), "the system can't tell what is cached");
+        let suits = |len| reads.suit_with(&file, len, || Some(CachedPages::default())).is_some();
+        assert_eq!([MIN_BYTES - 1, MIN_BYTES, LEN].map(suits), [false, true, true]);
         reads.pace.lock().slow_until = Some(Instant::now() + SLOW_FOR);
-        assert!(!suits(0, LEN), "the disk is slow");
+        assert!(!suits(LEN), "the disk is slow");
         *reads.pace.lock() = Pace::default();
         let read = |position| reads.read(file.direct().unwrap(), position, LEN as usize / 2).unwrap();
         read(0);
-        assert!(suits(0, LEN));
+        assert!(suits(LEN));
         read(0);
-        assert!(!suits(0, LEN), "it is read again and again");
+        assert!(!suits(LEN), "it is read again and again");
     }
 
     #[test]

@@ -15,6 +15,8 @@ thread_local! {
 
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 static PEAK_BYTES: AtomicUsize = AtomicUsize::new(0);
+static TOTAL_CALLS: AtomicUsize = AtomicUsize::new(0);
+static TOTAL_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 fn hold(change_bytes: isize) {
     let (held, peak) = OWN_BYTES.get();
@@ -31,6 +33,8 @@ fn count(bytes: usize) {
     hold(bytes.cast_signed());
     let held = HELD_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes;
     PEAK_BYTES.fetch_max(held, Ordering::Relaxed);
+    TOTAL_CALLS.fetch_add(1, Ordering::Relaxed);
+    TOTAL_BYTES.fetch_add(bytes, Ordering::Relaxed);
     // At the end of a thread the counter is gone.
     let _ = ALLOCATED_BYTES.try_with(|allocated| allocated.set(allocated.get().saturating_add(bytes)));
 }
@@ -85,6 +89,12 @@ pub(crate) fn held() -> usize {
 #[allow(dead_code, reason = "not all who count ask for it")]
 pub(crate) fn take_peak() -> usize {
     PEAK_BYTES.swap(held(), Ordering::Relaxed)
+}
+
+/// The allocations of the whole process since the last call, and their bytes.
+#[allow(dead_code, reason = "not all who count ask for it")]
+pub(crate) fn take_totals() -> (usize, usize) {
+    (TOTAL_CALLS.swap(0, Ordering::Relaxed), TOTAL_BYTES.swap(0, Ordering::Relaxed))
 }
 
 /// Runs `work` and checks that it allocates at most `limit` bytes in total.

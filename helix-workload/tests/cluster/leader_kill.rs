@@ -3,7 +3,7 @@
 //! printed.
 //!
 //! `HELIX_ROUNDS` sets the number of rounds (default 2). A busy machine can prolong the interruption, so
-//! exceeding the promised time is reported but does not fail the test.
+//! the simulation checks its length (`scripted/costs.rs`).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -13,9 +13,7 @@ use helix_workload::cluster::{Cluster, DEADLINE};
 use helix_workload::progress::line;
 use helix_workload::wait;
 
-use crate::support::{OrPanic, TOPICS, TwoLoads, promise, start_cluster, variable};
-
-const PROMISED: Duration = Duration::from_secs(2);
+use crate::support::{OrPanic, TOPICS, TwoLoads, start_cluster, variable};
 
 fn leads_most(views: &[ClusterView]) -> u32 {
     let mut led: HashMap<i32, u32> = HashMap::new();
@@ -51,7 +49,6 @@ fn no_message_fails_and_none_is_stored_twice_when_leaders_are_killed() {
     let mut cluster = start_cluster("leader-kill", 3, &[]);
     let loads = TwoLoads::start(&cluster);
     let mut longest = Duration::ZERO;
-    let mut late = 0;
     for round in 1..=rounds {
         loads.await_acknowledged(1_000);
         let views = loads.await_in_sync(&mut cluster);
@@ -68,7 +65,6 @@ fn no_message_fails_and_none_is_stored_twice_when_leaders_are_killed() {
         let elected = started.elapsed();
         let took = loads.await_recovery(&cluster, led);
         longest = longest.max(took);
-        late += u32::from(took > PROMISED);
         line(&format!(
             "round {round} of {rounds}: killed node {victim}, its partitions had new leaders after {elected:.2?} and \
              accepted messages after {took:.2?}"
@@ -78,12 +74,10 @@ fn no_message_fails_and_none_is_stored_twice_when_leaders_are_killed() {
     }
     loads.await_in_sync(&mut cluster);
     let verdict = loads.verify();
-    line(&format!("{rounds} rounds, {} messages acknowledged", verdict.acknowledged));
-    promise(
-        &format!("producers continue within {PROMISED:?}"),
-        &format!("at most {longest:.2?}, {late} of {rounds} rounds took longer than promised"),
-        late == 0,
-    );
+    line(&format!(
+        "{rounds} rounds, {} messages acknowledged, pauses of up to {longest:.2?}",
+        verdict.acknowledged
+    ));
     cluster.check_alive().or_panic();
     assert!(verdict.faults.is_empty(), "{}", verdict.faults.join("\n"));
 }

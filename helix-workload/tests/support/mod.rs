@@ -30,12 +30,6 @@ impl<T, E: Display> OrPanic<T> for Result<T, E> {
     }
 }
 
-/// Prints whether a promised time was kept. It is not asserted, because the machine may be busy.
-pub(crate) fn promise(promised: &str, measured: &str, kept: bool) {
-    let verdict = if kept { "kept" } else { "MISSED" };
-    line(&format!("promise: {promised}; measured: {measured}; {verdict}"));
-}
-
 /// The value of an environment variable, or a default.
 pub(crate) fn variable<T: FromStr>(name: &str, default: T) -> T {
     match std::env::var(name) {
