@@ -94,41 +94,106 @@ need_workload_build() {
     need_packages --for "compiling librdkafka" $(missing_for_workload)
 }
 
-# Sets server to the optimised broker, built if needed.
+# The memory and swap that new processes can get, within the limit of a container.
+available_mb() {
+    local group
+    group=$(sed -n 's/^0:://p' /proc/self/cgroup)
+    {
+        awk '/^(MemAvailable|SwapFree):/ { kib += $2 } END { printf "%.0f\n", kib * 1024 }' /proc/meminfo
+        cat /sys/fs/cgroup/{memory.max,"$group/memory.max",memory/memory.limit_in_bytes} || true
+    } | awk '/^[0-9]+$/ && (least == "" || $1 < least) { least = $1 } END { if (least != "") printf "%.0f", least / 1e6 }'
+} 2>/dev/null
+
+# Says what the build costs, unless the broker is newer than its sources. docs/development.md has the measurements.
+announce_build() {
+    local program=$target/release/helix-server minutes=18 needed_mb=4000 free_mb
+    if [ -x "$program" ] && [ -z "$(find "$root"/Cargo.* "$root"/helix-{server,raft,wal}/src -newer "$program")" ]; then
+        return
+    fi
+    echo "Building the broker. The first build takes about $minutes minutes on 2 cores, and up to $((needed_mb / 1000)) GB of memory."
+    echo "Most of that time passes at 'Compiling helix-server'."
+    free_mb=$(available_mb)
+    if [ -z "$free_mb" ]; then
+        echo "warning: the available memory is unknown. If the compiler is killed, it had too little."
+    elif [ "$free_mb" -lt $needed_mb ]; then
+        echo "warning: only $free_mb MB of memory are available, so the compiler may be killed (SIGKILL)."
+        echo "Free some memory or add swap, or build a package on a larger machine with scripts/package."
+    fi
+} >&2
+
+# Sets server to the broker that users get, built if needed.
 build_server() {
-    if [ -n "${HELIX_SERVER_BIN:-}" ]; then
-        server=$HELIX_SERVER_BIN
-    else
+    server=${HELIX_SERVER_BIN:-$target/release/helix-server}
+    if [ -z "${HELIX_SERVER_BIN:-}" ]; then
         need_server_build
+        announce_build
         (cd "$root" && cargo build --release --package helix-server --bin helix-server)
-        server=$target/release/helix-server
     fi
     [ -x "$server" ] || fail "there is no $server"
+}
+
+# Sets workload to the load generator for measurements, built if needed.
+build_workload() {
+    workload=${HELIX_WORKLOAD_BIN:-$target/release/helix-workload}
+    if [ -z "${HELIX_WORKLOAD_BIN:-}" ]; then
+        need_workload_build
+        (cd "$root" && cargo build --release --package helix-workload --bin helix-workload)
+    fi
+    [ -x "$workload" ] || fail "there is no $workload"
 }
 
 # All checks pass this to cargo, so that they share their dependencies.
 test_profile=--config=$root/scripts/test.d/profile.toml
 
-# Incremental state would slow down the first build. `scripts/test --quick`, which runs after each change, keeps it.
-cargo_test() { CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} cargo test "$test_profile" --workspace --locked "$@"; }
+cargo_test() (cd "$root" && cargo test "$test_profile" --workspace --locked "$@")
 
-# Sets simulator to the program that runs simulated schedules, built if needed.
-build_simulator() {
-    simulator=$(cd "$root" && cargo test --locked --profile simulate --package helix-server --test simulate --no-run \
-        --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*simulate-[^"]*\)".*/\1/p')
-    [ -x "$simulator" ] || fail "the simulator was not built"
+# With an example, cargo gives the dependencies the features that they have in the tests.
+cargo_build() (cd "$root" && cargo build "$test_profile" --workspace --locked --examples "$@")
+
+# optimised FUNCTION CARGO-ARGUMENT...
+# Builds as for the gates: with assertions, and with the dependencies of the tests. The programs go to a directory of
+# their own, so that no debug build replaces them.
+optimised() {
+    # With fewer units than modules, rustc merges them by size, and a small edit changes most of them. A single build is
+    # quicker with few units.
+    local units=8192
+    [ "${CARGO_INCREMENTAL:-}" != 0 ] || units=4
+    CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/optimised "$@" \
+        --config=profile.dev.package.helix-{wal,server}.{opt-level=1,codegen-units=$units}
 }
 
-# Sets workload to the load generator, built if needed.
-build_workload() {
-    if [ -n "${HELIX_WORKLOAD_BIN:-}" ]; then
-        workload=$HELIX_WORKLOAD_BIN
-    else
+# Sets server and HELIX_SERVER_BIN to the broker that all gates share, built if needed.
+build_gate_server() {
+    server=${HELIX_SERVER_BIN:-$target/optimised/debug/helix-server}
+    if [ -z "${HELIX_SERVER_BIN:-}" ]; then
+        need_server_build
+        optimised cargo_build --bin helix-server
+    fi
+    [ -x "$server" ] || fail "there is no $server"
+    export HELIX_SERVER_BIN=$server
+}
+
+# The same for workload and HELIX_WORKLOAD_BIN. It is the load generator of the tests.
+build_gate_workload() {
+    workload=${HELIX_WORKLOAD_BIN:-$target/debug/helix-workload}
+    if [ -z "${HELIX_WORKLOAD_BIN:-}" ]; then
         need_workload_build
-        (cd "$root" && cargo build --release --package helix-workload --bin helix-workload)
-        workload=$target/release/helix-workload
+        cargo_build --bin helix-workload
     fi
     [ -x "$workload" ] || fail "there is no $workload"
+    export HELIX_WORKLOAD_BIN=$workload
+}
+
+# build_simulator short|long
+# Sets simulator to the program that runs simulated schedules, built if needed. For short runs it shares the library
+# with the broker of the gates.
+build_simulator() {
+    local build=(optimised cargo_test)
+    [ "$1" = short ] || build=(cargo test --locked --profile simulate --package helix-server)
+    need_server_build
+    simulator=$(cd "$root" && "${build[@]}" --test simulate --no-run --message-format json-render-diagnostics |
+        sed -n 's/.*"executable":"\([^"]*\/simulate-[^"/]*\)".*/\1/p')
+    [ -x "$simulator" ] || fail "the simulator was not built"
 }
 
 # Sets kafka_libs to Apache Kafka's published artifacts: its clients, and a broker to compare with.

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long-simulation, all-planted, release, chart, arm]
+        stage: [long-simulation, all-planted, all-models, old-upgrade, release, chart, arm]
     steps:
       - uses: actions/checkout@v5
         with:

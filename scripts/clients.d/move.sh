@@ -145,7 +145,7 @@ move_applications() {
     verdict kcat moved-under-load is_read_once
 }
 
-build_server
+build_gate_server
 trap 'destination stop || true; cleanup' EXIT
 destination start --ports "$new_ports" -- --set group.initial.rebalance.delay.ms=0
 say "clients move"

@@ -40,7 +40,7 @@ verdict() {
 
 check_schemas() {
     local ending topic writer reader
-    build_server
+    build_gate_server
     for writer in 0 1 2; do prepare_serializer $writer; done
     echo "version confluent-kafka for Python and JavaScript, franz-go, Apache Avro" | record schemas
     cp "$here"/schemas/order.* "$work"

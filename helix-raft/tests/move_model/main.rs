@@ -136,7 +136,6 @@ fn three_replicas_shrink_to_one_and_return() {
 }
 
 #[test]
-#[ignore = "takes 20 seconds"]
 fn larger_bounds_find_nothing_either() {
     holds(partition(&[0b0111, 0b1110, 0b0111], 1, 0, 0));
     holds(partition(ONE.rules.targets, 3, 1, 0));
