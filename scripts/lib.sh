@@ -106,7 +106,7 @@ available_mb() {
 
 # Says what the build costs, unless the broker is newer than its sources. docs/development.md has the measurements.
 announce_build() {
-    local program=$target/release/helix-server minutes=18 needed_mb=4000 free_mb
+    local program=$target/release/helix-server minutes=20 needed_mb=4000 free_mb
     if [ -x "$program" ] && [ -z "$(find "$root"/Cargo.* "$root"/helix-{server,raft,wal}/src -newer "$program")" ]; then
         return
     fi
