@@ -201,6 +201,17 @@ impl<P: Payload> MultiRaft<P> {
             .ok_or(TransferError::UnknownGroup(id))?
     }
 
+    /// Lets the target of the current transfer campaign after half an election timeout, even without the whole
+    /// log. It is for a leader that can't replicate. As in any election, only uncommitted entries may be lost.
+    pub fn hurry_transfer(&mut self, id: GroupId) {
+        self.with_group(id, |group, _| group.hurry_transfer());
+    }
+
+    /// Names the replicas that should lead only if no other can. They vote as usual, but campaign last.
+    pub fn set_demoted(&mut self, replicas: Vec<ReplicaId>) {
+        self.cx.demoted = replicas;
+    }
+
     /// Changes the members of a group that this replica leads to `target`, which must not be a joint
     /// configuration. Returns the index of the first configuration on the way. If voters change, that is a
     /// joint one, which the current leader or a later one leaves once it is committed. [`Ready::membership`]
@@ -223,6 +234,12 @@ impl<P: Payload> MultiRaft<P> {
     /// If this replica does not lead the group, or the previous change is not complete.
     pub fn restate_membership(&mut self, id: GroupId) -> Result<Index, ChangeError> {
         self.with_group(id, |group, cx| group.restate_membership(cx)).ok_or(ChangeError::UnknownGroup(id))?
+    }
+
+    /// Gives a founder that was reset, and is sound again, the configuration with which the group began. No entry
+    /// holds that, so the replica would never campaign. Does nothing if it has any configuration.
+    pub fn assume_first_membership(&mut self, id: GroupId, first: impl FnOnce() -> Option<Membership>) {
+        self.with_group(id, |group, cx| group.assume_first_membership(cx, first));
     }
 
     /// Tells a replica of a *floor*: a configuration, not a joint one, that was committed in its own term. A

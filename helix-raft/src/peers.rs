@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::config::MultiRaftConfig;
+use crate::quorum;
 use crate::types::{Incarnation, Membership, ReplicaId};
 
 /// Whether the node of a replica is alive.
@@ -39,11 +40,13 @@ pub(crate) enum IncarnationChange {
 pub(crate) struct Context {
     pub(crate) config: MultiRaftConfig,
     peers: BTreeMap<ReplicaId, Peer>,
+    /// Replicas that should lead only if no other can.
+    pub(crate) demoted: Vec<ReplicaId>,
 }
 
 impl Context {
     pub(crate) const fn new(config: MultiRaftConfig) -> Context {
-        Context { config, peers: BTreeMap::new() }
+        Context { config, peers: BTreeMap::new(), demoted: Vec::new() }
     }
 
     pub(crate) const fn me(&self) -> ReplicaId {
@@ -95,9 +98,16 @@ impl Context {
         std::mem::replace(&mut self.peer_mut(replica).liveness, liveness)
     }
 
-    /// Whether this replica should campaign first: no voter before it is alive.
+    /// Whether this replica should campaign first: no voter before it is alive. Demoted ones come last.
     pub(crate) fn is_first_live_voter(&self, membership: &Membership) -> bool {
-        membership.all_voters().into_iter().find(|voter| self.hears(*voter)) == Some(self.me())
+        let live = membership.all_voters().into_iter().filter(|voter| self.hears(*voter));
+        live.min_by_key(|voter| self.demoted.contains(voter)) == Some(self.me())
+    }
+
+    /// Whether this replica is demoted, and the other voters can elect a leader without it.
+    pub(crate) fn stands_back(&self, membership: &Membership) -> bool {
+        let is_willing = |voter| self.hears(voter) && !self.demoted.contains(&voter);
+        self.demoted.contains(&self.me()) && quorum::has_majority(membership, is_willing)
     }
 }
 

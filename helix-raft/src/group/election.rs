@@ -48,7 +48,8 @@ impl<P: Payload> Group<P> {
     }
 
     fn random_timeout(&mut self, cx: &Context) -> u32 {
-        let patience = if self.recovering { RECOVERING_TIMEOUTS } else { 1 };
+        let patience =
+            if self.recovering || cx.stands_back(self.membership()) { RECOVERING_TIMEOUTS } else { 1 };
         let ticks = cx.config.election_timeout_ticks.max(1) * patience;
         self.rng.between(ticks, 2 * ticks)
     }
@@ -248,7 +249,8 @@ impl<P: Payload> Group<P> {
     /// misses the leader too, so it campaigns itself. Otherwise the group would wait for the election timer
     /// of a replica that can win.
     fn campaign_instead(&mut self, cx: &Context) {
-        if self.role == Role::Follower && self.may_campaign(cx) && !self.has_live_leader(cx) {
+        let is_needed = !self.has_live_leader(cx) && !cx.stands_back(self.membership());
+        if self.role == Role::Follower && self.may_campaign(cx) && is_needed {
             self.pre_campaign(cx);
         }
     }

@@ -235,13 +235,20 @@ impl<P: Payload> Group<P> {
         Ok(())
     }
 
+    pub(crate) fn hurry_transfer(&mut self) {
+        if let Some(transfer) = self.leading.as_mut().and_then(|leading| leading.transfer.as_mut()) {
+            transfer.is_urgent = true;
+        }
+    }
+
     /// Tells the target of a transfer to campaign once it holds the whole log.
     pub(super) fn advance_transfer(&mut self, cx: &Context) {
         let last = self.log.last().index;
         let Some(leading) = &mut self.leading else { return };
         let Some(transfer) = &mut leading.transfer else { return };
         let caught_up = leading.progress.get(&transfer.to).is_some_and(|progress| progress.matched >= last);
-        if caught_up && transfer.retry_ticks.is_none_or(|ticks| ticks == 0) {
+        let is_overdue = transfer.is_urgent && transfer.ticks_left <= cx.config.election_timeout_ticks / 2;
+        if (caught_up || is_overdue) && transfer.retry_ticks.is_none_or(|ticks| ticks == 0) {
             transfer.retry_ticks = Some((cx.config.election_timeout_ticks / 3).max(1));
             let to = transfer.to;
             self.send(cx, to, MessageBody::TimeoutNow);

@@ -14,6 +14,8 @@ pub(super) struct Transfer {
     pub(super) ticks_left: u32,
     /// Ticks until the leader repeats `TimeoutNow`; `None` before the first one.
     pub(super) retry_ticks: Option<u32>,
+    /// After half of the time, the target campaigns with the entries that it has.
+    pub(super) is_urgent: bool,
 }
 
 /// The state that only a leader keeps.
@@ -141,7 +143,7 @@ impl LeaderState {
 
     pub(super) fn begin_transfer(&mut self, cx: &Context, to: ReplicaId) {
         let ticks_left = cx.config.election_timeout_ticks.max(1);
-        self.transfer = Some(Transfer { to, ticks_left, retry_ticks: None });
+        self.transfer = Some(Transfer { to, ticks_left, retry_ticks: None, is_urgent: false });
     }
 }
 

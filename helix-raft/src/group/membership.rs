@@ -2,6 +2,7 @@
 
 use crate::group::state::Group;
 use crate::membership_change::{self, ChangeError, Fitness, MAX_PROMOTION_LAG};
+use crate::memberships::Memberships;
 use crate::peers::Context;
 use crate::progress::ProgressState;
 use crate::ready::CommittedMembership;
@@ -19,6 +20,22 @@ impl<P: Payload> Group<P> {
         self.check_changeable()?;
         let next = membership_change::plan(self.membership(), target, |learner| self.fitness(cx, learner))?;
         Ok(self.append_membership(cx, next))
+    }
+
+    pub(crate) fn assume_first_membership(
+        &mut self,
+        cx: &Context,
+        first: impl FnOnce() -> Option<Membership>,
+    ) {
+        let is_filled =
+            !self.recovering && self.log.last().index > Index::ZERO && self.floor.index == Index::ZERO;
+        if is_filled
+            && self.membership().voters.is_empty()
+            && let Some(first) = first().filter(|it| it.is_voter(cx.me()))
+        {
+            self.memberships = Memberships::new(self.log.start().index, first, Vec::new());
+            self.membership_changed(cx);
+        }
     }
 
     pub(crate) fn restate_membership(&mut self, cx: &Context) -> Result<Index, ChangeError> {
