@@ -108,6 +108,13 @@ pub enum ReadError {
     Io(#[from] io::Error),
 }
 
+impl ReadError {
+    /// Whether the disk has failed to deliver the bytes; see [`is_unreadable`](crate::disk::is_unreadable).
+    pub fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Io(error) if crate::disk::is_unreadable(error))
+    }
+}
+
 /// Why reclaiming space failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReclaimError {

@@ -117,6 +117,18 @@ pub(crate) fn prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     prepared
 }
 
+/// Prepares a short segment on a disk without room for a whole one. The owner can then store what its start needs.
+pub(crate) fn prepare_short(shared: &WalShared) -> Option<Arc<Segment>> {
+    const LEAST_BYTES: u64 = 64 << 10;
+    let bytes =
+        (shared.disk.free_bytes().ok()? / 2).min(shared.options.segment_bytes) / LEAST_BYTES * LEAST_BYTES;
+    let id = (bytes > 0).then(|| shared.allocate_segment_id())?;
+    let file = shared.disk.create(&FileName::Segment(id).to_string(), bytes).ok()?;
+    shared.short_segment.set((id, bytes)).ok()?;
+    shared.names.give(id);
+    Some(Segment::new(id, file))
+}
+
 fn try_prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     let id = shared.allocate_segment_id();
     let name = FileName::Segment(id).to_string();
@@ -160,11 +172,20 @@ pub(crate) fn retire(
         let mut index = shared.index.write();
         retired.extend(segments.iter().filter_map(|segment| index.segments.remove(segment)));
     }
+    let put_back = |left: VecDeque<SegmentEntry>| {
+        shared.index.write().segments.extend(left.into_iter().map(|entry| (entry.segment.id, entry)));
+    };
+    if !retired.is_empty()
+        && let Err(error) = shared.store_inventory()
+    {
+        put_back(retired);
+        return Err(error);
+    }
     let mut freed_bytes = 0;
     while let Some(entry) = retired.pop_front() {
         if let Err(error) = retire_file(shared, &entry, may_reuse(entry.segment.id)) {
             retired.push_front(entry);
-            shared.index.write().segments.extend(retired.into_iter().map(|entry| (entry.segment.id, entry)));
+            put_back(retired);
             return Err(error);
         }
         shared.index.write().unsorted.remove(&entry.segment.id);

@@ -10,6 +10,7 @@ use crate::format::meta::{DamageMeta, DamageOf, EntryMeta, StateKind};
 use crate::format::segment::{FileName, HeaderFound, Segment};
 use crate::format::segment_index::SegmentIndex;
 use crate::gaps::Gaps;
+use crate::inventory::{self, Loss};
 use crate::record::RecordKind;
 use crate::recovered::DamagedRange;
 use crate::recovery::scan::{Item, Scan, ScannedFrame, scan};
@@ -259,6 +260,19 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
         report.problems.push(format!("no segment has the entries {first} to {last} of group {group}"));
     }
     Ok(report)
+}
+
+/// Compares a log that is not in use with the numbers of [`Wal::keep_inventory`](crate::Wal::keep_inventory).
+pub fn find_loss(disk: &dyn Disk, inventory: &[u64]) -> io::Result<Option<Loss>> {
+    inventory::compare(disk, inventory, |name| {
+        let file = disk.open(&name.to_string())?;
+        Ok(match Directory::load(&*file, name.segment(), file.len_bytes()?)? {
+            Some(directory) => directory.max_lsn,
+            None => {
+                inspect(disk, name)?.scan.frames().map(|frame| frame.header.lsn).max().unwrap_or_default()
+            }
+        })
+    })
 }
 
 fn note_records(one: &Inspected, gaps: &mut Gaps) {

@@ -65,6 +65,7 @@ mod gaps;
 mod housekeeper;
 mod import;
 pub mod inspect;
+mod inventory;
 mod options;
 mod paging;
 mod payload;
@@ -96,6 +97,7 @@ pub use error::{
     RepairError,
 };
 pub use import::{Import, ImportedEntry};
+pub use inventory::Loss;
 pub use options::{
     FirstUnread, OnFatal, OnSeal, OnWork, SealedSegment, SkippedNumbers, SpaceClass, WalOptions, WalTask,
 };

@@ -38,6 +38,7 @@ pub(crate) fn find(
     shared: &WalShared,
     group: GroupId,
     from: LogIndex,
+    counting: damage::Counting,
 ) -> Result<Vec<DamagedRange>, ReadError> {
     let (from, found) = {
         let index = shared.index.read();
@@ -49,7 +50,7 @@ pub(crate) fn find(
     let damaged = match found {
         None => Vec::new(),
         Some(Location::Hole(hole, _)) => vec![hole],
-        Some(Location::Entry(range)) => damage::damaged_in(shared, &range, from)?,
+        Some(Location::Entry(range)) => damage::damaged_in(shared, &range, from, counting)?,
     };
     Ok(damaged.into_iter().map(|Hole { first, last }| DamagedRange { group, first, last }).collect())
 }
@@ -80,7 +81,7 @@ fn look(shared: &WalShared, group: GroupId, index: LogIndex) -> Result<Found, Re
         Location::Hole(hole, following) => Found::Hole(hole, following),
         Location::Entry(range) => match reader::meta_in(shared, &range, index) {
             Ok(meta) => Found::Entry(range, Some(meta)),
-            Err(ReadError::Damaged { .. }) => Found::Entry(range, None),
+            Err(error) if damage::Counting::Unreadable.includes(&error) => Found::Entry(range, None),
             Err(error) => return Err(error.into()),
         },
     })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::damage::damaged_in;
+use crate::damage::{Counting, damaged_in};
 use crate::entry_index::{GroupLog, Hole, SegmentContents};
 use crate::error::ReadError;
 use crate::format::footer::Extent;
@@ -138,7 +138,7 @@ fn damaged_entries(
         && range.run.first_lsn <= extent.max_lsn
     {
         if range.segment == segment {
-            holes.extend(damaged_in(shared, &range, range.first)?);
+            holes.extend(damaged_in(shared, &range, range.first, Counting::Unreadable)?);
         }
         from = range.last.next();
     }

@@ -17,6 +17,7 @@ use crate::disk::{Disk, DiskLock};
 use crate::entry_index::EntryIndex;
 use crate::error::{AppendError, FatalError};
 use crate::format::segment::Segment;
+use crate::inventory::Inventory;
 use crate::options::{WalOptions, WalTask};
 use crate::reclaim::sorting::SortQueue;
 use crate::record::{Durability, Record};
@@ -94,7 +95,7 @@ struct SyncWaiter {
 #[derive(Clone)]
 pub(crate) struct DirtySegment {
     pub(crate) segment: Arc<Segment>,
-    last_lsn: Lsn,
+    pub(crate) last_lsn: Lsn,
     record_bytes: u64,
 }
 
@@ -122,6 +123,9 @@ pub(crate) struct WalShared {
     pub(crate) stats: Stats,
     pub(crate) pool: SegmentPool,
     pub(crate) names: SegmentNames,
+    pub(crate) inventory: OnceLock<Inventory>,
+    /// The first segment and its size, if the disk had no room for a whole one.
+    pub(crate) short_segment: OnceLock<(SegmentId, u64)>,
     /// Entries have been repaired since the last reclaim, so segments that were unreadable may be readable
     /// again.
     pub(crate) repaired: AtomicBool,
@@ -167,6 +171,8 @@ impl WalShared {
             repaired: AtomicBool::new(false),
             undeleted: Arc::default(),
             next_segment_id: AtomicU64::new(foundation.next_segment.0),
+            inventory: OnceLock::new(),
+            short_segment: OnceLock::new(),
             synced_lsn: AtomicU64::new(foundation.last_lsn.0),
             queue: Mutex::default(),
             queue_changed: Condvar::new(),
@@ -193,6 +199,10 @@ impl WalShared {
 
     pub(crate) fn written_lsn(&self) -> Lsn {
         self.sync.lock().written_lsn
+    }
+
+    pub(crate) fn store_inventory(&self) -> std::io::Result<()> {
+        self.inventory.get().map_or(Ok(()), |inventory| inventory.store(&self.index))
     }
 
     pub(crate) fn release_lock(&self) {

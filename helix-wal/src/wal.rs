@@ -8,12 +8,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::concurrent::Schedule;
-use crate::disk::{Disk, is_out_of_space};
+use crate::damage::Counting;
+use crate::disk::{Disk, NoteFile, is_out_of_space};
 use crate::error::{
     AppendError, CloseError, ImportError, OpenError, OutOfSpace, ReadError, ReclaimError, RepairError,
 };
 use crate::housekeeper::{self, Housekeeper};
 use crate::import::Import;
+use crate::inventory::Inventory;
 use crate::options::{SpaceClass, WalOptions, WalTask};
 use crate::read_ahead::{self, ComingRead};
 use crate::reader::{self, ReadLimit};
@@ -193,6 +195,18 @@ impl Wal {
         let free_bytes = disk.free_bytes()?;
         space.free_bytes.set(free_bytes);
         Ok(DiskSpace { total_bytes: disk.total_bytes()?, free_bytes })
+    }
+
+    /// From now on lists the segments in `file`, which must be outside the log's directory.
+    /// [`find_loss`](crate::inspect::find_loss) checks them. Call it once, before the first reclaim.
+    pub fn keep_inventory(&self, file: NoteFile) -> std::io::Result<()> {
+        self.shared().inventory.get_or_init(|| Inventory::new(file));
+        self.store_inventory()
+    }
+
+    /// Brings that list up to date, and syncs it. Blocks on the disk.
+    pub fn store_inventory(&self) -> std::io::Result<()> {
+        self.shared().store_inventory()
     }
 
     /// The extent of a group's log, as written so far.
@@ -433,7 +447,12 @@ impl Wal {
     /// The damaged entries of a group from `from` on, up to the end of its entries in one segment or of a
     /// hole. Reads all of them; blocks on the disk.
     pub fn find_damage(&self, group: GroupId, from: LogIndex) -> Result<Vec<DamagedRange>, ReadError> {
-        repair::find(self.shared(), group, from)
+        repair::find(self.shared(), group, from, Counting::Damaged)
+    }
+
+    /// The same, with the entries that the disk fails to read. These may be intact: repair them, but give none up.
+    pub fn find_unreadable(&self, group: GroupId, from: LogIndex) -> Result<Vec<DamagedRange>, ReadError> {
+        repair::find(self.shared(), group, from, Counting::Unreadable)
     }
 
     /// Replaces damaged entries by those of another replica. `entries` are consecutive entries of one group;
@@ -567,7 +586,9 @@ fn open_shared(
     match housekeeper::prepare(&shared) {
         Ok(segment) => shared.pool.end_preparing(Some(segment)),
         // Without space the log can still be read, and appends succeed once there is space.
-        Err(error) if is_out_of_space(&error) => {}
+        Err(error) if is_out_of_space(&error) => {
+            shared.pool.end_preparing(housekeeper::prepare_short(&shared));
+        }
         Err(source) => {
             return Err(OpenError::Io { operation: "preparing a segment".to_owned(), source });
         }

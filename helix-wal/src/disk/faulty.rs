@@ -50,6 +50,8 @@ struct State {
     fail_dir_syncs: bool,
     ignore_dir_syncs: bool,
     refuse_to_open: bool,
+    /// The files whose reads fail.
+    unreadable: std::ops::Range<usize>,
     locked: BTreeSet<String>,
 }
 
@@ -98,6 +100,7 @@ impl FaultyDisk {
                 fail_dir_syncs: false,
                 ignore_dir_syncs: false,
                 refuse_to_open: false,
+                unreadable: 0..0,
                 locked: BTreeSet::new(),
             })),
         }
@@ -164,6 +167,17 @@ impl FaultyDisk {
     /// notice.
     pub fn ignore_dir_syncs(&self, ignore: bool) {
         self.state.lock().ignore_dir_syncs = ignore;
+    }
+
+    /// Lets all reads fail with EIO from now on.
+    pub fn fail_reads(&self, fail: bool) {
+        self.state.lock().unreadable = 0..if fail { usize::MAX } else { 0 };
+    }
+
+    /// The same for the files that exist now, as if they had bad sectors.
+    pub fn fail_reads_of_old_files(&self) {
+        let mut state = self.state.lock();
+        state.unreadable = 0..state.inodes.len();
     }
 
     /// Lets opening files fail from now on, as if too many were open. Idle files have to be opened for each
@@ -402,6 +416,9 @@ impl DiskFile for FaultyFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.disk.state.lock();
         state.check(Some(self.epoch))?;
+        if state.unreadable.contains(&self.inode(&state)?) {
+            return Err(rustix::io::Errno::IO.into());
+        }
         let file = &state.inodes[self.inode(&state)?].cached;
         let at = to_usize(position)?.min(file.len());
         let count = buffer.len().min(file.len() - at);

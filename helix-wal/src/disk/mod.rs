@@ -6,10 +6,12 @@
 
 mod direct;
 mod faulty;
+mod note;
 mod open_files;
 mod real;
 mod traits;
 
 pub use faulty::{Crash, FaultyDisk};
+pub use note::NoteFile;
 pub use real::RealDisk;
-pub use traits::{Disk, DiskFile, DiskLock, is_out_of_files, is_out_of_space};
+pub use traits::{Disk, DiskFile, DiskLock, is_out_of_files, is_out_of_space, is_unreadable};

@@ -42,6 +42,11 @@ fn sync_segments(shared: &WalShared, round: &[DirtySegment], schedule: Schedule)
         .map_err(|error| FatalError::new("syncing the directory", error))?;
     let report = |part: &DirtySegment, outcome: io::Result<()>| {
         outcome.map_err(|error| FatalError::new(format!("syncing segment {}", part.segment.id), error))?;
+        if let Some(inventory) = shared.inventory.get() {
+            inventory
+                .on_sync(&shared.index, part.segment.id, part.last_lsn)
+                .map_err(|error| FatalError::new("writing the inventory", error))?;
+        }
         shared.synced(part);
         // A round on a busy disk takes seconds. The sealer need not wait for its end.
         if part.segment.id != newest {

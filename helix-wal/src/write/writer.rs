@@ -471,7 +471,8 @@ impl Writer {
                 prepared.map_err(|error| self.no_segment(error))?
             }
         };
-        let mut capacity = self.shared.options.segment_bytes;
+        let short = self.shared.short_segment.get().filter(|(id, _)| *id == segment.id);
+        let mut capacity = short.map_or(self.shared.options.segment_bytes, |(_, bytes)| *bytes);
         if needed_bytes > capacity {
             if let Err(error) = segment.file.allocate(needed_bytes) {
                 let error = self.no_segment(error);
