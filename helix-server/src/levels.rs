@@ -49,8 +49,10 @@ impl Level {
     pub const SCHEMAS: Self = Self(14);
     /// Adds share groups.
     pub const SHARE_GROUPS: Self = Self(15);
+    /// Adds demoted nodes, and producer ids that no forced recovery repeats.
+    pub const DEMOTIONS: Self = Self(16);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::SHARE_GROUPS;
+    pub const NEWEST: Self = Self::DEMOTIONS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

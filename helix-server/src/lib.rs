@@ -53,6 +53,8 @@ pub mod wire;
 #[doc(hidden)]
 pub use backup::fuzzed::read_backup;
 #[doc(hidden)]
+pub use cluster::health::read_health_report;
+#[doc(hidden)]
 pub use console::{prepare_search, search_record};
 #[doc(hidden)]
 pub use coordinator::subjects::fuzzed::LocalRegistry;

@@ -121,6 +121,8 @@ fn run(config: ServerConfig) -> ExitCode {
         let stop = stop_on_signal(ends_on_hangup)?;
         node::run(Env::real(), config, stop).await.map_err(std::io::Error::other)
     });
+    // Threads that wait for a stalled disk never end.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(2));
     // The reason for a failure comes after all messages.
     drop(log);
     match result {
@@ -248,11 +250,18 @@ fn inspect_log(data_dir: &Path, inspection: Inspection) -> ExitCode {
     match inspection {
         Inspection::Dump => printed(inspect::dump(&*disk, DumpOptions::default(), &mut out), out),
         Inspection::DumpJson => printed(inspect::dump_json(&*disk, &mut out), out),
-        Inspection::Verify => match inspect::verify(&*disk) {
+        Inspection::Verify => match verify(data_dir, &disk) {
             Ok(report) => show(&report, &mut out),
             Err(error) => fail(&error),
         },
     }
+}
+
+fn verify(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
+    let mut report = inspect::verify(log)?;
+    let loss = helix_server::durable::inventory::find_loss(&RealDisk::new(data_dir)?, log)?;
+    report.problems.extend(loss.map(|loss| loss.to_string()));
+    Ok(report)
 }
 
 fn show(report: &VerifyReport, out: &mut dyn Write) -> ExitCode {

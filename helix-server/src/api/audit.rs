@@ -22,7 +22,7 @@ use super::context::{Context, Services, Session};
 use crate::controller::image::ClusterImage;
 use crate::ids::NodeId;
 use crate::ops::journal::Happening;
-use crate::ops::move_report::{DrainAction, MoveAction};
+use crate::ops::move_report::{MoveAction, NodeAction};
 use crate::secrets::is_secret;
 use crate::security::acl::ResourceKind;
 
@@ -286,7 +286,10 @@ impl Administrative for UnregisterBrokerRequest {
     fn log_changes(&self, response: &Self::Response, client: &Client<'_>, image: &ClusterImage) {
         let node = self.broker_id.0;
         match (response.error_code, super::unregister_broker::action(self)) {
-            (0, Ok(Some(DrainAction::Cancel))) => log!(client, "drain cancelled", node = node),
+            (0, Ok(Some(NodeAction::Cancel))) => log!(client, "drain cancelled", node = node),
+            (0, Ok(Some(NodeAction::Demote))) => log!(client, "node demoted", node = node),
+            (0, Ok(Some(NodeAction::CancelDemotion))) => log!(client, "demotion cancelled", node = node),
+            (0, Ok(Some(NodeAction::AcceptClock))) => log!(client, "clock accepted", node = node),
             (0, Ok(None)) => log!(client, "node removed", node = node),
             // A removal that takes too long goes on.
             _ if image.is_draining(NodeId(node)) => log!(client, "drain begun", node = node),

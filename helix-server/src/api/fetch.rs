@@ -27,6 +27,7 @@ use crate::budget::{Pause, Permit};
 use crate::cluster::leaders::CurrentLeader;
 use crate::config::BrokerConfig;
 use crate::ids::NodeId;
+use crate::ops::conditions::Fitness;
 use crate::partition::reader::records::end_of_head;
 use crate::partition::reader::trimmed_end;
 use crate::partition::slices::Slice;
@@ -491,7 +492,8 @@ fn without_reading(
 ) -> Result<Option<Found>, ResponseError> {
     // This node may have lost the leadership while the request waited.
     let leads = view.leadership().serving;
-    let as_follower = options.rack.is_some() && view.is_following();
+    let as_follower =
+        options.rack.is_some() && view.is_following() && broker.fitness(broker.node()) < Fitness::Slow;
     if !leads && !as_follower {
         return Err(ResponseError::NotLeaderOrFollower);
     }

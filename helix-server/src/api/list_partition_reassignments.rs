@@ -15,6 +15,7 @@ use super::context::Context;
 use super::rights::Rights;
 use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
 use crate::controller::moves::Move;
+use crate::ops::conditions::CONDITIONS_TAG;
 use crate::ops::move_report::{MOVES_TAG, WARNINGS_TAG};
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
@@ -31,6 +32,10 @@ pub(super) async fn handle(
         response
             .unknown_tagged_fields
             .extend(warnings(context).await.map(|json| (WARNINGS_TAG, json.into())));
+    }
+    if request.unknown_tagged_fields.contains_key(&CONDITIONS_TAG) {
+        let findings = serde_json::to_vec(&context.broker().health().view().findings);
+        response.unknown_tagged_fields.extend(findings.ok().map(|json| (CONDITIONS_TAG, json.into())));
     }
     let image = context.broker().image();
     let mut requested: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();

@@ -23,6 +23,7 @@ use crate::config::topic::MIRROR;
 use crate::controller::commands::{BrokerRegistration, CommandError, CommandOutcome};
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
 use crate::controller::internal_topics;
+use crate::ops::conditions::STUCK_TAG;
 use crate::ops::mirror_fields::{is_tagged, tagged};
 
 /// First version with topic ids in the request (KIP-516).
@@ -84,12 +85,15 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
         out
     };
     let names_mirrors = is_tagged(&request.unknown_tagged_fields) && broker.has_mirrors();
-    let out = if names_mirrors {
+    let mut out = if names_mirrors {
         name_mirrors(&image, &mut topics);
         out.with_unknown_tagged_fields(tagged(&()))
     } else {
         out
     };
+    if request.unknown_tagged_fields.contains_key(&STUCK_TAG) && broker.health().stalls().metadata {
+        out.unknown_tagged_fields.insert(STUCK_TAG, Default::default());
+    }
     out.with_brokers(brokers)
         .with_cluster_id(Some(StrBytes::from_string(broker.cluster_id().to_string())))
         .with_controller_id(BrokerId(broker.controller_node().0))
@@ -220,6 +224,8 @@ fn one_topic(
         return describe(context, image, topic);
     }
     let error = match names::check(&name) {
+        // The topic may be newer than what this node knows.
+        Ok(()) if context.broker().health().stalls().metadata => ResponseError::LeaderNotAvailable,
         Ok(()) => refused.unwrap_or(ResponseError::UnknownTopicOrPartition),
         Err(_) => ResponseError::InvalidTopicException,
     };

@@ -23,6 +23,7 @@ use super::leader_endpoints::leader_endpoints;
 use super::produce_check::Admission;
 use super::produce_outline::{ITEM_BYTES, MAX_OUTLINE_BYTES, ProduceOutline};
 use super::produce_permission::{self, Joining};
+use super::produce_time;
 use super::request::{Outcome, PendingOutcome, Reply, Request, Started, decode};
 use super::rights::Rights;
 use super::schema_rules;
@@ -33,6 +34,7 @@ use crate::cluster::leaders::CurrentLeader;
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::coordinator::transactions::state::Member;
+use crate::env::clock::Time;
 use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
@@ -271,7 +273,7 @@ async fn validate(
 ) -> (Shape, Vec<Ready>) {
     let broker = &services.broker;
     let (image, rights) = (broker.image(), Rights::of(broker, session));
-    let now_ms = broker.env().unix_ms();
+    let now = broker.env().clock().now();
     let all_data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let request_bytes = all_data.filter_map(|data| data.records.as_ref()).map(Bytes::len).sum();
     let mut ready = Vec::new();
@@ -292,7 +294,7 @@ async fn validate(
                 _ if is_denied => Err(AppendError::NotAuthorized),
                 (Some(error), _) => Err(error.clone()),
                 (None, None) => Err(missing.clone()),
-                (None, Some(topic)) => check_one(services, topic, &data, now_ms, version, admission).await,
+                (None, Some(topic)) => check_one(services, topic, &data, now, version, admission).await,
             };
             let place = match checked {
                 Err(mut error) => {
@@ -330,7 +332,7 @@ async fn check_one(
     services: &Services,
     topic: &Arc<TopicImage>,
     data: &PartitionProduceData,
-    now_ms: i64,
+    now: Time,
     version: i16,
     admission: &mut Admission,
 ) -> Result<Ready, AppendError> {
@@ -351,10 +353,10 @@ async fn check_one(
     let rules = ProduceRules {
         max_batch_bytes: config.max_message_bytes,
         segment_bytes: config.segment_bytes,
-        timestamps: config.timestamps,
+        timestamps: produce_time::widened(config.timestamps, now),
         compression: config.compression,
         keyed: config.compacts,
-        now_ms,
+        now_ms: now.stamp_ms,
         produce_version: version,
     };
     let sides = schema_rules::validated_sides(topic);
@@ -366,6 +368,7 @@ async fn check_one(
         }
         checked => checked.map(|(batch, _)| batch),
     };
+    let checked = checked.map_err(|error| produce_time::softened(error, now));
     let batch = checked.inspect_err(|_| note_refusal(&view, SentBatch::in_bytes(records)))?;
     Ok(Ready { topic: Arc::clone(topic), partition: data.index, view, batch })
 }

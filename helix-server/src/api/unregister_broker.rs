@@ -1,5 +1,5 @@
-//! UnregisterBroker (key 64): removes a node that holds no replicas. Helix's commands also begin and cancel
-//! drains with it.
+//! UnregisterBroker (key 64): removes a node that holds no replicas. Helix's commands also drain and
+//! demote nodes with it.
 
 use std::time::Duration;
 
@@ -11,9 +11,10 @@ use super::context::Context;
 use super::errors::ApiError;
 use crate::broker::Broker;
 use crate::controller::commands::MetadataCommand;
+use crate::controller::later_commands::Command;
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
-use crate::ops::move_report::{DrainAction, MOVES_TAG};
+use crate::ops::move_report::{MOVES_TAG, NodeAction};
 
 /// The request has no timeout. Kafka's clients give up after 30 s.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,9 +25,12 @@ pub(super) async fn handle(
 ) -> UnregisterBrokerResponse {
     let (broker, node) = (context.broker(), NodeId(request.broker_id.0));
     let outcome = match action(&request) {
-        Ok(Some(DrainAction::Begin)) => set(broker, node, NodeState::Draining).await,
+        Ok(Some(NodeAction::Begin)) => set(broker, node, NodeState::Draining).await,
         // It takes its share again.
-        Ok(Some(DrainAction::Cancel)) => set(broker, node, NodeState::Joining).await,
+        Ok(Some(NodeAction::Cancel)) => set(broker, node, NodeState::Joining).await,
+        Ok(Some(NodeAction::Demote)) => demote(broker, node, true).await,
+        Ok(Some(NodeAction::CancelDemotion)) => demote(broker, node, false).await,
+        Ok(Some(NodeAction::AcceptClock)) => accept_clock(broker, node).await,
         Ok(None) => remove(broker, node).await,
         Err(_) => Err(ApiError::new(
             ResponseError::InvalidRequest,
@@ -38,13 +42,30 @@ pub(super) async fn handle(
     response.with_error_code(error.code).with_error_message(error.text())
 }
 
-pub(super) fn action(request: &UnregisterBrokerRequest) -> serde_json::Result<Option<DrainAction>> {
+pub(super) fn action(request: &UnregisterBrokerRequest) -> serde_json::Result<Option<NodeAction>> {
     request.unknown_tagged_fields.get(&MOVES_TAG).map(|json| serde_json::from_slice(json)).transpose()
 }
 
 async fn set(broker: &Broker, node: NodeId, state: NodeState) -> Result<(), ApiError> {
     let outcome = broker.controller().submit(MetadataCommand::SetNode { node, state }, TIMEOUT).await;
     outcome.map(drop).map_err(|error| ApiError::from(&error))
+}
+
+async fn demote(broker: &Broker, node: NodeId, is_demoted: bool) -> Result<(), ApiError> {
+    let outcome =
+        broker.controller().submit_any(Command::SetDemoted(node, is_demoted), Instant::now() + TIMEOUT).await;
+    outcome.map(drop).map_err(|error| ApiError::from(&error))
+}
+
+async fn accept_clock(broker: &Broker, node: NodeId) -> Result<(), ApiError> {
+    let is_accepted = broker.is_alive(node)
+        && broker.parts.leader_requests.accept_clock(node, Instant::now() + TIMEOUT).await;
+    is_accepted.then_some(()).ok_or_else(|| {
+        ApiError::new(
+            ResponseError::BrokerNotAvailable,
+            format!("node {node} does not respond: start or upgrade it"),
+        )
+    })
 }
 
 /// Even an empty node is drained: it may have a vote on the metadata to pass on.

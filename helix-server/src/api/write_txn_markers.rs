@@ -56,7 +56,7 @@ async fn abort(
     let view = broker.leading_view(topic, number, -1)?;
     let standing = view.transactions().producers().get(&producer.id).copied().unwrap_or_default();
     let hanging = standing.open.ok_or(ResponseError::InvalidTxnState)?;
-    let age_ms = broker.env().unix_ms().saturating_sub(standing.since_ms);
+    let age_ms = broker.env().expiry_ms().saturating_sub(standing.since_ms);
     // In this order: a transaction that ends in between has got its marker, and then the one below ends
     // nothing.
     if age_ms <= broker.config().transaction_max_timeout_ms.into()

@@ -151,11 +151,10 @@ impl Controller {
         loop {
             match self.attempt(payload.clone(), command.level(), deadline).await {
                 Some(Proposed::Applied { index, result }) => {
-                    let mut applied = self.shared.applied.clone();
-                    let seen = applied.wait_for(|seen| *seen >= index);
-                    // A late image is not an error: the command is committed.
-                    if tokio::time::timeout_at(deadline, seen).await.is_err() {
-                        tracing::debug!(%index, "the image lags behind a command that this node submitted");
+                    // Producer ids are valid without the image.
+                    let needs_image = !matches!(result, Ok(CommandOutcome::ProducerIds { .. }));
+                    if self.is_stuck_before(index, deadline).await && needs_image {
+                        return Err(SubmitError::Timeout);
                     }
                     let (Command::Earlier(command) | Command::ByHand(command)) = &command else {
                         return Ok(result?);
@@ -166,6 +165,22 @@ impl Controller {
             }
             if Instant::now() >= deadline {
                 return Err(SubmitError::Timeout);
+            }
+        }
+    }
+
+    /// Waits until the image includes `index`. Returns true early if this node can't apply metadata.
+    async fn is_stuck_before(&self, index: Index, deadline: Instant) -> bool {
+        let mut applied = self.shared.applied.clone();
+        // A late image is not an error: the command is committed.
+        let seen = tokio::time::timeout_at(deadline, applied.wait_for(|seen| *seen >= index));
+        tokio::select! {
+            biased;
+            _ = seen => false,
+            () = self.shared.cluster.health().stalled(|it| it.metadata) => {
+                // Callers try again, and each attempt is another entry.
+                tokio::time::sleep_until(deadline.min(Instant::now() + ATTEMPT_TIMEOUT)).await;
+                self.shared.applied.get() < index
             }
         }
     }

@@ -89,12 +89,18 @@ pub(crate) async fn read_together(
         return reading.results;
     }
     let wal = broker.wal().clone();
-    let Ok(results) = broker.env().spawn_blocking(move || reading.finish(&wal)).await else {
-        return (0..count).map(|_| Err(FetchError::Stopping)).collect();
+    let places = Vec::from_iter(reading.reads.iter().map(|read| (Arc::clone(&read.view), read.offset)));
+    let results = match on_disk(broker, move || reading.finish(&wal)).await {
+        Ok(results) => results,
+        Err(why) => return places.iter().map(|(view, _)| Err(why.of(view.group))).collect(),
     };
-    for result in &results {
-        if let Err(FetchError::Wal { source, .. }) = result {
-            broker.repairs().report_failed_read(source);
+    for (result, (view, offset)) in results.iter().zip(places) {
+        match result {
+            Err(FetchError::Wal { source, .. }) if source.is_unreadable() => {
+                broker.repairs().report_unreadable(&view, offset);
+            }
+            Err(FetchError::Wal { source, .. }) => broker.repairs().report_failed_read(source),
+            _ => {}
         }
     }
     results
@@ -113,11 +119,56 @@ pub(crate) async fn with_aborted(
         return Ok(Some((slice, listed)));
     }
     let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
-    let found = broker.env().spawn_blocking(move || aborted::among(&wal, &view, slice, from)).await;
-    found.map_err(|_| FetchError::Stopping)?.map_err(|source| {
+    let found = on_disk(broker, move || aborted::among(&wal, &view, slice, from)).await;
+    found.map_err(|why| why.of(group))?.map_err(|source| {
         broker.repairs().report_failed_read(&source);
         FetchError::Wal { group, source }
     })
+}
+
+/// Why a read has no result.
+#[derive(Clone, Copy)]
+pub(crate) enum Abandoned {
+    Stopping,
+    Stalled,
+}
+
+impl Abandoned {
+    pub(super) fn of(self, group: helix_raft::GroupId) -> FetchError {
+        match self {
+            Self::Stopping => FetchError::Stopping,
+            Self::Stalled => {
+                FetchError::Wal { group, source: std::io::Error::other("the disk doesn't respond").into() }
+            }
+        }
+    }
+}
+
+/// Reads on a thread that may block. No client waits for a stalled disk: it has to look for the new leader.
+pub(super) async fn on_disk<T: Send + 'static>(
+    broker: &Broker,
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Abandoned> {
+    unless_stalled(broker, async { broker.env().spawn_blocking(read).await })
+        .await?
+        .map_err(|_| Abandoned::Stopping)
+}
+
+pub(crate) async fn unless_stalled<T>(
+    broker: &Broker,
+    work: impl Future<Output = T>,
+) -> Result<T, Abandoned> {
+    // Reads may still work, or they may wait for a write.
+    let is_late = async {
+        broker.health().stalled(|it| it.disk).await;
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    };
+    tokio::select! {
+        biased;
+        () = broker.health().stalled(|it| it.reads) => Err(Abandoned::Stalled),
+        done = work => Ok(done),
+        () = is_late => Err(Abandoned::Stalled),
+    }
 }
 
 /// Reads of which the first ones have their results.

@@ -17,12 +17,14 @@ use crate::broker::Broker;
 use crate::broker::load::{Detail, DiskLoad, LoadGauge, NodeLoad};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
+use crate::cluster::health::HealthReport;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
 use crate::controller::room::Room;
 use crate::controller::takeover_rules::Standing;
 use crate::env::Env;
+use crate::env::clock::Reading;
 use crate::ids::NodeId;
 use crate::ops::readiness::ReadyClock;
 use crate::ordered::CollectOrdered;
@@ -83,10 +85,13 @@ impl LeaderRequest {
 pub(super) enum LaterRequest {
     /// For a [`DiskLoad`].
     Load(Detail),
-    // The others need the feature level of tiering.
+    // The next three need the feature level of tiering.
     TierReports(BTreeSet<GroupId>),
     TierSample,
     LogStarts(Vec<GroupId>),
+    // From `Protocol::CONDITIONS` on.
+    Health,
+    AcceptClock,
 }
 
 /// Their version byte.
@@ -267,6 +272,18 @@ impl LeaderRequests {
         }
     }
 
+    /// The conditions and the clock of another node; `None` if it does not tell.
+    pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
+        (self.shared.cluster.protocol_with(node) >= Protocol::CONDITIONS).then_some(())?;
+        self.ask(node, LaterRequest::Health, until).await
+    }
+
+    /// Tells a node that the step of its clock was right. Returns whether it has responded.
+    pub(crate) async fn accept_clock(&self, node: NodeId, until: Instant) -> bool {
+        !self.shared.cluster.is_older(node, Protocol::CONDITIONS)
+            && self.ask::<()>(node, LaterRequest::AcceptClock, until).await.is_some()
+    }
+
     /// The standings of a node's replicas of these groups; none if it does not respond.
     pub(crate) async fn standings(
         &self,
@@ -349,6 +366,14 @@ impl LeaderRequests {
         match request {
             LaterRequest::Load(detail) => versioned::encode(&self.measure(detail).await),
             LaterRequest::TierReports(groups) => versioned::encode(&self.shared.tier.reports(&groups)),
+            LaterRequest::Health => versioned::encode(&(
+                &self.shared.cluster.health().view().own,
+                self.shared.env.clock().reading(),
+            )),
+            LaterRequest::AcceptClock => {
+                self.shared.env.clock().accept_step();
+                versioned::encode(&())
+            }
             LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),
             LaterRequest::LogStarts(groups) => versioned::encode(&self.log_starts(groups).await),
         }
@@ -395,7 +420,7 @@ impl LeaderRequests {
 }
 
 /// The names of the first of these groups.
-fn partition_names(image: &ClusterImage, groups: &[GroupId]) -> Vec<String> {
+pub(crate) fn partition_names(image: &ClusterImage, groups: &[GroupId]) -> Vec<String> {
     let name = |group: &GroupId| {
         if *group == METADATA_GROUP {
             return "the cluster's metadata".to_owned();

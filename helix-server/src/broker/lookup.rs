@@ -10,7 +10,7 @@ use helix_wal::{ReadError, Wal};
 use tokio::sync::Notify;
 
 use super::Broker;
-use super::fetch::FetchError;
+use super::fetch::{FetchError, on_disk, unless_stalled};
 use crate::budget::Budget;
 use crate::partition::batch::{BatchHeader, Effort, Lookup, TimestampedOffset};
 use crate::partition::reader::{by_time, trimmed_end};
@@ -166,17 +166,15 @@ async fn on_blocking_thread<T: Send + 'static>(
     work: impl FnOnce(&Wal, &PartitionView) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, FetchError> {
     let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
-    let permit = threads.acquire(1).await;
+    let permit = unless_stalled(broker, threads.acquire(1)).await.map_err(|why| why.of(group))?;
     let search = move || {
         // The thread continues if the caller gives up, so it must keep the permit.
         let _permit = permit;
         work(&wal, &view)
     };
-    broker
-        .env()
-        .spawn_blocking(search)
+    on_disk(broker, search)
         .await
-        .map_err(|_| FetchError::Stopping)?
+        .map_err(|why| why.of(group))?
         .inspect_err(|error| broker.repairs().report_failed_read(error))
         .map_err(|source| FetchError::Wal { group, source })
 }

@@ -5,6 +5,7 @@ pub mod controller;
 pub mod delete_records;
 pub mod fetch;
 pub mod fetch_sessions;
+mod full_disk;
 mod internal_topics;
 pub mod leader_request;
 mod levels;
@@ -44,6 +45,7 @@ use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
 use crate::broker::user_calls::UserCalls;
 use crate::budget::Budget;
+use crate::cluster::health::Health;
 use crate::cluster::leaders::{CurrentLeader, LeaderTable};
 use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::config::BrokerConfig;
@@ -54,6 +56,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::durable::founded::FoundedCluster;
 use crate::env::Env;
 use crate::ids::{ClusterId, NodeId};
+use crate::ops::conditions::Fitness;
 use crate::ops::metrics::Metrics;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
@@ -270,6 +273,14 @@ impl Broker {
     /// Whether this node reaches no majority of the cluster.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.parts.liveness.is_cut_off(self.image().voting_disks(), self.leaders())
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        self.parts.cluster.health()
+    }
+
+    pub(crate) fn fitness(&self, node: NodeId) -> Fitness {
+        self.image().broker(node).map_or(Fitness::Fit, |broker| self.health().fitness(broker.replica))
     }
 
     /// The liveness of the other nodes.

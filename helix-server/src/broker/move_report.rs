@@ -115,6 +115,9 @@ impl Reporter<'_> {
                 let silent = self.silent(others().filter(|other| !self.image.is_dead(*other)))?;
                 return Some(format!("node {silent}, which does not respond: start or drain it"));
             }
+            (_, count) if self.broker.is_running(node) => {
+                return Some(format!("its disk or `node drain {node}`; {}", self.healing(node, count)?));
+            }
             (_, count) => {
                 return Some(format!("its start or `node drain {node}`; {}", self.healing(node, count)?));
             }

@@ -14,6 +14,7 @@ use crate::controller::image::ClusterImage;
 use crate::controller::levels;
 use crate::controller::moves::{Reason, Reassignment};
 use crate::ids::NodeId;
+use crate::ops::conditions::Fitness;
 use crate::ordered::CollectOrdered;
 
 /// The most partitions in one command.
@@ -64,12 +65,18 @@ impl Broker {
         timeout: Duration,
     ) -> Loads {
         let (requests, until) = (&self.parts.leader_requests, Instant::now() + timeout);
-        let alive = image.brokers().map(|broker| broker.node).filter(|node| self.is_alive(*node));
+        let alive = image
+            .brokers()
+            .map(|broker| broker.node)
+            .filter(|node| self.is_alive(*node) && self.fitness(*node) != Fitness::Stalled);
         let ask = async |node: NodeId| Some((node, requests.load(node, detail, until).await?));
         join_all(alive.map(ask).collect::<Vec<_>>()).await.into_iter().flatten().collect_map()
     }
 
+    /// A node with a stalled disk counts as down.
     pub(crate) fn outages(&self, image: &ClusterImage) -> Outages {
-        image.brokers().filter_map(|it| Some((it.node, self.liveness().down_for(it.replica)?))).collect_map()
+        let health = self.health().view();
+        let down_for = |disk| self.liveness().down_for(disk).or(health.of(disk).stalled_for);
+        image.brokers().filter_map(|it| Some((it.node, down_for(it.replica)?))).collect_map()
     }
 }

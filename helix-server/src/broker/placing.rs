@@ -92,6 +92,7 @@ impl Broker {
         let staying = image.brokers().filter(|broker| !image.is_draining(broker.node));
         let mut placer = Placer::new(staying.map(candidate).collect(), self.env().random_u64());
         placer.avoided = full.into_iter().chain(image.intents().dead.iter().copied()).collect();
+        placer.avoided.extend(image.staying_nodes().filter(|node| self.fitness(*node).is_sick()));
         placer
     }
 

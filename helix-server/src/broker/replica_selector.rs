@@ -35,7 +35,7 @@ impl Broker {
         let brokers =
             known.in_sync.iter().filter_map(|replica: &ReplicaId| image.broker_of_replica(*replica));
         let candidates: Vec<Candidate<'_>> = brokers
-            .filter(|broker| self.is_alive(broker.node))
+            .filter(|broker| self.is_alive(broker.node) && !self.health().fitness(broker.replica).is_sick())
             .map(|broker| Candidate { node: broker.node, rack: broker.rack.as_deref() })
             .collect();
         select(rack, leader, &candidates)

@@ -20,6 +20,7 @@ use super::error::{ClientError, check};
 use super::retry::Retry;
 use super::settings::Settings;
 use crate::config::HostPort;
+use crate::ops::conditions::STUCK_TAG;
 use crate::ops::transaction_report::shell_word;
 use crate::ordered::CollectOrdered;
 use crate::wire::guard::responses::Guarded;
@@ -274,7 +275,17 @@ impl Cluster {
             topics.iter().map(named).collect()
         });
         let request = MetadataRequest::default().with_topics(wanted).with_allow_auto_topic_creation(false);
-        let response = self.any(&request, 4..=9).await?;
+        let request = request.with_unknown_tagged_field(STUCK_TAG, Default::default());
+        let response = self.ask_metadata(&request).await?;
+        if !response.unknown_tagged_fields.contains_key(&STUCK_TAG) {
+            return Ok(response);
+        }
+        self.first = Some(self.connect_to(self.controller).await?);
+        self.ask_metadata(&request).await
+    }
+
+    async fn ask_metadata(&mut self, request: &MetadataRequest) -> Result<MetadataResponse, ClientError> {
+        let response = self.any(request, 4..=9).await?;
         let nodes = response.brokers.iter().filter_map(|broker| {
             let port = u16::try_from(broker.port).ok()?;
             Some((broker.node_id.0, HostPort::new(broker.host.as_str(), port)))

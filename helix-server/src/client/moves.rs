@@ -14,8 +14,9 @@ use serde::de::DeserializeOwned;
 use super::cluster::{Cluster, topic_name};
 use super::error::{ClientError, check};
 use super::topics::{Partition, Topic};
+use crate::ops::conditions::{CONDITIONS_TAG, Finding};
 use crate::ops::move_report::{
-    DrainAction, MOVES_TAG, MoveAction, MoveReport, Rebalance, RebalancePlan, WARNINGS_TAG, Warning,
+    MOVES_TAG, MoveAction, MoveReport, NodeAction, Rebalance, RebalancePlan, WARNINGS_TAG, Warning,
 };
 
 const TIMEOUT_MS: i32 = 30_000;
@@ -38,6 +39,11 @@ impl Cluster {
     /// Likewise.
     pub(crate) async fn warnings(&mut self) -> Result<Option<Vec<Warning>>, ClientError> {
         self.report(WARNINGS_TAG).await
+    }
+
+    /// Likewise.
+    pub(crate) async fn conditions(&mut self) -> Result<Option<Vec<Finding>>, ClientError> {
+        self.report(CONDITIONS_TAG).await
     }
 
     async fn report<T: DeserializeOwned>(&mut self, tag: i32) -> Result<Option<T>, ClientError> {
@@ -125,8 +131,8 @@ impl Cluster {
         })
     }
 
-    /// Begins or cancels a drain. Only for a cluster that gives a [`MoveReport`]: Kafka would remove the node.
-    pub(crate) async fn drain(&mut self, node: i32, action: DrainAction) -> Result<(), ClientError> {
+    /// Only for a cluster that gives a [`MoveReport`]: Kafka would remove the node.
+    pub(crate) async fn change_node(&mut self, node: i32, action: NodeAction) -> Result<(), ClientError> {
         let action = serde_json::to_vec(&action).map_err(|error| ClientError::Usage(error.to_string()))?;
         let request = UnregisterBrokerRequest::default()
             .with_broker_id(BrokerId(node))

@@ -1,6 +1,7 @@
 //! The other nodes: who they are, whether they are reachable, and how to send to them.
 
 pub(crate) mod call;
+pub(crate) mod health;
 pub(crate) mod leaders;
 mod liveness;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use helix_raft::{GroupId, Incarnation, Message, ReplicaId};
 use tracing::trace;
 
+use self::health::Health;
 use self::leaders::LeaderTable;
 pub(crate) use self::liveness::NodeLiveness;
 use crate::entry::Command;
@@ -20,13 +22,14 @@ use crate::peers::codec::repair::RepairMessage;
 use crate::peers::codec::user_call::UserCallMessage;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
-use crate::peers::{NotSent, PeersHandle, RegisteredNode};
+use crate::peers::{NotSent, PeerMarks, PeersHandle, RegisteredNode};
 
 /// Sends to the other nodes. In a cluster of one node it does nothing.
 #[derive(Clone)]
 pub(crate) struct ClusterLink {
     peers: Option<Arc<PeersHandle>>,
     me: Arc<Member>,
+    health: Arc<Health>,
 }
 
 /// A node as far as feature levels are concerned.
@@ -46,7 +49,28 @@ impl std::fmt::Debug for ClusterLink {
 
 impl ClusterLink {
     pub(crate) fn new(peers: Option<Arc<PeersHandle>>, me: Member) -> Self {
-        Self { peers, me: Arc::new(me) }
+        Self { peers, me: Arc::new(me), health: Arc::default() }
+    }
+
+    pub(crate) fn with_health(self, health: Arc<Health>) -> Self {
+        Self { health, ..self }
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.health
+    }
+
+    /// The bytes of entries that this node has sent to all others.
+    pub(crate) fn sent_bytes(&self) -> u64 {
+        self.peers
+            .iter()
+            .flat_map(|peers| peers.roster())
+            .map(|it| it.data.sent_bytes + it.bulk.sent_bytes)
+            .sum()
+    }
+
+    pub(crate) fn marks(&self) -> PeerMarks {
+        self.peers.as_ref().map(|peers| peers.marks()).unwrap_or_default()
     }
 
     /// The disks of the other nodes, as of their last connections.

@@ -8,7 +8,8 @@ use super::failure::Failure;
 use super::output::counted;
 use super::progress::StatusLine;
 use crate::client::cluster::Cluster;
-use crate::ops::move_report::MoveReport;
+use crate::ops::conditions::Finding;
+use crate::ops::move_report::{MoveReport, NodeReport};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long no node may respond. The one that was asked may be the one that leaves.
@@ -18,6 +19,20 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) async fn report(cluster: &mut Cluster) -> Result<MoveReport, Failure> {
     let lacks = "this cluster can't drain nodes: it is not Helix, or its nodes need an upgrade";
     cluster.move_report().await?.ok_or_else(|| Failure::new(lacks))
+}
+
+pub(super) fn node(report: &MoveReport, id: i32) -> Result<&NodeReport, Failure> {
+    report.nodes.iter().find(|node| node.node == id).ok_or_else(|| {
+        let ids: Vec<String> = report.nodes.iter().map(|node| node.node.to_string()).collect();
+        Failure::new(format!("no node {id}; the cluster has {}", ids.join(", ")))
+    })
+}
+
+/// The conditions of a cluster that must have this node, and must know of conditions.
+pub(super) async fn conditions(cluster: &mut Cluster, id: i32) -> Result<Vec<Finding>, Failure> {
+    let lacks = "this cluster can't do that: it is not Helix, or its nodes need an upgrade";
+    let conditions = cluster.conditions().await?.ok_or_else(|| Failure::new(lacks))?;
+    node(&report(cluster).await?, id).map(|_| conditions)
 }
 
 /// Waits until `is_done` accepts the cluster and its report.

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::words::{plural, sentence_case};
 use crate::ids::NodeId;
 use crate::monitor::Affected;
+use crate::ops::conditions::Finding;
 use crate::ops::move_report::Warning;
 use crate::ordered::OrderBy;
 use crate::security::listener::CertificateInUse;
@@ -76,6 +77,7 @@ pub(super) struct Findings {
     /// Groups that are stuck, and transactions that hold them up.
     pub(super) consumers: Vec<Alarm>,
     pub(super) warnings: Vec<Warning>,
+    pub(super) conditions: Vec<Finding>,
 }
 
 impl Findings {
@@ -89,6 +91,9 @@ impl Findings {
                  replicas are running."
             );
             add(Level::Error, format!("Node {node} is down"), advice);
+        }
+        for Finding { title, advice, is_fault, .. } in &self.conditions {
+            add(if *is_fault { Level::Error } else { Level::Warning }, title.clone(), advice.clone());
         }
         if self.without_leader.count() > 0 {
             let names = self.without_leader.names();

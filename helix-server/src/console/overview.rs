@@ -91,6 +91,7 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
         survey.findings.certificates = console.security.certificates();
         survey.findings.now_s = broker.env().unix_ms().max(0).unsigned_abs() / 1000;
         survey.findings.own = console.trouble();
+        survey.findings.conditions.clone_from(&broker.health().view().findings);
         survey.findings.warnings.extend(of_store);
     }
     Ok(Overview {

@@ -127,7 +127,7 @@ async fn write(
     let partition = topic.partitions.get(number);
     let group = partition.ok_or_else(|| Refusal::unknown("the topic has no such partition"))?.group;
     let leader = viewer.broker().live_leader(group).ok_or_else(Refusal::no_leader)?;
-    let record = Record { timestamp_ms: viewer.broker().env().unix_ms(), ..record };
+    let record = Record { timestamp_ms: viewer.broker().env().stamp_ms(), ..record };
     let batch = encode(&[record], Sequence::NONE, StoredCompression::Uncompressed);
     let data = PartitionProduceData::default().with_index(number as i32).with_records(Some(batch));
     let name = TopicName(topic.name.clone().into());

@@ -27,7 +27,7 @@ use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::config::agreement::NodeSettings;
 use crate::config::topic::MIRROR;
 use crate::ids::NodeId;
-use crate::levels::Levels;
+use crate::levels::{Level, Levels};
 use crate::partition::epochs::EpochNumbering;
 use crate::security::quota::QuotaTable;
 
@@ -83,6 +83,8 @@ impl TopicImage {
     }
 }
 
+/// Each term of the metadata group skips this many producer ids.
+const PRODUCER_IDS_PER_TERM: i64 = 1 << 22;
 /// No cluster gets here by handing out producer ids.
 const DISTANT_PRODUCER_IDS: i64 = 1 << 40;
 
@@ -121,6 +123,10 @@ pub struct ClusterImage {
     /// None below level 10.
     pub(super) settings: Arc<BTreeMap<NodeId, NodeSettings>>,
     pub(super) intents: Intents,
+    /// None below level 16.
+    pub(super) demoted: BTreeSet<NodeId>,
+    /// The term of the last entry; 0 below level 16.
+    pub(super) term: u64,
 }
 
 impl ClusterImage {
@@ -401,6 +407,32 @@ impl ClusterImage {
                 Ok(CommandOutcome::Done)
             }
         }
+    }
+
+    pub(crate) fn is_demoted(&self, node: NodeId) -> bool {
+        self.demoted.contains(&node)
+    }
+
+    pub(super) fn set_demoted(&mut self, node: NodeId, is_demoted: bool) -> CommandResult {
+        self.broker(node).ok_or(CommandError::UnknownNode { node })?;
+        if is_demoted {
+            self.demoted.insert(node)
+        } else {
+            self.demoted.remove(&node)
+        };
+        Ok(CommandOutcome::Done)
+    }
+
+    /// A forced recovery forgets blocks of producer ids. But its term is above all earlier ones, by 100,000 in a
+    /// takeover, so it continues beyond those blocks.
+    pub(super) fn note_term(&mut self, term: u64) {
+        if self.levels.helix() < Level::DEMOTIONS || term <= self.term {
+            return;
+        }
+        if self.term > 0 && !helix_raft::planted("producer-ids-repeat") {
+            self.next_producer_id += (term - self.term).min(u32::MAX.into()) as i64 * PRODUCER_IDS_PER_TERM;
+        }
+        self.term = term;
     }
 
     /// No lower id may be handed out. Producers may bring such ids from the source of a mirror.
@@ -764,5 +796,22 @@ pub(super) mod tests {
         assert_eq!(image.altered_brokers().collect::<Vec<_>>(), [NodeId(2)]);
         image.apply(alter(one, false, &[("x", None)])).unwrap();
         assert_eq!(image.altered_brokers().count(), 0);
+    }
+
+    #[test]
+    fn a_forced_recovery_repeats_no_producer_id() {
+        let allocate = |image: &mut ClusterImage, term| {
+            image.note_term(term);
+            match image.apply(MetadataCommand::AllocateProducerIds { count: 1000 }) {
+                Ok(CommandOutcome::ProducerIds { first, .. }) => first,
+                other => panic!("{other:?}"),
+            }
+        };
+        let levels = [(crate::levels::HELIX_VERSION, Level::DEMOTIONS)].into_iter().collect();
+        let mut lost = ClusterImage { levels, ..ClusterImage::empty() };
+        assert_eq!(allocate(&mut lost, 1), 0);
+        let mut survivor = ClusterImage::decode(&lost.encode()).unwrap();
+        let last = [1, 1, 2, 9].map(|term| allocate(&mut lost, term))[3];
+        assert!(allocate(&mut survivor, 10) >= last + 1000);
     }
 }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::commands::{CommandOutcome, CommandResult, MetadataCommand, NodeRegistration, WITH_LEVEL};
 use super::image::ClusterImage;
 use crate::config::agreement::{Declared, Inherited};
-use crate::ids::NodeId;
+use crate::ids::{GroupId, NodeId};
 use crate::levels::Level;
 use crate::versioned::{self, VersionedError};
 
@@ -26,12 +26,17 @@ pub(crate) enum Command {
     Release(Vec<Uuid>),
     /// A node has been down for too long, or is back.
     SetDead(NodeId, bool),
+    /// An operator takes the leaderships off a node, or ends that.
+    SetDemoted(NodeId, bool),
+    /// A disk has the log of this group, but the metadata has lost it. No new partition may get its records.
+    SkipGroups(GroupId),
 }
 
 impl Command {
     pub(crate) const fn level(&self) -> Level {
         match self {
             Self::Earlier(command) => command.level(),
+            Self::SetDemoted(..) | Self::SkipGroups(_) => Level::DEMOTIONS,
             _ => Level::HEALING,
         }
     }
@@ -60,7 +65,9 @@ impl Command {
             Self::Earlier(command) => return image.apply(command),
             Self::Register(registration, declared) => return image.register_with(registration, declared),
             Self::ByHand(command) => return image.apply_by_hand(command),
+            Self::SetDemoted(node, is_demoted) => return image.set_demoted(node, is_demoted),
             Self::Inherit(node, inherited) => image.inherit(node, inherited),
+            Self::SkipGroups(last) => image.next_group = image.next_group.max(last.0.min(1 << 60) + 1),
             Self::Release(topics) => image.release(&topics),
             Self::SetDead(node, is_dead) => image.set_dead(node, is_dead),
         }

@@ -122,6 +122,11 @@ impl MetadataMachine {
         Ok(result)
     }
 
+    /// An entry of this term has been applied. Each term begins with one that has no command.
+    pub(crate) fn note_term(&mut self, term: helix_raft::Term) {
+        self.image.note_term(term.0);
+    }
+
     /// Publishes everything applied up to `index`.
     pub fn publish(&mut self, index: Index) {
         if std::mem::take(&mut self.dirty) {

@@ -122,6 +122,7 @@ impl ClusterImage {
             (NodeState::Joining, NodeState::Active) => _ = self.nodes.changing.remove(&node),
             (NodeState::Draining, NodeState::Gone) if self.held_by(node) == 0 && !self.is_voter(node) => {
                 self.remove_node(node);
+                self.demoted.remove(&node);
             }
             _ => {}
         }

@@ -54,10 +54,12 @@ enum Part {
     Moves = 12,
     /// The settings of nodes, and why partitions are where they are, from level 10 on.
     Intents = 13,
+    /// Demoted nodes and the last term, from level 16 on.
+    Demotions = 14,
 }
 
 impl Part {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -71,6 +73,7 @@ impl Part {
         Self::GroupConfigs,
         Self::Moves,
         Self::Intents,
+        Self::Demotions,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -84,6 +87,7 @@ impl Part {
             Level::TAKEOVERS | Level::COMPACTION | Level::TRANSACTIONS => &Self::ALL[..10],
             Level::CONSUMER_PROTOCOL => &Self::ALL[..11],
             Level::MOVES => &Self::ALL[..12],
+            _ if level < Level::DEMOTIONS => &Self::ALL[..13],
             _ => &Self::ALL,
         }
     }
@@ -210,6 +214,7 @@ impl ClusterImage {
             Part::GroupConfigs => bytes(&self.group_configs),
             Part::Moves => bytes(&(&self.moves, &self.nodes)),
             Part::Intents => bytes(&(&self.settings, &self.intents)),
+            Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
 
@@ -263,6 +268,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let group_configs = decode_later(parts, Part::GroupConfigs)?;
     let (moves, nodes): (Moves, NodeStates) = decode_later(parts, Part::Moves)?;
     let (settings, intents) = decode_later(parts, Part::Intents)?;
+    let (demoted, term) = decode_later(parts, Part::Demotions)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -290,6 +296,8 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         nodes,
         settings,
         intents,
+        demoted,
+        term,
         ..image
     }))
 }

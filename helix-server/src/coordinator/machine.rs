@@ -60,6 +60,15 @@ pub(crate) struct Now {
     pub(crate) instant: Instant,
     /// For stored timestamps: milliseconds since 1970.
     pub(crate) unix_ms: i64,
+    /// How much earlier it may be.
+    pub(crate) doubt_ms: i64,
+}
+
+impl Now {
+    /// The time by which things expire.
+    pub(crate) const fn expiry_ms(self) -> i64 {
+        self.unix_ms.saturating_sub(self.doubt_ms)
+    }
 }
 
 /// Why this node cannot answer a call.

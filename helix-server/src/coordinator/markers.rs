@@ -64,5 +64,5 @@ async fn write(groups: &GroupCoordinators, marker: Marker, member: &Member) -> b
         return groups.call_partition(member.partition as usize, member.group, call).await == Ok(true);
     }
     let Some(view) = broker.partition(member.group) else { return false };
-    broker.append_own(&view, marker.batch(broker.env().unix_ms()), Role::Marker(marker), None).await.is_ok()
+    broker.append_own(&view, marker.batch(broker.env().stamp_ms()), Role::Marker(marker), None).await.is_ok()
 }

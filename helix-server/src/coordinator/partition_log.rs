@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 
 use crate::broker::Broker;
 use crate::broker::fetch::{self, FetchError};
+use crate::env::clock::Time;
 use crate::log_limit::LogLimit;
 use crate::partition::append_request::{AppendError, AppendResult, Role};
 use crate::partition::batch::ValidBatch;
@@ -48,8 +49,8 @@ impl PartitionLog {
     }
 
     /// Milliseconds since 1970.
-    pub(super) fn unix_ms(&self) -> i64 {
-        self.broker.env().unix_ms()
+    pub(super) fn time(&self) -> Time {
+        self.broker.env().clock().now()
     }
 
     /// The log is not rewritten below this size.

@@ -228,7 +228,8 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     fn now(&self) -> Now {
-        Now { instant: self.clock.read(Instant::now()), unix_ms: self.partition.unix_ms() }
+        let time = self.partition.time();
+        Now { instant: self.clock.read(Instant::now()), unix_ms: time.stamp_ms, doubt_ms: time.doubt_ms() }
     }
 
     fn step(&mut self, action: impl FnOnce(&mut M, Now, &mut EffectsOf<M>)) {
@@ -327,7 +328,7 @@ impl<M: StateMachine> Runtime<M> {
     fn write(&mut self, mut effects: EffectsOf<M>) {
         while !effects.writes.is_empty() {
             for write in std::mem::take(&mut effects.writes) {
-                match log::batch_of_write(&write.records, write.role, self.partition.unix_ms()) {
+                match log::batch_of_write(&write.records, write.role, self.partition.time().stamp_ms) {
                     Ok(batch) => self.append(batch, Purpose::Write(write)),
                     Err(error) => {
                         debug!(group = %self.view().group, %error, "refused a coordinator's write");
@@ -424,7 +425,7 @@ impl<M: StateMachine> Runtime<M> {
         // If the rewrite fails, the next attempt comes when the log has doubled.
         self.garbage.limit_bytes = self.garbage.log_bytes.saturating_mul(2);
         for (number, records) in parts.into_iter().enumerate() {
-            match log::to_batch(&records, self.partition.unix_ms()) {
+            match log::to_batch(&records, self.partition.time().stamp_ms) {
                 Ok(batch) => {
                     let (is_first, is_last) = (number == 0, number == last);
                     self.append(batch, Purpose::Snapshot { is_first, is_last });

@@ -36,6 +36,11 @@ impl ArrivalTimes {
         }
     }
 
+    /// The WAL ends at `last`, and the time is unknown.
+    pub(crate) fn cut(&mut self, last: Lsn) {
+        self.0.retain(|(lsn, _)| *lsn <= last.0);
+    }
+
     /// The last LSN that is known to have been written by this time.
     pub(crate) fn last_by(&self, time_ms: i64) -> Lsn {
         Lsn(self.0[..self.0.partition_point(|(_, at_ms)| *at_ms <= time_ms)]

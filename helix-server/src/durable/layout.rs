@@ -5,6 +5,10 @@
 //! DIR/state       the node's identity, how it stopped, which logs are suspect
 //! DIR/votes       term and vote of every group
 //! DIR/wal/        the segments of the log
+//! DIR/inventory   which segments the log must have
+//! DIR/sole-replicas  how many groups only this node has
+//! DIR/peer-marks  how far the disks of the other nodes have come
+//! DIR/ballast     space for a start on a full disk
 //! DIR/admin.sock  reaches the running node, for its own user
 //! ```
 
@@ -28,6 +32,7 @@ pub const STATE_FILE: &str = "state";
 pub const VOTES_FILE: &str = "votes";
 /// Name of the directory of the WAL.
 pub const WAL_DIRECTORY: &str = "wal";
+pub(crate) const PEER_MARKS_FILE: &str = "peer-marks";
 const LOCK_FILE: &str = "lock";
 
 /// A data directory, locked by this process until the value is dropped.
@@ -113,6 +118,10 @@ impl DataDir {
         let directory = Self { path: path.to_owned(), root, wal, file_system, _lock: lock };
         directory.check_state_exists()?;
         Ok(directory)
+    }
+
+    pub(crate) fn map_disks(self, wrap: impl Fn(Arc<dyn Disk>) -> Arc<dyn Disk>) -> Self {
+        Self { root: wrap(self.root), wal: wrap(self.wal), ..self }
     }
 
     /// Its path.
@@ -209,9 +218,8 @@ fn lock(directory: &Path) -> Result<File, OpenDataDirError> {
         }
         Err(error) => return Err(io_error("lock", &path)(error.into())),
     }
-    file.set_len(0)
-        .and_then(|()| writeln!(file, "{}", std::process::id()))
-        .map_err(io_error("write to", &path))?;
+    // A full disk may have no room for the hint.
+    let _hint = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
 }
 

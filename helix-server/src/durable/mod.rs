@@ -2,8 +2,10 @@
 //! votes.
 
 pub mod arrival_times;
+pub(crate) mod ballast;
 pub mod file_system;
 pub mod founded;
+pub mod inventory;
 pub mod layout;
 pub(crate) mod scrub_cursor;
 pub mod start;

@@ -75,6 +75,9 @@ struct SecondAddition {
     mark: u64,
 }
 
+/// Follows the [`SecondAddition`]. A release without an inventory drops it when it starts.
+const KEEPS_INVENTORY: bool = true;
+
 const MAGIC: [u8; 8] = *b"HELIXND\0";
 const VERSION: u32 = 1;
 /// Magic, version, length of the body, CRC32 of version, length and body.
@@ -98,7 +101,8 @@ impl NodeState {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let addition = Addition { file_system: self.file_system, disk_failed: self.disk_failed };
-        let body = postcard::to_stdvec(&(self, addition, SecondAddition { mark: self.mark }));
+        let body =
+            postcard::to_stdvec(&(self, addition, SecondAddition { mark: self.mark }, KEEPS_INVENTORY));
         let body = body.expect("a state without maps or foreign types always encodes");
         let length = u32::try_from(body.len()).expect("a list of groups fits into 4 GiB");
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
@@ -138,6 +142,13 @@ impl NodeState {
         let (SecondAddition { mark }, _) = addition(rest).map_err(malformed)?;
         Ok(Self { file_system, disk_failed, mark, ..state })
     }
+}
+
+/// Whether the process that wrote this state file kept the inventory of the log up to date.
+pub(super) fn keeps_inventory(bytes: &[u8]) -> bool {
+    let fields = |body| postcard::from_bytes::<(NodeState, Addition, SecondAddition, bool)>(body).ok();
+    NodeState::decode(bytes).is_ok()
+        && bytes.get(HEADER_BYTES..).and_then(fields).is_some_and(|(.., keeps)| keeps)
 }
 
 /// Decodes fields that an earlier release has not written.

@@ -100,6 +100,12 @@ impl Starting {
         &self.decision
     }
 
+    /// Records that any log may lack entries, also synced ones.
+    pub(crate) fn mark_all_recovering(&mut self) -> Result<(), WriteStateError> {
+        (self.decision.state.recovering, self.decision.writes_intact) = (Recovering::all(), false);
+        Ok(write(&*self.disk, &self.decision.state)?)
+    }
+
     /// Records that the WAL can't be opened because the disk failed, so that the disk may lack data from the
     /// page cache.
     ///

@@ -10,7 +10,10 @@
 //! `Env::unix_ms`. `select!` must be `biased`, and [`watch`](crate::watch) replaces tokio's, which wakes
 //! receivers in random order.
 
+pub(crate) mod clock;
+pub(crate) mod disk_meter;
 pub(crate) mod memory;
+mod metered_disk;
 mod observe;
 pub mod open_files;
 mod real;
@@ -36,6 +39,9 @@ use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument;
 use uuid::{Builder, Uuid, Version};
 
+use self::clock::Clock;
+use self::disk_meter::DiskMeter;
+use self::metered_disk::Metered;
 use crate::config::HostPort;
 use crate::durable::layout::{DataDir, OpenDataDirError};
 use crate::durable::state::BootId;
@@ -119,6 +125,11 @@ pub trait Stepper: Send + Sync + 'static {
     /// How long the next step of such work has to wait.
     fn pause_before(&self, work: Work) -> Duration;
 
+    /// Whether a sick disk still holds up such work, which has waited for this long after its pause.
+    fn holds_up(&self, _work: Work, _waited: Duration) -> bool {
+        false
+    }
+
     /// Ready unless the process is paused. No task of the node runs meanwhile.
     fn poll_running(&self, _context: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
@@ -135,6 +146,8 @@ pub struct Env {
     stepper: Option<Arc<dyn Stepper>>,
     observer: Option<Arc<dyn Observer>>,
     newest: Level,
+    clock: Arc<Clock>,
+    disk_meter: Arc<DiskMeter>,
 }
 
 impl std::fmt::Debug for Env {
@@ -147,7 +160,13 @@ impl Env {
     /// The operating system.
     #[must_use]
     pub fn real() -> Self {
-        Self { platform: Arc::new(OperatingSystem), stepper: None, observer: None, newest: Level::NEWEST }
+        Self::on(Arc::new(OperatingSystem))
+    }
+
+    fn on(platform: Arc<dyn Platform>) -> Self {
+        let machine = Arc::clone(&platform);
+        let (clock, disk_meter) = (Arc::new(Clock::new(move || machine.unix_ms())), Arc::default());
+        Self { platform, stepper: None, observer: None, newest: Level::NEWEST, clock, disk_meter }
     }
 
     /// A simulated platform.
@@ -157,7 +176,7 @@ impl Env {
         stepper: Arc<dyn Stepper>,
         observer: Arc<dyn Observer>,
     ) -> Self {
-        Self { platform, stepper: Some(stepper), observer: Some(observer), newest: Level::NEWEST }
+        Self { stepper: Some(stepper), observer: Some(observer), ..Self::on(platform) }
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
@@ -168,9 +187,32 @@ impl Env {
         &*self.platform
     }
 
-    /// Milliseconds since 1970.
+    /// Milliseconds since 1970, for people and for tokens. Nothing may expire by it, and it is not for storing.
     pub(crate) fn unix_ms(&self) -> i64 {
-        self.platform.unix_ms()
+        self.clock.now().unix_ms
+    }
+
+    /// The time to store.
+    pub(crate) fn stamp_ms(&self) -> i64 {
+        self.clock.now().stamp_ms
+    }
+
+    /// The time for whatever deletes by age; `i64::MIN` until the nodes have compared their clocks.
+    pub(crate) fn expiry_ms(&self) -> i64 {
+        self.clock.now().expiry_ms
+    }
+
+    pub(crate) fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    pub(crate) fn disk_meter(&self) -> &DiskMeter {
+        &self.disk_meter
+    }
+
+    /// The same directory, with its operations measured.
+    pub(crate) fn metered(&self, inner: Arc<dyn Disk>) -> Arc<dyn Disk> {
+        Arc::new(Metered { inner, meter: Arc::clone(&self.disk_meter) })
     }
 
     /// 64 random bits.
@@ -184,9 +226,9 @@ impl Env {
         Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
     }
 
-    /// The same for a node that acts as a release with this newest level, as tests of upgrades need.
+    /// The same for one node, with its own clock and meter. Tests of upgrades give it a lower newest level.
     pub(crate) fn of_release(self, newest: Level) -> Self {
-        Self { newest, ..self }
+        Self { newest, stepper: self.stepper, observer: self.observer, ..Self::on(self.platform) }
     }
 
     /// A random identity for a new cluster; see [`ClusterId::has_newer_defaults`].
@@ -246,9 +288,10 @@ impl Env {
         match &self.stepper {
             None => tokio::task::spawn_blocking(work),
             Some(stepper) => {
-                let pause = stepper.pause_before(Work::Blocking);
+                let (env, pause) = (self.clone(), stepper.pause_before(Work::Blocking));
                 let delayed = async move {
                     tokio::time::sleep(pause).await;
+                    stepped::wait_for_disk(&env, Work::Blocking).await;
                     work()
                 };
                 self.spawn_boxed(&Handle::current(), Box::pin(delayed))

@@ -12,6 +12,7 @@ use helix_wal::{OpenError, Recovered, Wal, WalOptions, WalTask};
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::disk_meter::Operation;
 use super::{Env, Stepper, Work};
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::VoteStore;
@@ -62,9 +63,9 @@ pub(super) fn open_wal(
             let delay = || is_writer.then(|| wal.throttle_delay(Instant::now().into_std())).flatten();
             wal.step(part).then(|| delay().unwrap_or_default())
         };
-        env.spawn(step_when_notified(notifier, Arc::clone(stepper), work, step));
+        env.spawn(step_when_notified(env.clone(), notifier, Arc::clone(stepper), work, step));
     }
-    env.spawn(sync_in_background(wal.clone(), background_sync));
+    env.spawn(sync_in_background(env.clone(), wal.clone(), background_sync));
     Ok((wal, recovered))
 }
 
@@ -73,7 +74,7 @@ pub(super) fn start_votes(env: &Env, stepper: &Arc<dyn Stepper>, store: VoteStor
     let notified = Arc::clone(&notifier);
     let writer = Arc::new(VoteWriter::stepped(store, move || notified.notify_one()));
     let stepped = Arc::clone(&writer);
-    env.spawn(step_when_notified(notifier, Arc::clone(stepper), Work::Votes, move || {
+    env.spawn(step_when_notified(env.clone(), notifier, Arc::clone(stepper), Work::Votes, move || {
         stepped.step().then_some(Duration::ZERO)
     }));
     writer
@@ -81,6 +82,7 @@ pub(super) fn start_votes(env: &Env, stepper: &Arc<dyn Stepper>, store: VoteStor
 
 /// `step` returns how long to wait after it, or `None` if there was no work.
 async fn step_when_notified(
+    env: Env,
     notifier: Arc<Notify>,
     stepper: Arc<dyn Stepper>,
     work: Work,
@@ -93,6 +95,7 @@ async fn step_when_notified(
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
+            wait_for_disk(&env, work).await;
             let Some(delay) = step() else { break };
             if !delay.is_zero() {
                 tokio::time::sleep(delay + stepper.pause_before(Work::WalThrottle)).await;
@@ -101,11 +104,26 @@ async fn step_when_notified(
     }
 }
 
-async fn sync_in_background(wal: Wal, every: Duration) {
+async fn sync_in_background(env: Env, wal: Wal, every: Duration) {
     let mut clock = tokio::time::interval(every);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         clock.tick().await;
+        wait_for_disk(&env, Work::WalSync).await;
         wal.step(WalTask::BackgroundSync);
+    }
+}
+
+/// Waits while a sick disk holds up this work. To the node, that is an operation under way.
+pub(super) async fn wait_for_disk(env: &Env, work: Work) {
+    let Some(stepper) = env.stepper.as_ref().filter(|it| it.holds_up(work, Duration::ZERO)) else { return };
+    let operation = match work {
+        Work::Blocking => Operation::Read,
+        Work::WalWrite => Operation::Write,
+        _ => Operation::Sync,
+    };
+    let (_pending, begun) = (env.disk_meter.begin(operation, 0), Instant::now());
+    while stepper.holds_up(work, begun.elapsed()) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

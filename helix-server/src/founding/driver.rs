@@ -78,6 +78,8 @@ pub(crate) struct Search<'a> {
     pub(crate) wanted: Option<ClusterId>,
     /// Gets what keeps the node out of its cluster.
     pub(crate) obstacle: watch::Sender<Option<String>>,
+    /// How long it founds no cluster. Nodes that its list lacks may be looking for it.
+    pub(crate) patience: Duration,
     begun: Instant,
     /// The nodes whose last attempt to connect has failed.
     silent: BTreeSet<NodeId>,
@@ -89,7 +91,17 @@ impl<'a> Search<'a> {
     pub(crate) fn new(peers: &'a PeersHandle, listed: &'a [NodeId]) -> Self {
         let (obstacle, begun) = (watch::Sender::new(None), Instant::now());
         let (silent, invitations) = Default::default();
-        Self { peers, listed, only_joins: false, wanted: None, obstacle, begun, silent, invitations }
+        Self {
+            peers,
+            listed,
+            only_joins: false,
+            wanted: None,
+            obstacle,
+            patience: Duration::ZERO,
+            begun,
+            silent,
+            invitations,
+        }
     }
 
     /// See [`run`].
@@ -141,6 +153,7 @@ impl<'a> Search<'a> {
             machine.handle_invitation(record.clone());
         }
         while let Some(step) = machine.next_step(|| env.random_cluster_id())
+            && (!matches!(step, Founding::Accepted(_)) || self.may_found(machine.me.node))
             && step.record().is_none_or(&mut confirms)
         {
             store(state, &step)?;
@@ -148,6 +161,11 @@ impl<'a> Search<'a> {
             announce(self.peers, &self.peers.nodes(), machine);
         }
         Ok(doubt)
+    }
+
+    fn may_found(&self, me: NodeId) -> bool {
+        let is_sought = self.invitations.iter().any(|record| record.replica_of(me).is_some());
+        (self.begun.elapsed() >= self.patience && !is_sought) || helix_raft::planted("founders-do-not-wait")
     }
 
     fn evidence(&self, me: FoundingMember) -> Evidence {

@@ -80,6 +80,8 @@ pub(crate) enum ConnectionError {
         "the session has ended: the client must log in again, which Kafka's clients do from version 2.2 on"
     )]
     SessionEnded,
+    #[error("this node is not in the cluster of its --peers, and serves no clients: see /health/ready")]
+    Stray,
     #[error("the user has been deleted")]
     UserDeleted,
     #[error("no TLS connection: {0}")]
@@ -375,7 +377,16 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);
         self.pace.note_request(served.key, version, received);
-        self.closing |= self.turn_away.after(served.key, || self.services.broker.is_cut_off());
+        let broker = &self.services.broker;
+        // Only a node that is alone can be stray, and that is quicker to tell.
+        if broker.parts.founded.members.len() == 1
+            && !broker.parts.cluster.is_single()
+            && broker.health().is_stray()
+        {
+            return Err(ConnectionError::Stray);
+        }
+        self.closing |=
+            self.turn_away.after(served.key, || broker.is_cut_off() || broker.health().stalls().metadata);
         let mut backlog = None;
         let admitted = if served.key == ApiKey::Produce {
             backlog = self.take(self.backlog.clone(), 0).await?;

@@ -46,7 +46,8 @@ impl ConnectionLog {
             ConnectionError::Unserved { .. } => &self.unserved,
             ConnectionError::NoLogin { .. }
             | ConnectionError::SessionEnded
-            | ConnectionError::UserDeleted => &self.no_login,
+            | ConnectionError::UserDeleted
+            | ConnectionError::Stray => &self.no_login,
             ConnectionError::Tls(_) => &self.handshake,
             ConnectionError::TooLarge { .. } => &self.too_large,
             ConnectionError::NoMemory { .. } => &self.no_memory,

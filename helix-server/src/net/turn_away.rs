@@ -1,4 +1,4 @@
-//! Makes the clients of a node that is cut off try another one.
+//! Makes the clients of a node that is cut off, or whose metadata is stuck, try another one.
 //!
 //! Clients repeat a question on the connection that they have, however poor the answers are. Only its end makes
 //! them choose again. The first questions get their answers, so that tools still show what the node knows.

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::engine::Engine;
 use crate::api::Services;
 use crate::broker::arrivals::Arrivals;
+use crate::broker::fetch::unless_stalled;
 use crate::broker::fetch_sessions::FetchSessions;
 use crate::broker::lookup::{MAX_SEARCHES, inspections};
 use crate::broker::placing::ChosenReplicas;
@@ -149,7 +150,11 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
     let (surveyor, surveyed) = (Arc::new(Surveyor::new()), Arc::downgrade(services));
     parts.metrics.watch_cluster(move || {
         let (surveyor, services) = (Arc::clone(&surveyor), surveyed.upgrade());
-        Box::pin(async move { surveyor.survey(services?).await })
+        Box::pin(async move {
+            // It may read the log, and the other metrics have to show a stalled disk.
+            let services = services?;
+            unless_stalled(&services.broker, surveyor.survey(Arc::clone(&services))).await.ok()?
+        })
     });
     let wal = broker.wal().clone();
     let (log, tier) = (wal.clone(), Arc::clone(broker.tier()));

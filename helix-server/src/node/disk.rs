@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_wal::disk::Disk;
 use helix_wal::{DiskSpace, OutOfSpace, SpaceClass, Wal};
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -23,6 +24,8 @@ pub(super) struct DiskReport {
     /// `None` before the first check, and if the file system doesn't report its space.
     pub(super) space: Option<DiskSpace>,
     pub(super) trouble: Option<Trouble>,
+    /// One of the files with records that the cluster has given up.
+    pub(super) given_up_file: Option<String>,
 }
 
 /// Why the disk needs attention.
@@ -66,23 +69,37 @@ pub(super) struct DiskWatch {
 }
 
 impl DiskWatch {
-    pub(super) fn start(parts: &Parts, wal: Wal) -> Self {
-        let report = Arc::<Mutex<DiskReport>>::default();
-        let published = Arc::clone(&report);
+    pub(super) fn start(parts: &Parts, wal: Wal, directory: Arc<dyn Disk>) -> Self {
+        let latest = Arc::<Mutex<DiskReport>>::default();
+        let published = Arc::clone(&latest);
+        let publish = move |now: DiskReport| {
+            let before = std::mem::replace(&mut *published.lock(), now.clone());
+            log_change(&before, &now);
+        };
         let (env, config) = (parts.env.clone(), Arc::clone(&parts.live));
         let task = parts.env.spawn(async move {
             loop {
-                let now = check(&env, &wal, &config).await;
-                let before = std::mem::replace(&mut *published.lock(), now.clone());
-                log_change(&before, &now);
+                // A second check would only block another thread.
+                let mut checking = std::pin::pin!(check(&env, &wal, &directory, &config));
+                publish(match tokio::time::timeout(RESPONSE_TIMEOUT, &mut checking).await {
+                    Ok(now) => now,
+                    Err(_) => {
+                        publish(report(
+                            Err(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs())),
+                            None,
+                            0,
+                        ));
+                        checking.await
+                    }
+                });
                 tokio::time::sleep(INTERVAL).await;
             }
         });
-        Self { report, task }
+        Self { report: latest, task }
     }
 
     /// Returns a function that reads the latest report.
-    pub(super) fn reports(&self) -> impl Fn() -> DiskReport + Send + Sync + Clone + 'static {
+    pub(super) fn reports(&self) -> impl Fn() -> DiskReport + Send + Sync + Clone + use<> {
         let report = Arc::clone(&self.report);
         move || report.lock().clone()
     }
@@ -94,18 +111,19 @@ impl Drop for DiskWatch {
     }
 }
 
-async fn check(env: &Env, wal: &Wal, config: &LiveConfig) -> DiskReport {
-    let queried = wal.clone();
-    let response = env.spawn_blocking(move || queried.disk_space());
-    let space = match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
-        Ok(Ok(Ok(space))) => Ok(space),
-        Ok(Ok(Err(error))) => Err(error.to_string()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs())),
+async fn check(env: &Env, wal: &Wal, directory: &Arc<dyn Disk>, config: &LiveConfig) -> DiskReport {
+    let (queried, directory, mut given_up_file) = (wal.clone(), Arc::clone(directory), None);
+    let response = env.spawn_blocking(move || (queried.disk_space(), directory.list()));
+    let space = match response.await {
+        Ok((space, files)) => {
+            given_up_file = files.into_iter().flatten().filter(|name| name.starts_with("given-up-")).min();
+            space.map_err(|error| error.to_string())
+        }
+        Err(error) => Err(error.to_string()),
     };
     let config = config.get();
     let refused = wal.check_space(config.max_entry_bytes(), SpaceClass::Normal).err();
-    report(space, refused, config.wal_segment_bytes)
+    DiskReport { given_up_file, ..report(space, refused, config.wal_segment_bytes) }
 }
 
 fn report(space: Result<DiskSpace, String>, refused: Option<OutOfSpace>, segment_bytes: u64) -> DiskReport {
@@ -117,7 +135,7 @@ fn report(space: Result<DiskSpace, String>, refused: Option<OutOfSpace>, segment
         }
         (Ok(_), None) => None,
     };
-    DiskReport { space: space.ok(), trouble }
+    DiskReport { space: space.ok(), trouble, given_up_file: None }
 }
 
 /// Logs only when the kind of trouble changes: while the disk is full, the numbers change all the time.
@@ -152,7 +170,10 @@ mod tests {
         for part in ["disk is full", "300 of 700 MiB", "256 MiB", "helix.disk.reserve.bytes", "128 MiB"] {
             assert!(full.contains(part), "{full}");
         }
-        assert_eq!(report(Ok(SPACE), None, 0), DiskReport { space: Some(SPACE), trouble: None });
+        assert_eq!(
+            report(Ok(SPACE), None, 0),
+            DiskReport { space: Some(SPACE), trouble: None, given_up_file: None }
+        );
     }
 
     #[tokio::test]
@@ -165,7 +186,13 @@ mod tests {
         for (batch_max_bytes, is_full) in [(1 << 20, false), (8 << 20, true)] {
             let mut config = crate::config::resolve(Vec::new()).unwrap();
             config.broker.batch_max_bytes = batch_max_bytes;
-            let found = check(&Env::real(), &wal, &LiveConfig::new(Arc::new(config))).await;
+            let found = check(
+                &Env::real(),
+                &wal,
+                &(Arc::new(helix_wal::disk::FaultyDisk::new(0)) as Arc<dyn Disk>),
+                &LiveConfig::new(Arc::new(config)),
+            )
+            .await;
             assert_eq!(matches!(found.trouble, Some(Trouble::Full { .. })), is_full);
         }
     }

@@ -10,8 +10,10 @@ use tokio::sync::mpsc;
 
 use super::erasure::Erasures;
 use super::events::Running;
+use super::notes::Notes;
 use super::scrubber::Scrubber;
-use super::{NodeError, joining, reclaim, suspect_log_keeper};
+use super::suspect_log_keeper::Marker;
+use super::{NodeError, joining, reclaim};
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
@@ -62,6 +64,10 @@ pub(super) struct Engine {
     pub(super) reconciler: Task<()>,
     pub(super) reclaimer: Task<()>,
     pub(super) suspect_log_keeper: Task<StateFile>,
+    /// The highest group that the disk had at the start.
+    pub(super) last_stored: GroupId,
+    pub(super) notes: Arc<Notes>,
+    pub(super) note_keeper: Task<()>,
     pub(super) repairs: Repairs,
     pub(super) find_unread: FindUnread,
     /// Runs repairs, fills and the passes of compaction.
@@ -120,17 +126,9 @@ pub(super) fn start(
     let state = disk.state.state();
     let me = joining::identity(state, Some(founded.cluster));
     let recovering = Arc::new(state.recovering.clone());
-    let member = Member { node: me.node, disk: me.replica, supported: parts.config.levels.clone() };
-    let cluster = ClusterLink::new(peers, member);
+    let cluster = cluster_link(parts, &me, peers);
     let (applied, metadata_applied) = watch::channel(Index::ZERO);
-    let controller = Controller::new(
-        parts.env.clone(),
-        me.replica,
-        Arc::clone(&parts.leaders),
-        parts.shards.clone(),
-        cluster.clone(),
-        metadata_applied.clone(),
-    );
+    let controller = controller(parts, &cluster, metadata_applied.clone());
     let throttle =
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
     let find_unread = FindUnread::default();
@@ -167,18 +165,21 @@ pub(super) fn start(
         fatal: parts.fatal.clone(),
     };
     let stored = stored_groups(&disk.recovered, &disk.loaded_votes);
+    let last_stored = stored.iter().map(|(group, _)| *group).max().unwrap_or(METADATA_GROUP);
     let recovered = split_by_shard(disk.recovered, &parts.shards);
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
     let reconciler = reconciler(parts, &me, founded, &cluster, suspect_log_updates);
     let (is_current, followed) = (reconciler.is_current.subscribe(), reconciler.followed.subscribe());
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
-    let marker = suspect_log_keeper::Marker { wal: wal.clone(), cluster: cluster.clone() };
-    let (env, fatal) = (parts.env.clone(), parts.fatal.clone());
-    let suspect_log_keeper =
-        parts.env.spawn(suspect_log_keeper::run(disk.state, received_updates, marker, env, fatal));
+    let marker = Marker { wal: wal.clone(), cluster: cluster.clone(), is_accepted: is_current.clone() };
+    let suspect_log_keeper = marker.start(parts, disk.state, received_updates);
     let tier = tier(parts, wal, founded);
+    let (notes, note_keeper) = Notes::start(parts, wal, &disk.directory, &cluster, &is_current);
     Ok(Engine {
         me,
+        last_stored,
+        notes,
+        note_keeper,
         leader_requests: leader_requests(parts, &cluster, &tier, &throttle, &repairs),
         tier,
         cluster,
@@ -196,6 +197,16 @@ pub(super) fn start(
         throttle,
         moves_due,
     })
+}
+
+fn cluster_link(parts: &Parts, me: &Identity, peers: Option<Arc<PeersHandle>>) -> ClusterLink {
+    let member = Member { node: me.node, disk: me.replica, supported: parts.config.levels.clone() };
+    ClusterLink::new(peers, member).with_health(Arc::clone(&parts.health))
+}
+
+fn controller(parts: &Parts, cluster: &ClusterLink, applied: watch::Receiver<Index>) -> Controller {
+    let (env, leaders) = (parts.env.clone(), Arc::clone(&parts.leaders));
+    Controller::new(env, cluster.own_disk(), leaders, parts.shards.clone(), cluster.clone(), applied)
 }
 
 /// The groups with a log or a vote here, and whether each has entries.

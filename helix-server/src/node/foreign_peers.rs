@@ -33,6 +33,13 @@ impl ForeignPeers {
         }
     }
 
+    /// Whether this node is the mistake: it was meant to join, or several others share a cluster without it.
+    pub(super) fn is_stray(&self, image: &ClusterImage) -> bool {
+        let clusters = Vec::from_iter(self.clusters.lock().values().copied());
+        let is_outvoted = clusters.len() > 1 && clusters.iter().all(|cluster| *cluster == clusters[0]);
+        (self.only_joins || is_outvoted) && self.reason(image).is_some()
+    }
+
     /// Why the node is not ready. It can't know which of the two clusters is the mistake.
     pub(super) fn reason(&self, image: &ClusterImage) -> Option<String> {
         let (&node, &cluster) = self

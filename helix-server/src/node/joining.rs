@@ -19,11 +19,13 @@ use crate::founding;
 use crate::ids::{ClusterId, NodeId};
 use crate::node::parts::Parts;
 use crate::peers::hello::{Abilities, Identity, Introduction};
-use crate::peers::{HeartbeatTiming, PeerLimits, Peers, PeersHandle, PeersOptions};
+use crate::peers::{HeartbeatTiming, PeerLimits, PeersHandle, PeersOptions};
 use crate::security::peer_tls::PeerTls;
 
 /// Most founding events that may wait. Further ones are dropped, because statuses are repeated.
 const FOUNDING_QUEUE: usize = 256;
+/// The members of a cluster try to reach a missing node at least every two seconds.
+const FOUNDING_PATIENCE: Duration = Duration::from_millis(2400);
 
 /// The opened disk, the connections to the other nodes, and the cluster.
 pub(super) struct Joined {
@@ -61,10 +63,13 @@ pub(super) async fn join(
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
         return Ok(Joined { storage, events, peers: None, founded });
     };
-    let peers = Arc::new(Peers::start(peer_options(parts, &storage, listener, tls), events.clone())?);
+    let marks = std::mem::take(&mut storage.peer_marks);
+    let peers =
+        Arc::new(crate::peers::start(peer_options(parts, &storage, listener, tls), events.clone(), marks)?);
     let mut search = founding::Search::new(&peers, &configured_nodes);
     (search.only_joins, search.wanted) = (parts.config.only_joins, parts.config.cluster_id());
     search.obstacle = parts.obstacle.clone();
+    search.patience = FOUNDING_PATIENCE;
     let founded = search.run(&parts.env, &mut storage.state, &mut founding_events).await?;
     peers.join(&founded);
     Ok(Joined { storage, events, peers: Some(peers), founded: Arc::new(founded) })

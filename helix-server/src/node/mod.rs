@@ -12,10 +12,12 @@ mod erasure;
 mod events;
 pub mod force_election;
 mod foreign_peers;
+mod health;
 mod joining;
 mod leader_return;
 pub mod listeners;
 mod mover;
+mod notes;
 mod own_directory;
 mod parts;
 mod raise_levels;
@@ -39,6 +41,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use tracing::{error, info, warn};
 
+use self::health::HealthWatch;
 use crate::api::Services;
 use crate::api::table::SERVED;
 use crate::broker::Broker;
@@ -51,6 +54,7 @@ use crate::controller::image::ClusterImage;
 use crate::durable::vote_writer::VoteWriter;
 use crate::env::{Env, PeerListener, Task};
 use crate::monitor::recorder::Recorder;
+use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 use crate::ops::fatal::Fatal;
 use crate::ops::http::HttpState;
 use crate::ops::metrics::Metrics;
@@ -76,6 +80,8 @@ pub use storage::OpenStorageError;
 
 /// How long a stopping node may take to hand over its leaderships.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
+/// How long it waits for a stalled disk.
+const STALLED_STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The ports for clients and nodes, bound first so that a taken port fails the start.
 struct Sockets {
@@ -124,6 +130,7 @@ async fn run_node(
 ) -> Result<(), NodeError> {
     let _directory = dev::TemporaryDirectory::of(&config)?;
     let env = env.of_release(config.levels.newest());
+    env.clock().expect(usize::from(!config.peers.is_empty()), &[]);
     let sockets = Sockets { peers: listen_for_peers(&env, &config)?, listeners };
     let config = with_bound_ports(config, &sockets)?;
     let security = Arc::new(Security::open(&config, unix_s(&env))?);
@@ -140,6 +147,7 @@ async fn run_node(
         leaders: Arc::default(),
         partitions: Arc::default(),
         liveness: Arc::default(),
+        health: Arc::default(),
         image: Arc::new(ArcSwap::from_pointee(ClusterImage::empty())),
         board: Arc::default(),
         ready: Arc::default(),
@@ -155,14 +163,14 @@ async fn run_node(
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
     let storage = storage::open(&parts.env, &parts.config, &parts.shards, &parts.partitions, &parts.fatal)?;
-    let disk = DiskWatch::start(&parts, storage.wal.clone());
+    let disk = DiskWatch::start(&parts, storage.wal.clone(), Arc::clone(storage.directory.root()));
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
-    let progress = Progress { phase: &phase, lagging: watch::Sender::new(None) };
+    let progress = Progress { phase: &phase, lagging: watch::Sender::new(None), disk: &disk };
     let open = OpenAddresses::of(&parts.config, |listener| listeners.kafka_addresses(listener));
     let console = Console::new(&parts.env, &parts.config, &security, &parts.metrics, open);
     console.announce();
-    let (health, stop_health) = serve_health(&parts, &mut *listeners, &console, &progress, &disk);
+    let (health, stop_health) = serve_health(&parts, &mut *listeners, &console, &progress);
     let env = parts.env.clone();
     let files = parts.env.spawn(Arc::clone(&security).follow(move || unix_s(&env)));
     let result = async {
@@ -172,7 +180,12 @@ async fn run_node(
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         let sockets = Doors { listeners: &mut *listeners, security, console };
-        serve(&parts, joined, mailboxes, sockets, progress, &mut stop).await
+        let stalled = give_up_if_stalled(&parts, stop.clone(), Arc::clone(&joined.storage.votes));
+        tokio::select! {
+            biased;
+            served = serve(&parts, joined, mailboxes, sockets, progress, &mut stop) => served,
+            error = stalled => Err(error),
+        }
     }
     .await;
     files.abort();
@@ -208,6 +221,16 @@ struct Progress<'a> {
     phase: &'a watch::Sender<Phase>,
     /// Number of partitions that are still catching up; `None` until it is known.
     lagging: watch::Sender<Option<usize>>,
+    disk: &'a DiskWatch,
+}
+
+impl Progress<'_> {
+    fn watch_health(&self, services: &Services) -> HealthWatch {
+        let phase = self.phase.subscribe();
+        HealthWatch::start(Arc::clone(&services.broker), self.disk.reports(), move || {
+            phase.get() == Phase::Serving
+        })
+    }
 }
 
 fn listen_for_peers(env: &Env, config: &ServerConfig) -> Result<Option<Box<dyn PeerListener>>, ListenError> {
@@ -279,17 +302,17 @@ fn serve_health(
     listeners: &mut dyn Listeners,
     console: &Arc<Console>,
     progress: &Progress<'_>,
-    disk: &DiskWatch,
 ) -> (Task<()>, watch::Sender<bool>) {
     let (stop, stopped) = watch::channel(false);
     let (phase, lagging, obstacle) =
         (progress.phase.subscribe(), progress.lagging.subscribe(), parts.obstacle.subscribe());
     let (leaders, fatal) = (Arc::clone(&parts.leaders), parts.fatal.clone());
     let (liveness, image) = (Arc::clone(&parts.liveness), Arc::clone(&parts.image));
-    let (disk, disk_space) = (disk.reports(), disk.reports());
+    let (disk, disk_space) = (progress.disk.reports(), progress.disk.reports());
     parts.metrics.watch_disk(move || disk_space().space);
     let (awaited, foreign_peers) = (joining::awaited(&parts.config), Arc::clone(&parts.foreign_peers));
-    let readiness: Arc<ReadinessCheck> = Arc::new(move || {
+    let health = Arc::clone(&parts.health);
+    let serving: Arc<ReadinessCheck> = Arc::new(move || {
         let mut reasons = Vec::new();
         match phase.get() {
             Phase::Joining => reasons.push(obstacle.get().unwrap_or_else(|| awaited.clone())),
@@ -297,6 +320,8 @@ fn serve_health(
                 reasons.push(obstacle.get().unwrap_or_else(|| "registering with the cluster".to_owned()));
             }
             Phase::Stopping => reasons.push("stopping".to_owned()),
+            // It can't catch up, but it serves reads, and the deletions that free its disk.
+            Phase::Serving if fitness_of(&health.view().own.findings) == Fitness::Full => {}
             Phase::Serving => reasons.extend(catching_up::reason(lagging.get())),
         }
         if leaders.get(METADATA_GROUP).is_none_or(|info| info.leader.is_none()) {
@@ -308,11 +333,19 @@ fn serve_health(
         }
         reasons.extend(foreign_peers.reason(&image.load()));
         reasons.extend(fatal.reason());
-        let warnings = disk().trouble.iter().map(ToString::to_string).collect();
-        Readiness { reasons, warnings }
+        Readiness { reasons, warnings: Vec::new() }
     });
-    parts.ready.watch(Arc::clone(&readiness));
-    console.watch(&readiness);
+    parts.ready.watch(Arc::clone(&serving));
+    console.watch(&serving);
+    // Conditions only warn. All nodes may have the same one, and must not be unpublished together.
+    let conditions = watch_conditions(parts);
+    let readiness: Arc<ReadinessCheck> = Arc::new(move || {
+        let others =
+            conditions().into_iter().filter(|it| !it.is(Condition::DiskFull) && !it.is(Condition::Unknown));
+        let warnings =
+            disk().trouble.iter().map(ToString::to_string).chain(others.map(|it| it.to_string())).collect();
+        Readiness { warnings, ..serving() }
+    });
     let can_stop = parts.can_stop.clone();
     let recovery = parts.recovery.clone();
     let state = HttpState {
@@ -334,6 +367,16 @@ fn serve_health(
         .env
         .spawn(async { drop(futures_util::future::join_all(registry.into_iter().chain([http])).await) });
     (serving, stop)
+}
+
+/// Returns a function that lists the conditions of this node.
+fn watch_conditions(parts: &Parts) -> impl Fn() -> Vec<Finding> + use<> {
+    let (foreign_peers, image) = (Arc::clone(&parts.foreign_peers), Arc::clone(&parts.image));
+    parts.health.watch_stray(move || foreign_peers.is_stray(&image.load()));
+    let (health, node) = (Arc::clone(&parts.health), parts.config.node_id);
+    let own = move || Vec::from_iter(health.view().findings.iter().filter(|it| it.node == node).cloned());
+    parts.metrics.watch_conditions(own.clone());
+    own
 }
 
 /// Waits for a reason to stop serving.
@@ -360,7 +403,7 @@ async fn serve(
     progress: Progress<'_>,
     stop: &mut watch::Receiver<bool>,
 ) -> Result<(), NodeError> {
-    let Progress { phase, lagging } = progress;
+    let phase = progress.phase;
     phase.send_replace(Phase::Registering);
     let Joined { storage, events, peers, founded } = joined;
     parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
@@ -381,8 +424,9 @@ async fn serve(
     let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, &wal, founded.clone()) };
     let services = broker_parts::services(Arc::new(broker), &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
-    broker_parts::watch_metrics(parts, &services, &engine.cluster);
+
     joined_cluster(parts, &console, &engine, &services);
+    let health = progress.watch_health(&services);
     let (stop_coordinators, coordinators_stop) = watch::channel(false);
     let coordinators = parts.env.spawn(broker_parts::coordinate(&services, coordinators_stop));
     let registration = Registration::new(parts, &engine, &founded);
@@ -398,13 +442,14 @@ async fn serve(
             reason = parts.fatal.reported() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         }
+        health.compare_clocks().await;
         console.caught_up();
         let _recorder = Recorder::start(&services);
         let (stop_clients, clients_stop) = watch::channel(false);
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);
         phase.send_replace(Phase::Serving);
-        let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services, registration, lagging));
+        let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services, registration, progress.lagging));
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, stop).await;
@@ -444,9 +489,28 @@ async fn serve(
 
 /// Lets the HTTP routes answer for the cluster.
 fn joined_cluster(parts: &Parts, console: &Console, engine: &Engine, services: &Arc<Services>) {
+    broker_parts::watch_metrics(parts, services, &engine.cluster);
     parts.can_stop.join(engine.me, &services.broker.parts.founded, &services.broker);
     parts.recovery.join(engine.me.replica, &services.broker);
     console.open(services);
+}
+
+/// Returns once the node should have ended, but its disk doesn't let it.
+async fn give_up_if_stalled(
+    parts: &Parts,
+    mut stop: watch::Receiver<bool>,
+    votes: Arc<VoteWriter>,
+) -> NodeError {
+    tokio::select! {
+        biased;
+        _ = parts.fatal.reported() => {}
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
+    tokio::time::sleep(STALLED_STOP_LIMIT).await;
+    parts.health.stalled(|it| it.disk).await;
+    // Dropping it would wait for its thread.
+    std::mem::forget(votes);
+    NodeError::Fatal("the disk doesn't respond, so the stop is not clean; check the disk".to_owned())
 }
 
 async fn hand_over(parts: &Parts) {
@@ -467,16 +531,22 @@ async fn shut_down(
     engine.reconciler.abort();
     engine.reclaimer.abort();
     engine.repairer.abort();
+    engine.note_keeper.abort();
     for shard in engine.shards {
         if let Err(error) = shard.await {
             error!(%error, "a shard task failed");
         }
     }
     engine.cluster.shutdown().await;
-    votes.close();
     let mut state = engine.suspect_log_keeper.await.map_err(|error| NodeError::Fatal(error.to_string()))?;
-    let wal = wal.clone();
-    let closed = parts.env.spawn_blocking(move || state.stop_cleanly(|| wal.close())).await;
+    let (wal, votes) = (wal.clone(), Arc::clone(votes));
+    let closing = move || {
+        votes.close();
+        let closed = state.stop_cleanly(|| wal.close());
+        let _only_notices_less = engine.notes.store();
+        closed
+    };
+    let closed = parts.env.spawn_blocking(closing).await;
     match closed {
         Ok(Ok(())) => {
             info!("stopped cleanly");

@@ -11,6 +11,7 @@ use super::foreign_peers::ForeignPeers;
 use super::listeners::ListenError;
 use super::storage::OpenStorageError;
 use crate::cluster::NodeLiveness;
+use crate::cluster::health::Health;
 use crate::cluster::leaders::LeaderTable;
 use crate::config::ServerConfig;
 use crate::config::live::LiveConfig;
@@ -80,6 +81,7 @@ pub(super) struct Parts {
     pub(super) leaders: Arc<LeaderTable>,
     pub(super) partitions: Arc<PartitionTable>,
     pub(super) liveness: Arc<NodeLiveness>,
+    pub(super) health: Arc<Health>,
     pub(super) image: Arc<ArcSwap<ClusterImage>>,
     pub(super) board: Arc<DigestBoard>,
     pub(super) shards: Shards,

@@ -19,6 +19,7 @@ use crate::controller::commands::{
 use crate::controller::image::ClusterImage;
 use crate::controller::later_commands::Command;
 use crate::durable::founded::FoundedCluster;
+use crate::ids::GroupId;
 use crate::ids::Index;
 use crate::levels::Level;
 use crate::peers::hello::Identity;
@@ -36,6 +37,7 @@ pub(super) struct Registration {
     controller: Controller,
     /// What the cluster certainly has, even before this node has metadata.
     least_level: Level,
+    last_stored: GroupId,
 }
 
 impl Registration {
@@ -49,6 +51,7 @@ impl Registration {
             known: describe(&parts.config, &engine.me, parts.process),
             config: Arc::clone(&parts.live),
             controller: engine.controller.clone(),
+            last_stored: engine.last_stored,
         }
     }
 
@@ -104,6 +107,9 @@ impl Registration {
     /// What the cluster could store about this node, and lacks.
     fn missing(&self, image: &ClusterImage) -> Option<Command> {
         let (node, level) = (image.broker_of_replica(self.known.disk)?.node, image.levels().helix());
+        if level >= Level::DEMOTIONS && !image.was_allocated(self.last_stored) {
+            return Some(Command::SkipGroups(self.last_stored));
+        }
         let settings = image.settings_of(node);
         if (level >= Level::SECOND && image.details(node).is_none())
             || (level >= Level::HEALING && settings.is_none())

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use helix_raft::{GroupId, Index, ReplicaId};
-use helix_wal::disk::is_out_of_space;
+use helix_wal::disk::{NoteFile, is_out_of_space};
 use helix_wal::{DamageScope, Offset, OpenError, RecoveredGroup, Wal, WalOptions};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -12,17 +12,19 @@ use tracing::{info, warn};
 
 use super::own_directory::{self, DataElsewhere};
 use crate::config::{ServerConfig, WriteDurability};
-use crate::durable::layout::{DataDir, OpenDataDirError};
+use crate::durable::layout::{DataDir, OpenDataDirError, PEER_MARKS_FILE};
 use crate::durable::start::StartContext;
 use crate::durable::state::WriteMode;
-use crate::durable::state_file::{self, StartError, StateFile, SyncedChangeError};
+use crate::durable::state_file::{self, StartError, Starting, StateFile, SyncedChangeError};
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::{LoadedVotes, OpenVotesError, VoteStore};
+use crate::durable::{ballast, inventory};
 use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::ops::fatal::Fatal;
 use crate::partition::head::PieceId;
 use crate::partition::table::PartitionTable;
+use crate::peers::PeerMarks;
 use crate::shard::Shards;
 use crate::shard::head::delete_unnamed;
 
@@ -70,6 +72,7 @@ pub(super) struct Storage {
     pub(super) unusable: BTreeSet<GroupId>,
     pub(super) votes: Arc<VoteWriter>,
     pub(super) loaded_votes: Arc<LoadedVotes>,
+    pub(super) peer_marks: PeerMarks,
 }
 
 /// Opens the data directory: first the state file, which tells whether a crash may have taken data, then the
@@ -84,38 +87,23 @@ pub(super) fn open(
     let io = |what| move |source| OpenStorageError::Io { what, source };
     own_directory::check_image(config)?;
     own_directory::check_complete(&config.data_dir)?;
-    let directory = env.platform().open_data_dir(&config.data_dir)?;
+    let directory = env.platform().open_data_dir(&config.data_dir)?.map_disks(|disk| env.metered(disk));
     let disk = directory.root();
     let mode = match config.write_durability {
         WriteDurability::ReplicationOnly => WriteMode::ReplicationOnly,
         WriteDurability::Fsync => WriteMode::Fsync,
     };
-    let around = StartContext {
-        node: config.node_id,
-        mode,
-        boot: env.platform().boot(),
-        page_cache_outlives_process: directory.file_system().page_cache_outlives_process,
-        file_system: directory.file_system().mounted,
-        fresh_replica: ReplicaId(env.random_u64().max(1)),
-    };
-    let starting = state_file::start(Arc::clone(disk), &around)?;
+    // Without it, the steps that need space report that.
+    let _released = ballast::release_if_needed(&**disk);
+    let loss = inventory::check(&**disk, &**directory.wal()).map_err(io("the log"))?;
+    let inventory = inventory::open(&**disk).map_err(io("the inventory"))?;
+    let mut starting = start_state(env, config, &directory, mode)?;
     own_directory::note_choice(config).map_err(io("a note"))?;
-    let decision = starting.decision();
-    info!(
-        node = %decision.state.node,
-        replica = %decision.state.replica,
-        incarnation = decision.state.incarnation.get(),
-        blank = decision.blank,
-        "opened the data directory {}", directory.path().display()
-    );
-    if let Some(reason) = decision.suspect {
-        warn!(
-            ?reason,
-            "acknowledged records may be missing on this disk: its replicas are recovering, and \
-             don't vote until their leaders have confirmed their logs"
-        );
+    if let Some(loss) = loss {
+        warn!("{loss}: all replicas of this node are recovering");
+        starting.mark_all_recovering().map_err(StartError::from)?;
     }
-    let writes_intact = decision.writes_intact;
+    let writes_intact = starting.decision().writes_intact;
     let (store, loaded_votes) = VoteStore::open(&**disk)?;
     if loaded_votes.torn_writes() > 0 || loaded_votes.lost_pairs() > 0 {
         warn!(
@@ -134,6 +122,9 @@ pub(super) fn open(
             warn!(%error, "can't record in the state file that the disk has failed");
         }
     })?;
+    wal.keep_inventory(inventory)
+        .and_then(|()| inventory::end_consent(&**disk))
+        .map_err(io("the inventory"))?;
     report_damage(&recovered);
     let pieces = take_pieces(&mut recovered);
     let doubtful: Vec<GroupId> = recovered.possibly_truncated.iter().map(|group| group.to_raft()).collect();
@@ -145,7 +136,53 @@ pub(super) fn open(
         state.mark_recovering(&doubtful).map_err(StartError::from)?;
     }
     let loaded_votes = Arc::new(loaded_votes);
-    Ok(Storage { directory, state, wal, recovered: groups, damaged, unusable, votes, loaded_votes })
+    let peer_marks = PeerMarks::from_numbers(
+        &NoteFile::read(&**disk, PEER_MARKS_FILE).map_err(io("the marks of other nodes"))?,
+    );
+    Ok(Storage {
+        directory,
+        state,
+        wal,
+        recovered: groups,
+        damaged,
+        unusable,
+        votes,
+        loaded_votes,
+        peer_marks,
+    })
+}
+
+fn start_state(
+    env: &Env,
+    config: &ServerConfig,
+    directory: &DataDir,
+    mode: WriteMode,
+) -> Result<Starting, StartError> {
+    let around = StartContext {
+        node: config.node_id,
+        mode,
+        boot: env.platform().boot(),
+        page_cache_outlives_process: directory.file_system().page_cache_outlives_process,
+        file_system: directory.file_system().mounted,
+        fresh_replica: ReplicaId(env.random_u64().max(1)),
+    };
+    let starting = state_file::start(Arc::clone(directory.root()), &around)?;
+    let decision = starting.decision();
+    info!(
+        node = %decision.state.node,
+        replica = %decision.state.replica,
+        incarnation = decision.state.incarnation.get(),
+        blank = decision.blank,
+        "opened the data directory {}", directory.path().display()
+    );
+    if let Some(reason) = decision.suspect {
+        warn!(
+            ?reason,
+            "acknowledged records may be missing on this disk: its replicas are recovering, and \
+             don't vote until their leaders have confirmed their logs"
+        );
+    }
+    Ok(starting)
 }
 
 fn wal_options(

@@ -8,10 +8,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
 
+use super::parts::Parts;
 use crate::cluster::ClusterLink;
 use crate::durable::state_file::{StateFile, WriteStateError};
 use crate::durable::suspect::SuspectLogUpdate;
-use crate::env::Env;
+use crate::env::{Env, Task};
 use crate::ops::fatal::Fatal;
 use crate::peers::control::ControlMessage;
 
@@ -27,9 +28,20 @@ const MARK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Marker {
     pub(super) wal: Wal,
     pub(super) cluster: ClusterLink,
+    /// Whether the cluster has accepted this process. A refused copy must not catch up with its marks.
+    pub(super) is_accepted: crate::watch::Receiver<bool>,
 }
 
 impl Marker {
+    pub(super) fn start(
+        self,
+        parts: &Parts,
+        state: StateFile,
+        updates: mpsc::UnboundedReceiver<SuspectLogUpdate>,
+    ) -> Task<StateFile> {
+        parts.env.spawn(run(state, updates, self, parts.env.clone(), parts.fatal.clone()))
+    }
+
     /// How much has been written since the start. Without new records, a copy lacks nothing.
     fn written(&self) -> u64 {
         self.wal.stats().frames
@@ -58,7 +70,7 @@ enum Next {
 }
 
 /// Records updates until all shards have ended, and then returns the state file.
-pub(super) async fn run(
+async fn run(
     mut state: StateFile,
     mut updates: mpsc::UnboundedReceiver<SuspectLogUpdate>,
     marker: Marker,
@@ -82,7 +94,7 @@ pub(super) async fn run(
             Next::Updates(0) => return state,
             Next::Mark => {
                 let written = marker.written();
-                if written == marked_at || failure_recorded {
+                if written == marked_at || failure_recorded || !marker.is_accepted.get() {
                     continue;
                 }
                 marked_at = written;

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::join5;
+use futures_util::future::{join, join5};
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
@@ -52,8 +52,8 @@ pub(super) fn run(
         let own = join5(catching_up, ready.run(), returning, registration, raising);
         join5(
             join5(own, asking, taking_over, moving, following_nodes),
-            tiering,
-            sweeping,
+            join(tiering, sweeping),
+            services.broker.trim_while_full(),
             services.schemas.note_losses(),
             dev::announce(&config, &services.broker, progress),
         )

@@ -37,8 +37,12 @@ use process::ProcessCollector;
 pub use process::resident_bytes;
 pub(crate) use scrape::HistorySample;
 pub use scrape::{BudgetSample, NodeSample};
-use scrape::{CertificateCollector, DiskCollector, HistoryCollector, NodeCollector, Source, WalCollector};
+use scrape::{
+    CertificateCollector, ConditionCollector, DiskCollector, HistoryCollector, NodeCollector, Source,
+    WalCollector,
+};
 
+use crate::ops::conditions::Finding;
 use crate::security::listener::CertificateInUse;
 
 /// Surveys topics, partitions and groups; `None` if the node has stopped.
@@ -57,6 +61,7 @@ pub struct Metrics {
     node: NodeMetrics,
     wal_source: Source<WalStats>,
     history_source: Source<HistorySample>,
+    condition_source: Source<Vec<Finding>>,
     disk_source: Source<Option<DiskSpace>>,
     node_source: Source<NodeSample>,
     certificate_source: Source<Vec<CertificateInUse>>,
@@ -189,6 +194,7 @@ impl Metrics {
             node: NodeMetrics::register(&mut registry),
             wal_source: wal_source.clone(),
             history_source: Source::default(),
+            condition_source: Source::default(),
             disk_source: disk_source.clone(),
             node_source: node_source.clone(),
             certificate_source: certificate_source.clone(),
@@ -197,6 +203,7 @@ impl Metrics {
             registry: Registry::default(),
         };
         registry.register_collector(Box::new(WalCollector(wal_source)));
+        registry.register_collector(Box::new(ConditionCollector(metrics.condition_source.clone())));
         registry.register_collector(Box::new(HistoryCollector(metrics.history_source.clone())));
         registry.register_collector(Box::new(DiskCollector(disk_source)));
         registry.register_collector(Box::new(NodeCollector(node_source)));
@@ -207,6 +214,10 @@ impl Metrics {
     /// Sets the source of the log's own counters, read at each scrape. Only the first call has an effect.
     pub fn watch_wal(&self, stats: impl Fn() -> WalStats + Send + Sync + 'static) {
         self.wal_source.set(Box::new(stats));
+    }
+
+    pub(crate) fn watch_conditions(&self, own: impl Fn() -> Vec<Finding> + Send + Sync + 'static) {
+        self.condition_source.set(Box::new(own));
     }
 
     pub(crate) fn watch_history(&self, sample: impl Fn() -> HistorySample + Send + Sync + 'static) {

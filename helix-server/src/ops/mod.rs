@@ -3,6 +3,7 @@
 pub mod admin_client;
 pub mod admin_socket;
 pub mod compaction_report;
+pub(crate) mod conditions;
 pub(crate) mod connection_slots;
 pub mod fatal;
 pub mod force_election;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The tagged field of ListPartitionReassignments in which Helix's commands request a [`MoveReport`], and that
-/// of UnregisterBroker in which they send a [`DrainAction`]. Kafka ignores it, and would unregister the broker.
+/// of UnregisterBroker in which they send a [`NodeAction`]. Kafka ignores it, and would unregister the broker.
 pub(crate) const MOVES_TAG: i32 = 0x4858;
 
 /// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Warning`]s.
@@ -49,9 +49,13 @@ pub(crate) struct Warning {
 /// What to do instead of removing an empty node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum DrainAction {
+pub(crate) enum NodeAction {
+    /// Of a drain.
     Begin,
     Cancel,
+    Demote,
+    CancelDemotion,
+    AcceptClock,
 }
 
 /// The nodes and the moves of a cluster.

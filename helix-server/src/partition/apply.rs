@@ -140,7 +140,11 @@ impl Partition {
     }
 
     fn apply_log_start(&mut self, command: &Command) -> Option<i64> {
-        let requested = retention::decode_log_start(&command.payload.to_bytes())?;
+        self.raise_log_start(retention::decode_log_start(&command.payload.to_bytes())?)
+    }
+
+    /// Takes a committed log start. Returns the new one, if it has moved.
+    pub(crate) fn raise_log_start(&mut self, requested: i64) -> Option<i64> {
         let log_start = requested.min(self.view.high_watermark());
         if log_start <= self.view.log_start() {
             return None;

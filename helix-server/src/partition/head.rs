@@ -95,6 +95,8 @@ impl Progress {
 
     /// A pass up to `end` is complete, and readers see its result.
     pub(crate) fn note_cleaned(&mut self, end: i64, now_ms: i64, retention_ms: i64) {
+        // A time that was stored in doubt may be years ahead, and would keep all later tombstones.
+        self.cleaned.iter_mut().for_each(|earlier| earlier.at_ms = earlier.at_ms.min(now_ms));
         if end <= self.clean_end() {
             return;
         }

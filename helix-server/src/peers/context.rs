@@ -224,7 +224,7 @@ impl PeerContext {
     /// Nodes that do not support this level of `helix.version` are refused from now on, and their connections
     /// are closed.
     pub(super) fn set_level(&self, level: Level) {
-        if self.level.swap(level.0, Ordering::Relaxed) == level.0 {
+        if self.level.fetch_max(level.0, Ordering::Relaxed) >= level.0 {
             return;
         }
         for accepted in self.accepted.lock().values().filter(|accepted| accepted.newest_level < level) {

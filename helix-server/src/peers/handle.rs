@@ -17,8 +17,8 @@ use super::events::PeerEvents;
 use super::frame::FrameError;
 use super::heartbeats::HeartbeatService;
 use super::hello::{Abilities, Identity, Lane, Protocol};
-use super::options::RegisteredNode;
-use super::options::{PeersOptions, StartPeersError};
+use super::marks::PeerMarks;
+use super::options::{PeersOptions, RegisteredNode, StartPeersError};
 use super::queue::{NotSent, Outgoing, Part, payload_bytes};
 use super::roster::Roster;
 use super::status::PeerStatus;
@@ -35,9 +35,10 @@ pub struct PeersHandle {
     control: Mutex<Option<Apart>>,
 }
 
-pub(super) fn start(
+pub(crate) fn start(
     options: PeersOptions,
     events: Arc<dyn PeerEvents>,
+    marks: PeerMarks,
 ) -> Result<PeersHandle, StartPeersError> {
     let PeersOptions { me, env, listener, limits, data_runtime, .. } = options;
     let heartbeats = HeartbeatService::new(&me, options.heartbeats, options.board);
@@ -45,6 +46,8 @@ pub(super) fn start(
     let mut context = PeerContext::new(env.clone(), me, options.about, roster, limits, heartbeats, events);
     (context.tls, context.address) = (options.tls, options.address);
     context.refuses_new_nodes = options.refuses_new_nodes;
+    context.set_level(marks.least_level());
+    context.roster.remember(marks.runs);
     let context = Arc::new(context);
     // All receivers come from this one, so that a stop cannot precede the start of a task.
     let mut stop = context.stop.subscribe();
@@ -153,6 +156,13 @@ impl PeersHandle {
     pub(crate) fn queued_bytes(&self, replica: ReplicaId) -> usize {
         let status = self.context.roster.route_to(replica).map(|link| link.status());
         status.map_or(0, |status| status.data.queued_bytes.max(status.bulk.queued_bytes))
+    }
+
+    pub(crate) fn marks(&self) -> PeerMarks {
+        PeerMarks {
+            is_above_first_level: self.context.level() > Level::FIRST,
+            runs: self.context.roster.runs(),
+        }
     }
 
     /// The other nodes, sorted.

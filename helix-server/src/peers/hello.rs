@@ -32,8 +32,10 @@ impl Protocol {
     pub const MOVES: Self = Self(8);
     /// Adds the question about a node's disk.
     pub const HEALING: Self = Self(9);
+    /// Adds the question about a node's conditions and clock.
+    pub const CONDITIONS: Self = Self(10);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::HEALING;
+    pub const NEWEST: Self = Self::CONDITIONS;
 }
 
 /// The format of a hello and of its response.
@@ -139,6 +141,16 @@ pub struct EarlierRun {
 }
 
 impl EarlierRun {
+    /// The same as [`Self::is_missing_in`]. Above the first level every run keeps the marks, so further starts hide
+    /// nothing.
+    pub(super) fn is_missing_at(&self, level: Level, from: &Identity, about: &Introduction) -> bool {
+        self.is_missing_in(from, about)
+            || (level > Level::FIRST
+                && self.incarnation < from.incarnation
+                && about.process != 0
+                && about.mark < self.mark)
+    }
+
     /// Whether the disk was replaced by a copy of an earlier state since that run. A copy lacks records, and
     /// votes.
     #[must_use]
@@ -362,7 +374,7 @@ pub fn admit(me: &Identity, hello: &Hello, known: &Known) -> Result<(), Refusal>
     if hello.about.abilities.levels.newest() < known.level {
         return Err(Refusal::BelowLevel { level: known.level, node: from.node });
     }
-    if known.earlier.is_some_and(|earlier| earlier.is_missing_in(from, &hello.about)) {
+    if known.earlier.is_some_and(|earlier| earlier.is_missing_at(known.level, from, &hello.about)) {
         return Err(Refusal::RestoredCopy { node: from.node });
     }
     if known.other_disk_runs {

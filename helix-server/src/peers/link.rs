@@ -566,7 +566,7 @@ fn check_identity(
         return Err(Refusal::WrongCluster { there: identity.node, theirs, asked });
     }
     let earlier = context.roster.last_run(identity.replica);
-    if earlier.is_some_and(|earlier| earlier.is_missing_in(identity, about)) {
+    if earlier.is_some_and(|earlier| earlier.is_missing_at(context.level(), identity, about)) {
         return Err(Refusal::RestoredCopy { node: identity.node });
     }
     if context.other_disk_runs(identity) {

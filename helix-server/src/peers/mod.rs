@@ -28,6 +28,7 @@ mod inbound;
 mod link;
 mod log_limits;
 mod look_up;
+mod marks;
 mod options;
 mod queue;
 mod reader;
@@ -40,6 +41,8 @@ use std::sync::Arc;
 
 pub use events::{Inbound, PeerEvents, PeerState, ReceivePermit};
 pub use handle::PeersHandle;
+pub(crate) use handle::start;
+pub(crate) use marks::PeerMarks;
 pub(crate) use options::RegisteredNode;
 pub use options::{HeartbeatTiming, PeerLimits, PeersOptions, StartPeersError};
 pub use queue::NotSent;
@@ -54,6 +57,6 @@ impl Peers {
     /// # Errors
     /// If the thread of the control lane cannot be started.
     pub fn start(options: PeersOptions, events: Arc<dyn PeerEvents>) -> Result<PeersHandle, StartPeersError> {
-        handle::start(options, events)
+        start(options, events, PeerMarks::default())
     }
 }

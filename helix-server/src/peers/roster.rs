@@ -31,7 +31,7 @@ pub(super) struct Roster {
     /// The newest incarnation seen of each disk.
     incarnations: Mutex<HashMap<ReplicaId, Incarnation>>,
     /// The last process that was seen on each disk.
-    runs: Mutex<HashMap<ReplicaId, EarlierRun>>,
+    runs: Mutex<BTreeMap<ReplicaId, EarlierRun>>,
 }
 
 impl Roster {
@@ -175,6 +175,16 @@ impl Roster {
     /// The last process that was seen on a disk.
     pub(super) fn last_run(&self, replica: ReplicaId) -> Option<EarlierRun> {
         self.runs.lock().get(&replica).copied()
+    }
+
+    pub(super) fn runs(&self) -> BTreeMap<ReplicaId, EarlierRun> {
+        self.runs.lock().clone()
+    }
+
+    /// Takes what an earlier process of this node has seen.
+    pub(super) fn remember(&self, runs: BTreeMap<ReplicaId, EarlierRun>) {
+        runs.iter().for_each(|(replica, run)| self.note_incarnation(*replica, run.incarnation));
+        *self.runs.lock() = runs;
     }
 
     /// Records a process that was accepted.

@@ -33,7 +33,7 @@ impl Shard {
         let replica = self.replicas.get_mut(group).ok_or(AppendError::NotLeader)?;
         let next_offset = replica.track.next_offset();
         let entries = replica.partition().ok_or(AppendError::NotLeader)?.admit_copy(copy, next_offset)?;
-        let (now_ms, mut last) = (self.context.env.unix_ms(), None);
+        let (now_ms, mut last) = (self.context.env.stamp_ms(), None);
         for entry in entries {
             last = Some(self.propose(group, entry.appended_at(now_ms)).map_err(|_| AppendError::NotLeader)?);
         }

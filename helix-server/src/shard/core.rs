@@ -41,8 +41,7 @@ use crate::shard::Shards;
 use crate::shard::compaction::fill::Fills;
 use crate::shard::early::EarlyMessages;
 use crate::shard::head::{NamedPieces, named_pieces};
-use crate::shard::mailbox::MoveMessage;
-use crate::shard::mailbox::ShardMessage;
+use crate::shard::mailbox::{MoveMessage, ShardMessage};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
 use crate::shard::slots::{Slot, Slots};
@@ -142,6 +141,10 @@ pub(crate) struct Shard {
     pub(super) newly_led: BTreeSet<GroupId>,
     /// Whether this node may acknowledge unsynced data.
     pub(super) relaxation: Relaxation,
+    /// Groups that have elected this node, and that it doesn't serve yet.
+    pub(super) elected: BTreeSet<GroupId>,
+    /// The nodes whose disks are full.
+    pub(super) without_room: Vec<ReplicaId>,
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
 }
@@ -180,6 +183,8 @@ impl Shard {
             newly_led: BTreeSet::new(),
             reconfiguring_reported: 0,
             relaxation: Relaxation::default(),
+            elected: BTreeSet::new(),
+            without_room: Vec::new(),
             handing_over: None,
             ticks: 0,
         }
@@ -248,9 +253,7 @@ impl Shard {
             ShardMessage::VotePersisted { group, state } => {
                 self.guarded(group, |shard| shard.on_vote_persisted(group, state));
             }
-            ShardMessage::AppendFailed { group } => {
-                self.guarded(group, |shard| shard.raft.append_failed(group));
-            }
+            ShardMessage::AppendFailed { group } => self.guarded(group, |it| it.raft.append_failed(group)),
             ShardMessage::EntriesRead { group, to, from, prev_term, entries } => {
                 self.throttled.remove(&(group, to));
                 self.guarded(group, |shard| shard.raft.entries_read(group, to, from, prev_term, entries));
@@ -275,6 +278,9 @@ impl Shard {
             }
             ShardMessage::AdvanceLogStart { group, log_start } => {
                 self.guarded(group, |shard| shard.advance_log_start(group, log_start));
+            }
+            ShardMessage::LeaderLogStart(group, epoch, start) => {
+                self.guarded(group, |it| it.follow_log_start(group, epoch, start));
             }
             ShardMessage::FirstKeptFound { group, generation, index, base_offset } => {
                 self.guarded(group, |shard| shard.on_first_kept_found(group, generation, index, base_offset));
@@ -341,7 +347,7 @@ impl Shard {
         if !self.replicas.contains(group) {
             return self.early.keep(self.ticks, message);
         }
-        if !self.may_overwrite(group, message.term) {
+        if !self.may_overwrite(group, message.term) || !self.has_room_for(&message) {
             return;
         }
         let Some(message) = self.hold_for_fill(message) else { return };
@@ -429,12 +435,13 @@ impl Shard {
 
     /// Makes one entry of a partition's gathered batches and proposes it.
     fn flush(&mut self, group: GroupId, now: Instant) {
+        let others_lack_space = self.needs_full_disk(group) && self.without_room != [self.context.me];
         let Some(replica) = self.replicas.get_mut(group) else { return };
 
         let Some(partition) = replica.partition() else { return };
         let max_bytes = self.context.config.get().max_entry_bytes();
         let lacks_space = |class| self.context.wal.check_space(max_bytes, class).is_err();
-        if lacks_space(SpaceClass::Normal) {
+        if lacks_space(SpaceClass::Normal) || others_lack_space {
             partition.refuse_uncritical(&AppendError::DiskFull, now);
             if partition.gathered() == 0 || lacks_space(SpaceClass::Critical) {
                 return partition.refuse_gathered(&AppendError::DiskFull, now);
@@ -462,7 +469,7 @@ impl Shard {
         let Some(prepared) = partition.prepare(index, term, next_offset, now) else { return };
         let batches = prepared.batches;
         let (command, waiting) = prepared.into_parts();
-        let command = command.appended_at(self.context.env.unix_ms());
+        let command = command.appended_at(self.context.env.stamp_ms());
         self.context.metrics.entry_proposed(command.payload.len(), batches);
         let proposed = self.propose(group, command);
         let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) else { return };
@@ -537,6 +544,7 @@ impl Shard {
     pub(super) fn remove_replica(&mut self, group: GroupId) -> Option<Replica> {
         self.raft.remove_group(group);
         self.gathering.remove(&group);
+        self.elected.remove(&group);
         self.context.partitions.remove(group);
         self.without_tail.insert(group);
         let Some(Slot::Open(mut replica)) = self.replicas.remove(group) else { return None };

@@ -1,12 +1,11 @@
 //! Reads a group's entries from the WAL, and converts to the WAL's types.
 
 use helix_raft::{Durability, Entry, GroupId, Index, Snapshot};
-use helix_wal::disk::is_out_of_files;
+use helix_wal::disk::{is_out_of_files, is_unreadable};
 use helix_wal::{ReadError, ReadLimit, Record, RecordKind, Wal};
 use thiserror::Error;
 
-use crate::entry::ToWal;
-use crate::entry::{self, Command};
+use crate::entry::{self, Command, ToWal};
 use crate::partition::head::PieceId;
 
 /// The most entries read from the WAL at a time. Each takes memory in addition to its payload.
@@ -53,9 +52,8 @@ pub(crate) enum Unreadable {
     /// This entry is damaged. Another replica may have it.
     #[error("entry {0} is damaged")]
     Damaged(Index),
-    /// The segment of this entry cannot be opened at the moment, because too many files are open. The repair
-    /// task waits until it can be.
-    #[error("entry {0} cannot be read at the moment: too many files are open")]
+    /// Too many files are open, or the disk fails to read. That may pass, so the entry is never given up.
+    #[error("entry {0} cannot be read at the moment: too many files are open, or the disk fails")]
     NotNow(Index),
     /// Any other reason.
     #[error("{0}")]
@@ -67,7 +65,7 @@ impl Unreadable {
     pub(super) fn from_read(error: &ReadError, requested: Index) -> Self {
         match error {
             ReadError::Damaged { index, .. } => Self::Damaged(Index(index.0)),
-            ReadError::Io(error) if is_out_of_files(error) => Self::NotNow(requested),
+            ReadError::Io(error) if is_out_of_files(error) || is_unreadable(error) => Self::NotNow(requested),
             error => Self::Other(format!("entries cannot be read: {error}")),
         }
     }

@@ -140,7 +140,7 @@ impl Shard {
             HeadCause::Pass | HeadCause::Repair => self.write_start(group, start, &head),
             HeadCause::EndOfPass => {
                 let retention_ms = view.compactable().map_or(i64::MAX, |allowed| allowed.delete_retention_ms);
-                head.progress.note_cleaned(change.to, self.context.env.unix_ms(), retention_ms);
+                head.progress.note_cleaned(change.to, self.context.env.stamp_ms(), retention_ms);
                 self.write_start(group, start, &head)
             }
         });

@@ -1,5 +1,4 @@
-//! Leadership of groups: announces it to clients and the cluster, confirms it, and transfers it to other
-//! replicas.
+//! Leadership of groups: announces it to clients and the cluster, and confirms it.
 
 use helix_raft::{Bucket, GroupId, ReplicaId, Role, RoleChange, Status};
 use tokio::sync::oneshot;
@@ -32,8 +31,10 @@ impl Shard {
             partition.view().set_following(follows);
         }
         if change.role == Role::Leader {
+            self.elected.insert(group);
             return;
         }
+        self.elected.remove(&group);
         replica.stop_serving(change.term);
         if let Some(term) = replica.announced.take() {
             self.context.metrics.leadership_lost();
@@ -46,6 +47,7 @@ impl Shard {
     pub(super) fn on_leader_ready(&mut self, group: GroupId) {
         let Some(status) = self.raft.status(group) else { return };
         let in_sync = self.in_sync(group, &status);
+        self.elected.remove(&group);
         self.newly_led.insert(group);
         self.aim_anew(group);
         self.show_in_sync(group, &status, in_sync.len());
@@ -69,6 +71,10 @@ impl Shard {
         self.newly_led.clear();
         self.publish_in_sync(&self.replicas.led());
         self.publish_following();
+        self.elected
+            .iter()
+            .filter_map(|group| self.raft.status(*group))
+            .for_each(|status| self.note_replication_wait(&status));
     }
 
     /// Updates the in-sync replicas of groups that this node has just started to lead. By now all reachable
@@ -85,6 +91,7 @@ impl Shard {
                 continue;
             };
             let Some(status) = self.raft.status(group) else { continue };
+            self.note_replication_wait(&status);
             let in_sync = self.in_sync(group, &status);
             self.show_in_sync(group, &status, in_sync.len());
             let info = LeaderInfo { leader: Some(self.context.me), term, in_sync };
@@ -206,43 +213,6 @@ impl Shard {
         {
             // The caller may have given up.
             let _sent = reply.send(());
-        }
-    }
-
-    /// Starts to transfer all leaderships that another replica could take.
-    pub(super) fn hand_over(&mut self, done: oneshot::Sender<()>) {
-        self.handing_over = Some(done);
-        self.continue_hand_over();
-    }
-
-    /// Continues to transfer leaderships, and signals when none is left to transfer.
-    pub(super) fn continue_hand_over(&mut self) {
-        if self.handing_over.is_none() {
-            return;
-        }
-        let mut left = 0;
-        for group in self.replicas.led() {
-            let Some(status) = self.raft.status(group) else { continue };
-            let best = status
-                .progress
-                .iter()
-                .filter(|p| {
-                    p.heard && p.replicating && !p.recovering && status.membership.is_voter(p.replica)
-                })
-                .max_by_key(|p| p.matched);
-            let Some(best) = best else { continue };
-            left += 1;
-            if status.transferring_to.is_none()
-                && let Err(refused) = self.raft.transfer_leadership(group, best.replica)
-            {
-                debug!(%group, %refused, "cannot transfer leadership now");
-            }
-        }
-        if left == 0
-            && let Some(done) = self.handing_over.take()
-        {
-            // The node may have given up waiting.
-            let _sent = done.send(());
         }
     }
 }

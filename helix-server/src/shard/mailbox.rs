@@ -107,6 +107,8 @@ pub(crate) enum ShardMessage {
     DeleteRecords { group: GroupId, request: LogStartRequest },
     /// Retention moves the log start of a group that this node leads to this offset.
     AdvanceLogStart { group: GroupId, log_start: i64 },
+    /// The epoch and the log start of a group's leader, for a follower with a full disk.
+    LeaderLogStart(GroupId, i32, i64),
     /// The first entry of a group that is kept once its log start has moved, and that entry's offset.
     FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
     /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` pieces.

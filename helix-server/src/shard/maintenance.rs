@@ -12,11 +12,10 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{Command, ToWal};
 use crate::env::Event;
 use crate::ids::Offset;
-use crate::partition::Fate;
-use crate::partition::Partition;
 use crate::partition::head::Head;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
+use crate::partition::{Fate, Partition};
 use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::delete_record;
@@ -164,19 +163,25 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
         if !self.has_current_metadata() {
             return;
         }
-        let now_ms = self.context.env.unix_ms();
+        let (now_ms, producers_ms) = (self.context.env.expiry_ms(), self.expiry_of_producers_ms());
         for group in self.replicas.led() {
-            self.guarded(group, |shard| shard.apply_retention_to(group, now_ms));
+            self.guarded(group, |shard| shard.apply_retention_to(group, now_ms, producers_ms));
         }
     }
 
-    fn apply_retention_to(&mut self, group: GroupId, now_ms: i64) {
+    /// Replicas open before the nodes have compared their clocks, and then note their producers as active.
+    fn expiry_of_producers_ms(&self) -> i64 {
+        let (env, expiration_ms) = (&self.context.env, self.context.config.get().producer_id_expiration_ms);
+        if env.clock().has_early_stamps(expiration_ms.into()) { 0 } else { env.expiry_ms().max(0) }
+    }
+
+    fn apply_retention_to(&mut self, group: GroupId, now_ms: i64, producers_ms: i64) {
         let expiration_ms = i64::from(self.context.config.get().producer_id_expiration_ms);
         let Some(replica) = self.replicas.get_mut(group) else { return };
         let next_offset = replica.track.next_offset();
         let Some(partition) = replica.partition() else { return };
         partition.view().refusals().expire(Instant::now());
-        if let Some(command) = partition.expiry_command(now_ms, expiration_ms, next_offset) {
+        if let Some(command) = partition.expiry_command(producers_ms, expiration_ms, next_offset) {
             self.propose_maintenance(group, command);
         }
         let (retention_ms, retention_bytes) = match self.replicas.get_mut(group).and_then(Replica::partition)
@@ -206,7 +211,7 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
     }
 
     fn remove_excess_producers(&mut self) {
-        let now_ms = self.context.env.unix_ms();
+        let now_ms = self.expiry_of_producers_ms();
         for group in self.replicas.led() {
             let Some(replica) = self.replicas.get_mut(group) else { continue };
             let next_offset = replica.track.next_offset();

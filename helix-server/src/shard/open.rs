@@ -26,8 +26,7 @@ use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
 use crate::shard::head::opened_head;
 use crate::shard::mailbox::WantedPartition;
 use crate::shard::replica::{Machine, Replica};
-use crate::shard::slots::{AfterReset, Resetting};
-use crate::shard::slots::{AwaitsRepair, Marking, Members, Opening, Slot};
+use crate::shard::slots::{AfterReset, AwaitsRepair, Marking, Members, Opening, Resetting, Slot};
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
@@ -147,7 +146,7 @@ impl Shard {
                 None => self.reset_at_start(group, target_replicas, machine),
             };
         }
-        let (resume, checkpoint, extras) = resume_partition(recovered.as_ref(), self.context.env.unix_ms())?;
+        let (resume, checkpoint, extras) = resume_partition(recovered.as_ref(), self.context.env.stamp_ms())?;
         let head = recovered.as_ref().map(|recovered| opened_head(recovered, &checkpoint));
         let partition = self.partition_from(group, config, checkpoint).with_numbering(numbering);
         partition.view().set_head(head.unwrap_or_default());
@@ -363,6 +362,7 @@ impl Shard {
             self.context.partitions.insert(Arc::clone(partition.view()));
         }
         self.replicas.insert(group, Slot::Open(Box::new(replica)));
+        self.assume_founders(group);
         self.apply_durability(group);
         self.follow_takeover(group);
         self.check_head(group);

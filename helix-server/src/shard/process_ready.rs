@@ -144,6 +144,7 @@ impl Shard {
             self.context.env.show(group, &Event::UncleanRecovery);
         }
         if ready.verified {
+            self.assume_founders(group);
             self.context.env.show(group, &Event::Verified);
             if self.context.findings.send(SuspectLogUpdate::Verified(group)).is_err() {
                 tracing::debug!(%group, "the node is stopping; the group is marked as verified after its next start");
@@ -259,7 +260,7 @@ impl Shard {
             return;
         }
         let Some(replica) = self.replicas.get_mut(group) else { return };
-        let now_ms = self.context.env.unix_ms();
+        let now_ms = self.context.env.stamp_ms();
         let mut published = None;
         let mut new_log_start = None;
         for entry in entries {
@@ -378,7 +379,9 @@ impl Shard {
         let ReadRequest { to, from, through, max_bytes } = request;
         let is_throttled = self.context.image.load().moves().of(group).is_some_and(|one| one.adds(to))
             && self.raft.status(group).is_some_and(|status| !status.membership.is_voter(to));
-        if is_throttled && (!self.may_copy(group, to) || !self.throttled.insert((group, to))) {
+        if self.is_left_behind(group, to)
+            || is_throttled && (!self.may_copy(group, to) || !self.throttled.insert((group, to)))
+        {
             // The disk may be full or no target any more, or an earlier read waits for the throttle. Without
             // entries, the core asks again later.
             let (prev_term, entries) = (Term::ZERO, Vec::new());
@@ -393,7 +396,7 @@ impl Shard {
             // are repaired meanwhile from a follower that has them. If none has, no other leader could do
             // better.
             let entries = read_entries(&wal, group, from, through, limit).unwrap_or_else(|unreadable| {
-                if let Unreadable::Damaged(index) = unreadable {
+                if let Unreadable::Damaged(index) | Unreadable::NotNow(index) = unreadable {
                     repairs.report(group, index);
                 }
                 warn!(%group, %to, %unreadable, "cannot read entries for a follower");
@@ -463,7 +466,7 @@ impl Shard {
         };
         let restored = match &mut replica.machine {
             Machine::Partition(partition) => {
-                PartitionCheckpoint::decode_state(&bytes, self.context.env.unix_ms())
+                PartitionCheckpoint::decode_state(&bytes, self.context.env.stamp_ms())
                     .map(|(checkpoint, extras)| {
                         partition.install(checkpoint, snapshot.term);
                         extras.publish(partition.view());

@@ -3,6 +3,7 @@
 use helix_raft::{GroupId, ReplicaId};
 
 use super::replica::Replica;
+use crate::ops::conditions::Fitness;
 use crate::partition::producers::ProducerBatch;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::mailbox::{MemberStatus, QuorumStatus};
@@ -21,6 +22,10 @@ impl Shard {
         }
         if !self.in_sync(group, &status).contains(&to) {
             return Err("it is not in sync with the leader".to_owned());
+        }
+        let health = self.context.cluster.health();
+        if health.fitness(to) > health.fitness(self.context.me).max(Fitness::Recovered) {
+            return Err("its node is sick or demoted: see `helix-server cluster health`".to_owned());
         }
         self.raft.transfer_leadership(group, to).map_err(|refused| refused.to_string())
     }

@@ -20,13 +20,12 @@ use tracing::{debug, info, warn};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::leaders::LeaderTable;
-use crate::entry::ToRaft;
-use crate::entry::ToWal;
-use crate::entry::{self, Command};
+use crate::entry::{self, Command, ToRaft, ToWal};
 use crate::env::Env;
 use crate::ids::NodeId;
 use crate::ops::metrics::Metrics;
 use crate::partition::reader::head::HEAD_INDEX;
+use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::RepairMessage;
 use crate::shard::Shards;
@@ -69,6 +68,15 @@ struct Inner {
     beyond_repair: Mutex<BTreeMap<GroupId, Option<i64>>>,
     reported: Notify,
     calls: Calls<Response>,
+}
+
+/// What an attempt has left.
+#[derive(PartialEq, Eq)]
+enum Outcome {
+    Readable,
+    Damaged,
+    /// The disk fails to read. That may pass, so nothing is truncated or given up.
+    Unreadable,
 }
 
 /// The entries that a node has of those requested.
@@ -117,6 +125,23 @@ impl Repairs {
         if let ReadError::Damaged { group, index } = error {
             self.report(GroupId(group.0), Index(index.0));
         }
+    }
+
+    /// The disk has failed to read the record at this offset. One place of a group is repaired at a time.
+    pub(crate) fn report_unreadable(&self, view: &PartitionView, offset: i64) {
+        let group = view.group;
+        if offset < view.head().end {
+            return self.report(group, HEAD_INDEX);
+        }
+        if self.inner.known.lock().iter().any(|(known, _)| *known == group) {
+            return;
+        }
+        let repairs = self.clone();
+        self.inner.parts.env.spawn_blocking(move || {
+            let found =
+                repairs.inner.parts.wal.index_at_offset(group.to_wal(), helix_wal::Offset(offset as u64));
+            found.into_iter().flatten().for_each(|index| repairs.report(group, index.to_raft()));
+        });
     }
 
     pub(crate) fn fills(&self) -> &Fills {
@@ -172,17 +197,23 @@ impl Repairs {
     /// Repairs reported entries for as long as the node runs.
     pub(crate) async fn run(self) {
         let mut attempts: BTreeMap<(GroupId, Index), u32> = BTreeMap::new();
+        let mut copied = BTreeSet::new();
         loop {
             let known: Vec<_> = self.inner.known.lock().iter().copied().collect();
             for place in known {
                 let (group, index) = place;
-                if self.repair(group, index).await {
+                let outcome = self.repair(group, index, &mut copied).await;
+                if outcome == Outcome::Readable {
                     attempts.remove(&place);
+                    copied.retain(|(of, _)| *of != group);
                     self.forget(place);
                     continue;
                 }
                 let attempts = attempts.entry(place).or_default();
                 *attempts += 1;
+                if outcome == Outcome::Unreadable {
+                    continue;
+                }
                 if *attempts >= SHORT_PAUSE_ATTEMPTS {
                     self.inner.parts.shards.not_repaired(group, index);
                 }
@@ -216,17 +247,22 @@ impl Repairs {
         self.inner.parts.shards.repaired(place.0);
     }
 
-    /// Repairs all damaged entries from `index` on. Returns whether none is left.
-    async fn repair(&self, group: GroupId, index: Index) -> bool {
+    /// Repairs all damaged entries from `index` on. Unreadable ones are `copied` only once: a disk that can't read
+    /// the copy would fill up.
+    async fn repair(&self, group: GroupId, index: Index, copied: &mut BTreeSet<(GroupId, Index)>) -> Outcome {
         let damaged = match self.find_damage(group, index).await {
+            Some(Err(error)) if error.is_unreadable() => {
+                self.copy_unreadable(group, index, copied).await;
+                return Outcome::Unreadable;
+            }
             Some(Ok(damaged)) => damaged,
             // The group was deleted or its log reset, so the entry is no longer needed.
-            Some(Err(ReadError::UnknownGroup(_))) => return true,
+            Some(Err(ReadError::UnknownGroup(_))) => return Outcome::Readable,
             Some(Err(error)) => {
                 warn!(%group, %error, "cannot determine which entries are damaged");
-                return false;
+                return Outcome::Damaged;
             }
-            None => return false,
+            None => return Outcome::Damaged,
         };
         for range in damaged {
             if !self.repair_range(group, range).await {
@@ -236,10 +272,25 @@ impl Repairs {
                     .await
                     .flatten();
                 self.inner.beyond_repair.lock().insert(group, end.map(|offset| offset.0 as i64));
-                return false;
+                return Outcome::Damaged;
             }
         }
-        true
+        Outcome::Readable
+    }
+
+    async fn copy_unreadable(&self, group: GroupId, from: Index, copied: &mut BTreeSet<(GroupId, Index)>) {
+        let wal = self.inner.parts.wal.clone();
+        let Some(Ok(ranges)) =
+            self.blocking(move || wal.find_unreadable(group.to_wal(), from.to_wal())).await
+        else {
+            return;
+        };
+        for range in ranges {
+            let place = (group, range.first.to_raft());
+            if !copied.contains(&place) && self.repair_range(group, range).await {
+                copied.insert(place);
+            }
+        }
     }
 
     /// Finds the damaged ranges of a log. While too many files are open, it waits, because a failed read then

@@ -177,6 +177,7 @@ impl MetadataReplica {
     ) -> Result<(), VersionedError> {
         let result = command.map(|bytes| self.machine.apply(index, bytes)).transpose()?;
         self.applied = index;
+        self.machine.note_term(term);
         while let Some(first) = self.pending.front()
             && first.index <= index
         {

@@ -18,13 +18,12 @@ use crate::ids::METADATA_GROUP;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::Head;
 use crate::shard::checkpoint::GroupCheckpoint;
-use crate::shard::core::Shard;
+use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::snapshot_record;
 use crate::shard::mailbox::{MoveMessage, ShardMessage};
 use crate::shard::open::hard_state;
 use crate::shard::replica::{Machine, Replica};
-use crate::shard::slots::AfterReset;
-use crate::shard::slots::{Marking, Resetting, Slot};
+use crate::shard::slots::{AfterReset, Marking, Resetting, Slot};
 
 impl Shard {
     /// The entry committed here at `position` is not in the leader's log.
@@ -33,6 +32,8 @@ impl Shard {
             %group, %position,
             "the leader's log lacks an entry that is committed here, lost in an unclean recovery: resetting this replica to an empty log"
         );
+        // The leader may not know of the loss, as after a start with an older copy of a disk.
+        self.context.metrics.unclean_recovery();
         let file = (group != METADATA_GROUP).then(|| self.given_up_file(group));
         let Some(replica) = self.remove_replica(group) else { return };
         let Replica { machine, hard_state, target_replicas, .. } = replica;
@@ -160,6 +161,23 @@ impl Shard {
         } else if let Err(reason) = self.add_empty(group, *resetting) {
             self.fail_group(group, &reason);
         }
+    }
+
+    /// A replica that was reset learns its configuration from the log, unless the members have never changed.
+    pub(super) fn assume_founders(&mut self, group: GroupId) {
+        let ShardContext { image, founded, .. } = &self.context;
+        self.raft.assume_first_membership(group, || {
+            Some(Membership::of_voters(match group {
+                METADATA_GROUP => founded.members.iter().map(|member| member.replica).collect(),
+                _ => image
+                    .load()
+                    .topics()
+                    .flat_map(|topic| &topic.partitions)
+                    .find(|it| it.group == group)?
+                    .founders
+                    .clone(),
+            }))
+        });
     }
 
     pub(super) fn add_empty(&mut self, group: GroupId, replica: Resetting) -> Result<(), String> {

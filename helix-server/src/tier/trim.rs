@@ -80,7 +80,7 @@ impl Trimmer<'_> {
             Some(bytes) => self.replica.first_of_newest(bytes).await?,
             None => -1,
         };
-        let oldest_ms = config.local_ms.map(|ms| tier.env.unix_ms().saturating_sub_unsigned(ms));
+        let oldest_ms = config.local_ms.map(|ms| tier.env.expiry_ms().saturating_sub_unsigned(ms));
         // A timestamp in the future must not keep records on the disk.
         let is_expired =
             |it: &Segment| it.end <= by_size || Some(it.written_ms.min(it.uploaded_ms)) <= oldest_ms;

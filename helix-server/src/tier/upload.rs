@@ -37,7 +37,7 @@ struct Uploader<'a> {
 
 pub(super) async fn run(replica: &Replica) {
     let mut uploader =
-        Uploader { replica, began_ms: replica.tier.env.unix_ms(), too_little: None, attempt: None };
+        Uploader { replica, began_ms: replica.tier.env.stamp_ms(), too_little: None, attempt: None };
     loop {
         let outcome = uploader.step().await;
         let rounds = outcome.as_ref().map_or(RETRY_ROUNDS, |has_more| u32::from(!has_more));
@@ -79,7 +79,7 @@ impl Uploader<'_> {
     async fn is_due(&mut self, start: i64) -> Result<bool, String> {
         let Replica { view, config, tier, .. } = self.replica;
         let age_ms =
-            tier.env.unix_ms().abs_diff(view.segments().last().map_or(self.began_ms, |it| it.uploaded_ms));
+            tier.env.stamp_ms().abs_diff(view.segments().last().map_or(self.began_ms, |it| it.uploaded_ms));
         if age_ms >= config.segment_ms {
             return Ok(true);
         }
@@ -128,7 +128,7 @@ pub(super) async fn put(
         return Ok(None);
     }
     send(name, chunks).await?;
-    Ok(Some(Segment { uploaded_ms: tier.env.unix_ms(), ..segment }))
+    Ok(Some(Segment { uploaded_ms: tier.env.stamp_ms(), ..segment }))
 }
 
 /// Waits for the time that the previous upload takes at the current limit.

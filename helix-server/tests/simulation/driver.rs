@@ -10,6 +10,7 @@ mod network;
 mod plan;
 mod process;
 mod replay;
+mod sickness;
 mod sizes;
 mod store;
 mod witness;

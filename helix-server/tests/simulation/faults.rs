@@ -187,6 +187,7 @@ impl Faults {
         for place in 0..world.machines.len() {
             let machine = &mut world.machines[place];
             machine.resume();
+            machine.set_sickness(None);
             machine.set_slow_disk(0);
             machine.set_disk_bytes(u64::MAX);
             machine.repair_disks();

@@ -34,6 +34,7 @@ use super::network::{Network, Place};
 use super::process::{Delays, Process};
 use super::sizes::Sizes;
 use super::witness::{self, Witness, WitnessOf};
+use crate::process::Sickness;
 use crate::store::Store;
 
 /// This many bytes at the end of the newest segment may not be synced, or not be known to be: they were
@@ -55,6 +56,7 @@ struct Hardware {
     begun: Instant,
     /// The error of the clock, in ms.
     clock_off_ms: AtomicI64,
+    clock_off_years: AtomicI64,
     boot: Mutex<BootId>,
     /// Number of times that the file system was mounted.
     mounts: AtomicU64,
@@ -101,7 +103,8 @@ impl Platform for Hardware {
 
     fn unix_ms(&self) -> i64 {
         let passed = self.begun.elapsed().as_millis() as i64;
-        EPOCH_MS + passed + self.clock_off_ms.load(Ordering::Relaxed)
+        let years = self.clock_off_years.load(Ordering::Relaxed);
+        EPOCH_MS + passed + years * 365 * 86_400_000 + self.clock_off_ms.load(Ordering::Relaxed)
     }
 
     fn random_u64(&self) -> u64 {
@@ -244,6 +247,7 @@ impl Machine {
             network,
             begun: Instant::now(),
             clock_off_ms: AtomicI64::new(0),
+            clock_off_years: AtomicI64::new(0),
             boot: Mutex::new(boot),
             mounts: AtomicU64::new(1),
             volume,
@@ -305,7 +309,8 @@ impl Machine {
         Some(self.state()?.replica)
     }
 
-    fn disks(&self) -> [FaultyDisk; 2] {
+    /// The log, and the data directory.
+    pub(crate) fn disks(&self) -> [FaultyDisk; 2] {
         [self.hardware.wal(), self.hardware.root()]
     }
 
@@ -472,6 +477,35 @@ impl Machine {
     /// Whether its disks only work again after a restart.
     pub(crate) fn is_stuck(&self) -> bool {
         self.disks().iter().any(FaultyDisk::is_stopped)
+    }
+
+    /// It outlasts restarts.
+    pub(crate) fn set_sickness(&mut self, sickness: Option<Sickness>) {
+        let is = |one| sickness == Some(one);
+        let before = std::mem::replace(&mut *self.delays.sickness.lock(), sickness);
+        let years = 3 * (i64::from(is(Sickness::YearsAhead)) - i64::from(is(Sickness::YearsBehind)));
+        self.hardware.clock_off_years.store(years, Ordering::Relaxed);
+        self.hardware.network.throttle(self.place(), is(Sickness::SlowLink));
+        self.away.iter().for_each(|volume| volume.wal.fail_reads(false));
+        self.hardware.wal().fail_reads(is(Sickness::UnreadableDisk));
+        if is(Sickness::FullDisk) {
+            self.fill_disk(0);
+        } else if before == Some(Sickness::FullDisk) {
+            self.hardware.wal().set_capacity_bytes(self.disk_bytes);
+        }
+        self.bad_disk |= is(Sickness::HungDisk) || is(Sickness::HungSyncs) || is(Sickness::UnreadableDisk);
+    }
+
+    /// A copy of the data directory and its log, as a snapshot of the volume takes it.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn copy_disks(&self) -> [FaultyDisk; 2] {
+        self.disks().map(|disk| disk.duplicate(0))
+    }
+
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn restore_disks(&mut self, [wal, root]: [FaultyDisk; 2]) {
+        self.mount(Volume { root, wal });
+        self.kill_process();
     }
 
     pub(crate) fn set_slow_disk(&self, longest_ms: u64) {

@@ -16,6 +16,7 @@ mod plan;
 mod process;
 mod promise;
 mod scripted;
+mod sickness;
 mod sizes;
 mod store;
 mod witness;

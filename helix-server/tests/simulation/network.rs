@@ -59,6 +59,8 @@ struct State {
     cut: BTreeSet<(Place, Place)>,
     /// Directions between two nodes with an extra delay.
     slow: BTreeMap<(Place, Place), Duration>,
+    /// Nodes that send records at a byte per millisecond.
+    throttled: BTreeSet<Place>,
     pipes: Vec<Weak<Mutex<Pipe>>>,
     delivered: u64,
     /// Connections made so far.
@@ -147,6 +149,7 @@ impl Network {
             listeners: BTreeMap::new(),
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
+            throttled: BTreeSet::new(),
             pipes: Vec::new(),
             delivered: 0,
             connections: 0,
@@ -180,6 +183,15 @@ impl Network {
     /// Delays everything from one node to another.
     pub(crate) fn slow_down(&self, from: Place, to: Place, by: Duration) {
         self.state.lock().slow.insert((from, to), by);
+    }
+
+    pub(crate) fn throttle(&self, place: Place, is_throttled: bool) {
+        let throttled = &mut self.state.lock().throttled;
+        if is_throttled {
+            throttled.insert(place)
+        } else {
+            throttled.remove(&place)
+        };
     }
 
     /// Removes all cuts and extra delays.
@@ -371,6 +383,14 @@ impl State {
             return;
         }
         let due = pipe.last_due.map_or(now + delay, |last| last.max(now + delay));
+        let is_throttled =
+            self.throttled.contains(&pipe.from) && kind != Some(FrameKind::Control) && frame.len() > 500;
+        // A real sender would block. Without a limit, the backlog would outlast the fault by hours.
+        let due = if is_throttled {
+            (due + Duration::from_millis(frame.len() as u64)).min(now + Duration::from_secs(20)).max(due)
+        } else {
+            due
+        };
         pipe.last_due = Some(due);
         pipe.put(due, Item::Frame(frame));
     }

@@ -9,7 +9,8 @@ use rand::{Rng, SeedableRng};
 use crate::clients::producer::Habits;
 use crate::faults::{self, FAULTS, Fault};
 use crate::fleet::Fleet;
-use crate::network::LinkConditions;
+use crate::network::{LinkConditions, Place};
+use crate::process::Sickness;
 use crate::sizes::Sizes;
 use crate::witness::Promises;
 
@@ -117,6 +118,8 @@ pub(crate) struct Plan {
     pub(crate) retention_bytes: Option<u64>,
     pub(crate) sizes: Sizes,
     pub(crate) fleet: Fleet,
+    /// It begins before all other faults, and lasts through them.
+    pub(crate) sickness: Option<(Place, Sickness)>,
     pub(crate) extras: Extras,
     pub(crate) compaction: Compaction,
     /// Every second group, from this one on, has members of both protocols.
@@ -165,6 +168,8 @@ impl Plan {
             moves_pause_ms: Some([100, 400, 1500][random.random_range(0..3)]),
             transactors: if has_few || releases.is_some() { Vec::new() } else { transactors(seed) },
             first_mixed_group: usize::from(seed % 7 < 2),
+            sickness: (seed % 9 == 4)
+                .then(|| ((seed / 72 % 3) as Place, Sickness::ALL[(seed / 9 % 8) as usize])),
             nodes,
             synced,
             harsh,

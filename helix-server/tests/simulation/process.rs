@@ -15,6 +15,37 @@ use tokio::task::{AbortHandle, JoinHandle};
 use crate::sizes::Sizes;
 use crate::witness::{Path, Witness};
 
+/// What can be wrong with a machine whose node keeps running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sickness {
+    HungDisk,
+    HungSyncs,
+    UnreadableDisk,
+    FullDisk,
+    SlowDisk,
+    SlowLink,
+    YearsAhead,
+    YearsBehind,
+}
+
+impl Sickness {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::HungDisk,
+        Self::HungSyncs,
+        Self::UnreadableDisk,
+        Self::FullDisk,
+        Self::SlowDisk,
+        Self::SlowLink,
+        Self::YearsAhead,
+        Self::YearsBehind,
+    ];
+
+    /// The longest pause that docs/guarantees.md allows.
+    pub(crate) const fn limit(self) -> Duration {
+        Duration::from_secs(if matches!(self, Self::SlowDisk | Self::SlowLink) { 60 } else { 10 })
+    }
+}
+
 /// The state of a machine that outlives its processes and delays them.
 #[derive(Default)]
 pub(crate) struct Delays {
@@ -23,6 +54,7 @@ pub(crate) struct Delays {
     /// Every read takes this much longer.
     pub(crate) slow_read_ms: AtomicU64,
     pub(crate) steps: AtomicU64,
+    pub(crate) sickness: Mutex<Option<Sickness>>,
 }
 
 pub(crate) struct Process {
@@ -109,6 +141,16 @@ impl Stepper for Process {
         let slow_ms = self.delays.slow_disk_ms.load(Ordering::Relaxed);
         let more_ms = if slow_ms == 0 { 0 } else { random.random_range(0..=slow_ms) };
         Duration::from_millis(base_ms + more_ms)
+    }
+
+    fn holds_up(&self, work: Work, waited: Duration) -> bool {
+        match *self.delays.sickness.lock() {
+            Some(Sickness::HungDisk) => true,
+            // The simulation can't tell which blocking jobs sync.
+            Some(Sickness::HungSyncs) => work != Work::WalWrite,
+            Some(Sickness::SlowDisk) => waited < Duration::from_millis(800),
+            _ => false,
+        }
     }
 
     fn poll_running(&self, context: &mut Context<'_>) -> Poll<()> {

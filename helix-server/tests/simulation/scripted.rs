@@ -6,10 +6,12 @@ mod compaction_space;
 mod coordinators;
 mod costs;
 mod disks;
+mod missing_data;
 mod moves;
 mod scaling;
 mod schemas;
 mod shares;
+mod sick_nodes;
 mod tiering;
 
 use std::sync::Arc;

@@ -16,7 +16,7 @@ pub(crate) struct Sizes {
     tail_bytes: u64,
     page_cache_bytes: Option<u64>,
     footer_cache_bytes: u64,
-    read_cache_bytes: u64,
+    pub(crate) read_cache_bytes: u64,
     sort_below_bytes: u64,
     writeback_bytes: u64,
     background_sync_bytes: u64,

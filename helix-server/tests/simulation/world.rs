@@ -18,8 +18,9 @@ use crate::clients::{access, admin, keyed, outputs};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
-use crate::network::{Network, Place};
+use crate::network::{LinkConditions, Network, Place};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
+use crate::sickness::Visitors;
 use crate::store::Store;
 use crate::witness::{Promises, Seen, Witness};
 
@@ -206,6 +207,7 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         "message.max.bytes=100000",
         "helix.wal.reclaim.interval.ms=1500",
         "log.retention.check.interval.ms=700",
+        "offsets.retention.check.interval.ms=1900",
         "group.initial.rebalance.delay.ms=300",
         "group.min.session.timeout.ms=1000",
         "group.share.record.lock.duration.ms=3000",
@@ -279,6 +281,9 @@ async fn run_phases(
     ledger: &Arc<Ledger>,
 ) -> Result<(), String> {
     found(world, plan, ledger).await?;
+    let steps_before = world.steps();
+    let visitors = sicken(world, plan, ledger).await?;
+    let steps = plan.steps + world.steps() - steps_before;
     if plan.fleet.has_stranger {
         world.start_stranger(plan).await;
     }
@@ -289,7 +294,7 @@ async fn run_phases(
     world.join();
     world.store.mood.lock().is_faulty = true;
     let mut clients = Clients::start(&world.nodes, plan, ledger);
-    while world.steps() < plan.steps && world.witness.verdict().is_none() {
+    while world.steps() < steps && world.witness.verdict().is_none() {
         faults.next(world).await;
     }
     world.store.mood.lock().is_faulty = false;
@@ -299,9 +304,25 @@ async fn run_phases(
     ledger.judge();
     world.has_asked_replicas()?;
     drop(clients);
+    if let Some(visitors) = visitors.filter(|_| world.witness.verdict().is_none()) {
+        visitors.judge_ages().await?;
+    }
     tokio::time::timeout(RECOVERY_TIMEOUT, empty_store(world, faults))
         .await
         .map_err(|_| "objects remain after their topics were deleted".to_owned())
+}
+
+/// Begins the lasting sickness, if the plan has one, and demands progress while it is the only fault.
+async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Option<Visitors>, String> {
+    let Some((place, sickness)) = plan.sickness else { return Ok(None) };
+    world.network.set_conditions(LinkConditions { delay_ms: 2, ..LinkConditions::default() });
+    let arrival =
+        tokio::time::timeout(RECOVERY_TIMEOUT, Visitors::arrive(world, ledger, plan.few_replicas.is_none()));
+    let visitors = arrival.await.map_err(|_| "a healthy cluster serves nobody")?;
+    // These clients lose responses, and some jobs of these nodes take seconds.
+    visitors.endure(world, ledger, (place, sickness), sickness.limit() + Duration::from_secs(10)).await?;
+    world.network.set_conditions(plan.conditions);
+    Ok(Some(visitors))
 }
 
 async fn empty_store(world: &mut World, faults: &mut Faults) {

@@ -11,6 +11,7 @@ use crate::client::nodes::{Node, NodeState};
 use crate::client::topics::{Partition, partition_list};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
+use crate::ops::conditions::{Finding, Fitness, fitness_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
@@ -23,20 +24,28 @@ enum Verdict {
 
 pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
     let state = State::read(cluster).await?;
-    let problems = problems(&state, &min_in_sync(cluster, &state).await);
+    let conditions = cluster.conditions().await;
+    let found = conditions.as_ref().ok().and_then(Option::as_deref);
+    let problems = problems(&state, found.unwrap_or_default(), &min_in_sync(cluster, &state).await);
     let verdict = problems.iter().map(|(verdict, _)| *verdict).max().unwrap_or(Verdict::Healthy);
     let word = format!("{verdict:?}").to_lowercase();
     let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
     let problems: Vec<String> = problems.into_iter().map(|(_, text)| text).collect();
     // They don't change the verdict: scripts wait for it during a rolling change.
     let warnings = cluster.warnings().await.ok().flatten();
-    let warnings =
+    let mut warnings =
         warnings.map(|all| Vec::from_iter(all.iter().map(|it| format!("{}. {}", it.title, it.advice))));
+    let notes = found.into_iter().flatten().filter(|it| !it.is_fault).map(ToString::to_string);
+    let unknown = conditions.as_ref().err().map(|_| {
+        "The conditions of the nodes are unknown. They need the right Describe on the cluster.".to_owned()
+    });
+    notes.chain(unknown).for_each(|note| warnings.get_or_insert_default().push(note));
     if output.is_json() {
         output.json(&json!({
             "verdict": word,
             "problems": problems,
             "warnings": warnings,
+            "conditions": found,
             "controller": state.controller,
             "nodes": state.node_table().to_json(),
             "under_replicated": state.under_replicated().to_json(),
@@ -67,17 +76,25 @@ async fn min_in_sync(cluster: &mut Cluster, state: &State) -> BTreeMap<String, u
     found
 }
 
-fn problems(state: &State, min_in_sync: &BTreeMap<String, usize>) -> Vec<(Verdict, String)> {
+fn problems(
+    state: &State,
+    conditions: &[Finding],
+    min_in_sync: &BTreeMap<String, usize>,
+) -> Vec<(Verdict, String)> {
     let mut problems: Vec<_> =
         state.nodes.iter().filter_map(of_node).map(|text| (Verdict::Degraded, text)).collect();
+    problems.extend(conditions.iter().filter(|it| it.is_fault).map(|it| (Verdict::Degraded, it.to_string())));
     if state.controller.is_none() {
         let text = "No node leads the metadata, so topics and configurations can't change.";
         problems.push((Verdict::Unavailable, text.to_owned()));
     }
     let mut by_fault: BTreeMap<(Verdict, &str), Vec<(&str, i32)>> = BTreeMap::new();
-    for (topic, partition) in state.partitions().filter(|(_, partition)| partition.is_under_replicated()) {
+    for (topic, partition) in
+        state.partitions().filter(|(_, it)| it.is_under_replicated() || is_held_up(it, conditions))
+    {
         let fault = match min_in_sync.get(topic) {
             _ if partition.leader.is_none() => (Verdict::Unavailable, "without a leader"),
+            _ if is_held_up(partition, conditions) => (Verdict::Unavailable, "held up by a disk"),
             Some(least) if partition.in_sync.len() < partition.replicas.len().min(*least) => {
                 (Verdict::Unavailable, "below min.insync.replicas")
             }
@@ -91,6 +108,15 @@ fn problems(state: &State, min_in_sync: &BTreeMap<String, usize>) -> Vec<(Verdic
         (verdict, format!("{count} {verb} {fault}: {}", partition_list(partitions)))
     }));
     problems
+}
+
+/// Whether the leader can't read or write, or no majority can store records.
+fn is_held_up(partition: &Partition, conditions: &[Finding]) -> bool {
+    let fitness = |node: i32| fitness_of(conditions.iter().filter(|it| it.node.get() == node));
+    let storing = |nodes: &[i32]| nodes.iter().filter(|node| fitness(**node).stores_records()).count();
+    let replicas = partition.replicas.len();
+    partition.leader.is_some_and(|leader| fitness(leader) >= Fitness::Unreadable)
+        || (storing(&partition.replicas) < replicas && 2 * storing(&partition.in_sync) <= replicas)
 }
 
 fn of_node(Node { id, address, state, .. }: &Node) -> Option<String> {
@@ -117,7 +143,7 @@ mod tests {
         let partition = Partition { index: 0, leader: Some(1), replicas: vec![1, 2, 3], in_sync: vec![1, 2] };
         let topics = vec![Topic { name: "t".to_owned(), is_internal: false, partitions: vec![partition] }];
         let state = State { nodes: Vec::new(), controller: Some(1), topics };
-        let with = |least| problems(&state, &[("t".to_owned(), least)].into());
+        let with = |least| problems(&state, &[], &[("t".to_owned(), least)].into());
         assert_eq!(with(2), [(Verdict::Degraded, "1 partition is under-replicated: t-0".to_owned())]);
         assert_eq!(with(3)[0].0, Verdict::Unavailable);
     }

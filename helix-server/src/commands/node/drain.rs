@@ -7,7 +7,7 @@ use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::moving;
 use crate::commands::output::{Change, Output, counted, warn};
-use crate::ops::move_report::{DrainAction, MoveReport};
+use crate::ops::move_report::{MoveReport, NodeAction};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct DrainArgs {
@@ -26,15 +26,12 @@ pub(super) struct DrainArgs {
 impl DrainArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let (id, report) = (self.node, moving::report(cluster).await?);
-        let Some(node) = report.nodes.iter().find(|node| node.node == id) else {
-            let ids: Vec<String> = report.nodes.iter().map(|node| node.node.to_string()).collect();
-            return Err(Failure::new(format!("no node {id}; the cluster has {}", ids.join(", "))));
-        };
+        let node = moving::node(&report, id)?;
         let text = if self.cancel {
             if node.state != "draining" {
                 return Err(Failure::new(format!("node {id} is not being drained")));
             }
-            cluster.drain(id, DrainAction::Cancel).await?;
+            cluster.change_node(id, NodeAction::Cancel).await?;
             "stays in the cluster"
         } else {
             // The node may be the last one whose settings keep some records.
@@ -45,7 +42,7 @@ impl DrainArgs {
                 "Node {id} gives its {} to other nodes, and leaves the cluster. Its data directory can't return.",
                 counted(node.replicas, "replica")
             ))?;
-            cluster.drain(id, DrainAction::Begin).await?;
+            cluster.change_node(id, NodeAction::Begin).await?;
             if self.no_wait {
                 "is being drained; `helix-server node status` shows how far"
             } else {

@@ -1,5 +1,7 @@
 //! `helix-server node`.
 
+mod accept_clock;
+mod demote;
 mod drain;
 mod rebalance;
 mod status;
@@ -27,6 +29,10 @@ enum Action {
     Drain(drain::DrainArgs),
     /// Even out the replicas and leaders of the nodes once, and spread them over the racks
     Rebalance(rebalance::RebalanceArgs),
+    /// Take all leaderships off a node, until that is cancelled. It keeps its replicas
+    Demote(demote::DemoteArgs),
+    /// Confirm that the clock of a node is right after a jump, so that data expires by it
+    AcceptClock(accept_clock::AcceptClockArgs),
 }
 
 impl NodeArgs {
@@ -36,6 +42,8 @@ impl NodeArgs {
         match &self.action {
             Action::Status(args) => args.run(&mut cluster, &mut output).await,
             Action::Rebalance(args) => args.run(&mut cluster, &mut output).await,
+            Action::Demote(args) => args.run(&mut cluster, &mut output).await,
+            Action::AcceptClock(args) => args.run(&mut cluster, &mut output).await,
             Action::Drain(args) => args.run(&mut cluster, &mut output).await,
         }
     }

@@ -8,6 +8,7 @@ use crate::commands::failure::Failure;
 use crate::commands::moving::{self, size, summary};
 use crate::commands::output::Output;
 use crate::commands::table::Table;
+use crate::ops::conditions::{Finding, Fitness};
 use crate::ops::move_report::MoveReport;
 
 /// More moves than this are only in the JSON.
@@ -27,10 +28,17 @@ impl StatusArgs {
             moving::wait(cluster, async |_, report| Ok(report.is_some_and(is_still))).await?;
             report = moving::report(cluster).await?;
         }
+        let conditions = cluster.conditions().await?;
         if output.is_json() {
-            return Ok(output.json(&json!(report))?);
+            let mut all = json!(report);
+            all["conditions"] = json!(conditions);
+            return Ok(output.json(&all)?);
         }
-        output.table(&nodes(&report))?;
+        let conditions = conditions.unwrap_or_default();
+        output.table(&nodes(&report, &conditions))?;
+        for finding in &conditions {
+            output.text(&format!("* {finding}\n"))?;
+        }
         output.text(&format!("\n{}\n", summary(&report)))?;
         if !report.moves.is_empty() {
             output.table(&moves(&report))?;
@@ -46,11 +54,16 @@ fn is_still(report: &MoveReport) -> bool {
     report.moving == 0 && report.nodes.iter().all(|node| node.state == "active")
 }
 
-fn nodes(report: &MoveReport) -> Table {
+fn nodes(report: &MoveReport, conditions: &[Finding]) -> Table {
     let mut table =
         Table::new(&["node", "state", "rack", "votes", "replicas", "leaders", "size", "waits_for"]);
     for node in &report.nodes {
-        let state = if node.bytes.is_some() { node.state.clone() } else { format!("{} (down)", node.state) };
+        let worst = conditions
+            .iter()
+            .filter(|it| it.node.get() == node.node && it.fitness >= Fitness::Demoted)
+            .max_by_key(|it| it.fitness);
+        let remark = worst.map(|it| it.condition.as_str()).or(node.bytes.is_none().then_some("down"));
+        let state = remark.map_or(node.state.clone(), |remark| format!("{} ({remark})", node.state));
         table.row([
             json!(node.node),
             json!(state),

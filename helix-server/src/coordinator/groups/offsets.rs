@@ -294,7 +294,7 @@ pub(super) fn keep_one_write(group: &str, keys: &mut Vec<&OffsetKey>) {
 }
 
 fn has_expired(since_ms: i64, retention_ms: i64, now: Now) -> bool {
-    now.unix_ms.saturating_sub(since_ms) >= retention_ms
+    now.expiry_ms().saturating_sub(since_ms) >= retention_ms
 }
 
 fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
@@ -306,7 +306,7 @@ fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
         None => (group.classic.state, group.classic.protocol_type.as_ref().map(|_| group.classic.since_ms)),
     };
     let is_expired = |key: &OffsetKey, offset: &CommittedOffset| match (state, offset.expires_ms) {
-        (State::Empty, Some(expires_ms)) => now.unix_ms >= expires_ms,
+        (State::Empty, Some(expires_ms)) => now.expiry_ms() >= expires_ms,
         (State::Empty, None) => {
             has_expired(offset.committed_ms.max(since_ms.unwrap_or(i64::MIN)), retention_ms, now)
         }
@@ -316,7 +316,7 @@ fn expired(group: &Group, retention_ms: i64, now: Now) -> Vec<&OffsetKey> {
         {
             false
         }
-        (State::Stable, Some(expires_ms)) => now.unix_ms >= expires_ms,
+        (State::Stable, Some(expires_ms)) => now.expiry_ms() >= expires_ms,
         (State::Stable, None) => has_expired(offset.committed_ms, retention_ms, now),
         (State::PreparingRebalance | State::CompletingRebalance, _) => false,
     };

@@ -95,7 +95,7 @@ fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
         ("message", cause.to_owned()),
     ];
     let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into()))).into();
-    Record { timestamp_ms: queue.broker.env().unix_ms(), headers, ..Record::default() }
+    Record { timestamp_ms: queue.broker.env().stamp_ms(), headers, ..Record::default() }
 }
 
 /// Writes the first of the letters, and returns their offsets.
@@ -195,7 +195,7 @@ pub(crate) async fn write_here(broker: &Arc<Broker>, partition: &Member, batch: 
         timestamps: config.timestamps,
         compression: config.compression,
         keyed: false,
-        now_ms: broker.env().unix_ms(),
+        now_ms: broker.env().stamp_ms(),
         produce_version: PRODUCE_VERSION,
     };
     let batch = unpacking(broker, move || validate_produce(&batch, &rules))

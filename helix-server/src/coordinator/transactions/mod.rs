@@ -75,6 +75,8 @@ struct Activity {
     complete_at: Option<Instant>,
     /// A write was refused, so a timeout aborts no earlier.
     retry_at: Option<Instant>,
+    /// The start of a transaction, and its timeout. No step of a clock moves that.
+    times_out: Option<(i64, Instant)>,
     /// Its entry in [`Transactions::wake`].
     wake_at: Option<Instant>,
 }
@@ -214,6 +216,7 @@ impl Transactions {
         effects: &mut Effects,
     ) -> Option<Instant> {
         let state = self.table.get(id)?;
+        activity.times_out.take_if(|_| state.phase != Phase::Ongoing);
         let due = match state.phase {
             Phase::Prepare { .. } => {
                 if !std::mem::replace(&mut activity.sends_markers, true) {
@@ -223,9 +226,12 @@ impl Transactions {
             }
             Phase::Ongoing => {
                 let left_ms =
-                    state.started_ms.saturating_add(state.timeout_ms.into()).saturating_sub(now.unix_ms);
+                    state.started_ms.saturating_add(state.timeout_ms.into()).saturating_sub(now.expiry_ms());
                 let timeout =
                     now.instant + Duration::from_millis(left_ms.clamp(0, state.timeout_ms.into()) as u64);
+                let known = activity.times_out.filter(|(started_ms, _)| *started_ms == state.started_ms);
+                let timeout = known.map_or(timeout, |(_, at)| at);
+                activity.times_out = Some((state.started_ms, timeout));
                 activity.retry_at.map_or(timeout, |retry_at| retry_at.max(timeout))
             }
             Phase::Empty | Phase::Complete { .. } => activity.complete_at?,
@@ -300,8 +306,9 @@ impl Transactions {
         if self.is_expiring {
             return;
         }
-        let expired =
-            self.table.expired(now.unix_ms.saturating_sub(self.retention.unused_ms), self.retention.max_ids);
+        let expired = self
+            .table
+            .expired(now.expiry_ms().saturating_sub(self.retention.unused_ms), self.retention.max_ids);
         let mut bytes = 0;
         let fits = |id: &&Arc<str>| {
             bytes += id.len();

@@ -38,7 +38,7 @@ fn machine(epoch: i32, limits: Limits) -> Transactions {
 impl World {
     /// With the id at this epoch.
     fn at(epoch: i16) -> (Self, Producer) {
-        let now = Now { instant: Instant::now(), unix_ms: 1_000_000 };
+        let now = Now { instant: Instant::now(), unix_ms: 1_000_000, doubt_ms: 0 };
         let (log, writes, sends, markers) = Default::default();
         let mut world = Self {
             machine: machine(0, Limits::of(&BrokerConfig::default())),
@@ -109,6 +109,7 @@ impl World {
         self.now = Now {
             instant: self.now.instant + Duration::from_millis(ms as u64),
             unix_ms: self.now.unix_ms + ms,
+            ..self.now
         };
         self.step(Transactions::expire);
     }

@@ -35,6 +35,11 @@ pub(super) enum Effect {
 }
 
 impl Nodes {
+    /// The replicas that would stay in sync.
+    pub(super) fn left_in_sync(&self, info: Option<&LeaderInfo>) -> usize {
+        info.map_or(0, |info| info.in_sync.iter().filter(|replica| self.ready.contains(replica)).count())
+    }
+
     /// The effect on a group that is changing its voters. Both halves of a joint configuration need a majority.
     pub(super) fn effect_on(&self, members: &Membership, info: Option<&LeaderInfo>) -> Effect {
         let halves = [&members.voters, &members.outgoing].into_iter().filter(|half| half.contains(&self.me));

@@ -19,6 +19,7 @@ use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels::metadata_replicas;
 use crate::durable::founded::FoundedCluster;
+
 use crate::ops::readiness::Readiness;
 use crate::peers::hello::Identity;
 use majority::{Effect, Groups, Nodes};
@@ -28,6 +29,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that has been ready for less than this doesn't count: leaders announce every second which replicas
 /// are in sync, so they may not have noticed yet that it was restarted.
 const LEAST_READY_TIME: Duration = Duration::from_secs(2);
+/// A node whose disk has stalled for this long gives its groups nothing, whatever the others do.
+const USELESS_AFTER_MS: u64 = 30_000;
 
 /// Answers the question once the node belongs to a cluster.
 #[derive(Clone, Default)]
@@ -52,6 +55,19 @@ impl CanStop {
 
     /// Whether the node can be stopped, and which groups would be unavailable meanwhile.
     pub(super) async fn check(self) -> Readiness {
+        let mut answer = self.check_groups().await;
+        let Some(broker) = self.member.get().and_then(|member| member.broker.upgrade()) else {
+            return answer;
+        };
+        let health = broker.health().view();
+        if health.own.stalled_for_ms >= USELESS_AFTER_MS {
+            answer.warnings.append(&mut answer.reasons);
+        }
+        answer.warnings.extend(health.findings.iter().filter(|it| it.is_fault).map(ToString::to_string));
+        answer
+    }
+
+    async fn check_groups(&self) -> Readiness {
         let Some(member) = self.member.get() else {
             return Readiness::unready("this node has not joined its cluster yet");
         };
@@ -88,6 +104,7 @@ impl Member {
     ) -> Readiness {
         let (mut without_leader, mut stopped, mut paused) =
             (Groups::default(), Groups::default(), Groups::default());
+        let (mut refusing, mut refusing_anyway) = (Groups::default(), Groups::default());
         let mut add = |effect, name: &dyn Fn() -> String| match effect {
             Effect::NoReplica | Effect::Continues => {}
             Effect::Pauses => paused.add(name),
@@ -107,17 +124,33 @@ impl Member {
                     Some(members) => nodes.effect_on(members, info.as_ref()),
                     None => nodes.effect(&partition.target_replicas(), info.as_ref()),
                 };
-                add(effect, &|| format!("{}-{number}", topic.name));
+                let name = || format!("{}-{number}", topic.name);
+                add(effect, &name);
+                let least = broker
+                    .partition(partition.group)
+                    .map_or(1, |view| view.config().min_insync_replicas as usize);
+                if effect == Effect::Continues && nodes.left_in_sync(info.as_ref()) < least {
+                    if least < partition.replicas.len() {
+                        refusing.add(name);
+                    } else {
+                        refusing_anyway.add(name);
+                    }
+                }
             }
         }
         let reasons = [
             without_leader.after("no leader is known"),
             stopped.after("too few other replicas are in sync on nodes that are ready"),
+            refusing.after("fewer replicas than min.insync.replicas would be left"),
         ];
-        let warning = paused.after("unavailable while this node is stopped, with only one or two replicas");
+        let warnings = [
+            paused.after("unavailable while this node is stopped, with only one or two replicas"),
+            refusing_anyway
+                .after("no writes with acks=all while this node is stopped, because of min.insync.replicas"),
+        ];
         Readiness {
             reasons: reasons.into_iter().flatten().collect(),
-            warnings: warning.into_iter().collect(),
+            warnings: warnings.into_iter().flatten().collect(),
         }
     }
 }
@@ -138,6 +171,11 @@ async fn ask_others(broker: &Broker, image: &ClusterImage, me: ReplicaId) -> (Ve
 
 /// Asks a node whether it is ready.
 async fn ask(broker: &Broker, other: &BrokerRegistration, least_time: Duration) -> Result<ReplicaId, String> {
+    // If this node stores no records either, its stop makes nothing worse, and may be the cure.
+    let fitness = broker.health().fitness(other.replica);
+    if !fitness.stores_records() && fitness > broker.fitness(broker.node()) {
+        return Err(format!("the disk of node {} stores no records", other.node));
+    }
     let answer = if broker.liveness().is_alive(other.replica) {
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
         broker.parts.leader_requests.ready_for(other.node, deadline).await

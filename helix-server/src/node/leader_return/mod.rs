@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use crate::broker::Broker;
 use crate::broker::leader_request::HandOverError;
+use crate::ops::conditions::Fitness;
 use schedule::Schedule;
 
 /// Time between two checks of all partitions.
@@ -76,6 +77,7 @@ impl LeaderReturn {
             let is_fit = preferred != self.me
                 && partition.has_replica(self.me)
                 && liveness.is_alive(preferred)
+                && self.broker.health().fitness(preferred) == Fitness::Fit
                 && leaders.keeps_up(partition.group, preferred, self.me);
             is_fit.then_some((partition.group, preferred))
         });

@@ -265,6 +265,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ("helix_tier_remote_bytes", "The sum of all nodes is the size of the store."),
             ("helix_tier_requests_total", "S3 charges for each. Larger segments need fewer."),
             ("helix_tier_errors", ""),
+            ("helix_node_condition", ""),
             ("helix_damaged_places", ""),
             ("helix_entries_repaired_total", "If it rises, the disk loses data: replace it."),
         ],
@@ -316,6 +317,7 @@ fn exported() -> String {
     metrics.started(1000);
     metrics.watch_wal(WalStats::default);
     metrics.watch_history(Default::default);
+    metrics.watch_conditions(Vec::new);
     metrics.watch_disk(|| Some(DiskSpace::default()));
     metrics.listener_opened(&"PLAINTEXT".into());
     metrics.watch_certificates(|| vec![CertificateInUse { listener: "SSL".into(), expires_s: 1 }]);

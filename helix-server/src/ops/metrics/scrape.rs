@@ -12,6 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
 use super::histogram::encode_histogram;
+use crate::ops::conditions::{Condition, Finding};
 use crate::ops::tier_report::TierSample;
 use crate::security::listener::CertificateInUse;
 
@@ -301,4 +302,20 @@ fn latency(
 ) -> fmt::Result {
     let descriptor = encoder.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Histogram)?;
     encode_histogram(descriptor, histogram.total_us, histogram.buckets_us.iter().copied(), 1e-6)
+}
+
+#[derive(Debug)]
+pub(super) struct ConditionCollector(pub(super) Source<Vec<Finding>>);
+
+impl Collector for ConditionCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let Some(findings) = self.0.read() else { return Ok(()) };
+        let help = "1 while this node has the condition, such as disk_stalled or clock_wrong";
+        let mut family = encoder.encode_descriptor("node_condition", help, None, MetricType::Gauge)?;
+        for condition in Condition::ALL {
+            let has = findings.iter().any(|finding| finding.is(condition));
+            gauge(has.into()).encode(family.encode_family(&[("condition", condition.name())])?)?;
+        }
+        Ok(())
+    }
 }

@@ -35,7 +35,7 @@ pub(crate) fn is_sound(wal: &Wal, piece: &Piece, offset: i64) -> Result<bool, Re
         return Ok(false);
     }
     let first = page_at(wal, piece.id.group(), offset).unwrap_or(LogIndex(1));
-    Ok(wal.find_damage(piece.id.group(), first)?.iter().all(|damaged| damaged.last < first))
+    Ok(wal.find_unreadable(piece.id.group(), first)?.iter().all(|damaged| damaged.last < first))
 }
 
 /// The first page of a piece that ends above `offset`.

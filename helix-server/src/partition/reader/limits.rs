@@ -18,7 +18,7 @@ pub(crate) struct Limits {
     pub(crate) retention_ms: i64,
     /// `retention.bytes`; negative: no limit.
     pub(crate) retention_bytes: i64,
-    /// The leader's clock.
+    /// The time that most nodes have reached.
     pub(crate) now_ms: i64,
 }
 

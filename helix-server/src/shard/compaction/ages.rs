@@ -36,7 +36,8 @@ impl Ages {
     }
 
     fn note(&self) {
-        self.times.lock().note(self.wal.written_lsn(), self.env.unix_ms());
+        let (last, now, mut times) = (self.wal.written_lsn(), self.env.clock().now(), self.times.lock());
+        if now.is_known() { times.note(last, now.stamp_ms) } else { times.cut(last) }
     }
 
     /// Runs until the task is aborted.
@@ -66,7 +67,7 @@ impl Ages {
 
     /// Where the entries begin that may have arrived within this time; `i64::MAX` if there are none.
     pub(super) fn arrived_within(&self, view: &PartitionView, age_ms: i64) -> Result<i64, ReadError> {
-        let last = self.times.lock().last_by(self.env.unix_ms().saturating_sub(age_ms));
+        let last = self.times.lock().last_by(self.env.expiry_ms().saturating_sub(age_ms));
         Ok(self.wal.first_offset_after(view.group.to_wal(), last)?.map_or(i64::MAX, |offset| offset.0 as i64))
     }
 
@@ -77,7 +78,7 @@ impl Ages {
         from: i64,
         age_ms: i64,
     ) -> Result<i64, ReadError> {
-        let oldest_ms = self.env.unix_ms().saturating_sub(age_ms);
+        let oldest_ms = self.env.expiry_ms().saturating_sub(age_ms);
         Ok(limits::first_young(&self.wal, view.group, from, oldest_ms)?.unwrap_or(i64::MAX))
     }
 
@@ -110,7 +111,7 @@ impl Ages {
         let lag_ms = view.config().compaction.max_lag_ms;
         let is_copied = lag_ms < i64::MAX && view.compaction_status().copied_end > Some(offset);
         let stamped_ms = is_copied.then(|| by_time::written_ms(&self.wal, view, offset)).flatten();
-        Ok(stamped_ms.is_some_and(|at_ms| self.env.unix_ms().saturating_sub(at_ms) > lag_ms)
+        Ok(stamped_ms.is_some_and(|at_ms| self.env.expiry_ms().saturating_sub(at_ms) > lag_ms)
             || self.first_in_time(view)? > offset)
     }
 }

@@ -106,7 +106,7 @@ impl Copied {
         part: HeadPart,
         end: i64,
     ) -> Result<Self, CompactionError> {
-        let (piece_bytes, now_ms) = (parts.sizes.piece_bytes, parts.env.unix_ms());
+        let (piece_bytes, now_ms) = (parts.sizes.piece_bytes, parts.env.stamp_ms());
         Ok(parts.step(self, move |it| it.add(part, end, piece_bytes, now_ms)).await?.0)
     }
 

@@ -133,12 +133,14 @@ impl Worker {
         views.retain(|view| {
             view.compactable().is_some() && !has_failed(view.group) && !self.fills.is_wanted(view.group)
         });
-        if views.is_empty() {
+        // A pass stores its time, and tombstones expire by that.
+        let time = self.parts.env.clock().now();
+        if views.is_empty() || !time.is_known() {
             return Vec::new();
         }
         views.order_by_key(|view| view.group);
         let now = Circumstances {
-            now_ms: self.parts.env.unix_ms(),
+            now_ms: time.expiry_ms,
             least_log_bytes: self.parts.config.get().compaction_least_bytes,
             is_disk_short: self.is_disk_short(),
             is_source: false,

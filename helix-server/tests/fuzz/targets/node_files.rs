@@ -28,7 +28,7 @@ use helix_server::partition::checkpoint::PartitionCheckpoint;
 use helix_server::partition::epochs::EpochCache;
 use helix_server::partition::producers::{ProducerBatch, ProducerTable};
 use helix_server::{versioned, watch};
-use helix_wal::disk::{Disk, FaultyDisk};
+use helix_wal::disk::{Disk, FaultyDisk, NoteFile};
 use uuid::Uuid;
 
 use crate::support::allocations::within;
@@ -57,6 +57,8 @@ const SLOT_DESCRIPTION_BYTES: usize = 20;
 fn run(input: &[u8]) {
     let Some((kind, rest)) = input.split_first() else { return };
     arrivals(rest);
+    notes(rest);
+    within(max_allocated(rest), || helix_server::read_health_report(rest));
     match kind % KINDS {
         STATE => state(rest),
         STATE_BODY => state(&state_file(rest)),
@@ -67,6 +69,18 @@ fn run(input: &[u8]) {
         EPOCHS => epochs(rest),
         COMMANDS => commands(rest),
         _ => image(rest),
+    }
+}
+
+/// The inventory, and the marks of other nodes.
+fn notes(body: &[u8]) {
+    let (disk, body) = (FaultyDisk::new(0), &body[..body.len() / 8 * 8]);
+    let head = [crc32fast::hash(body).into(), body.len() as u64 / 8].map(u64::to_le_bytes);
+    for (name, bytes) in [("raw", body), ("whole", &[head.as_flattened(), body].concat())] {
+        disk.create(name, 0).and_then(|file| file.write_at(bytes, 0)).expect("the disk works");
+        let numbers = within(max_allocated(body), || NoteFile::read(&disk, name)).expect("the disk works");
+        let loss = helix_wal::inspect::find_loss(&disk, &numbers).expect("the disk works");
+        assert_eq!(loss.is_some(), numbers.len() > 3);
     }
 }
 

@@ -14,7 +14,7 @@ const TESTED: Place = 3;
 const REPLACED: Place = 4;
 
 /// Whether the condition holds within 30 s. A blank disk asks a node that is down for 10 s.
-async fn soon(condition: impl Fn() -> bool) -> bool {
+pub(super) async fn soon(condition: impl Fn() -> bool) -> bool {
     for _ in 0..30_000 {
         if condition() {
             return true;
@@ -26,7 +26,7 @@ async fn soon(condition: impl Fn() -> bool) -> bool {
 }
 
 /// Starts a node, and returns whether it gets ready for clients.
-async fn starts(world: &mut World, place: Place) -> bool {
+pub(super) async fn starts(world: &mut World, place: Place) -> bool {
     world.machines[place].start();
     let endpoint = world.machines[place].endpoint();
     soon(|| endpoint.get().is_some()).await

@@ -119,7 +119,8 @@ fn a_leader_with_late_metadata_starts_a_group_as_configured() {
             admin::configure_resource(&world.nodes, GROUP_RESOURCE, GROUP, &settings).await;
             let mut held = Vec::new();
             for _ in 0..20 {
-                held.extend(member.fetch(&[], 1).await.expect("the leader stays"));
+                // One response in 300 is lost.
+                held.extend(member.fetch(&[], 1).await.into_iter().flatten());
             }
             assert_eq!(held.first(), Some(&(0, 1)), "seed {seed}");
         });

@@ -10,6 +10,7 @@
 
 mod assigned;
 mod contents;
+mod demoted;
 mod ledger;
 mod mirrored;
 mod moved;
@@ -88,6 +89,9 @@ fn open(stored: &str) {
     if version >= tiered::FROM {
         tiered::check(&cluster);
     }
+    if version >= demoted::FROM {
+        demoted::check(&cluster);
+    }
     if version >= moved::FROM {
         moved::check(&cluster);
     }
@@ -100,6 +104,7 @@ fn data_of_this_version_can_be_opened() {
         let mut cluster = prepare(&format!("stored-now-{nodes}"), nodes);
         cluster.start_all().or_panic();
         await_newest_level(&cluster);
+        demoted::write(&cluster);
         contents::take_over(&mut cluster);
         contents::found(&cluster);
         contents::write_table(&cluster);
@@ -123,6 +128,7 @@ fn data_of_this_version_can_be_opened() {
         shared::check(&cluster);
         registered::check(&cluster);
         tiered::check(&cluster);
+        demoted::check(&cluster);
         mirrored::check(&cluster);
         write_and_open_again(&mut cluster);
     }

@@ -90,7 +90,7 @@ impl World {
     }
 
     fn with(config: GroupsConfig) -> Self {
-        let now = Now { instant: Instant::now(), unix_ms: 1_000_000_000 };
+        let now = Now { instant: Instant::now(), unix_ms: 1_000_000_000, doubt_ms: 0 };
         let gone = Arc::new(AtomicU64::new(0));
         let (image, settings) =
             (Arc::new(ClusterImage::empty()), GroupSettings::of(&BrokerConfig::default(), &BTreeMap::new()));

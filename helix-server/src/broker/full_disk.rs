@@ -1,0 +1,51 @@
+//! Lets retention free a full disk. Its replicas have fallen behind, so they never get to the entries that delete
+//! their records. The node asks their leaders instead.
+
+use std::time::Duration;
+
+use helix_raft::GroupId;
+use tokio::time::Instant;
+
+use super::Broker;
+use super::leader_request::LaterRequest;
+use super::tiering::LogStarts;
+use crate::ids::NodeId;
+use crate::ops::conditions::Fitness;
+use crate::peers::hello::Protocol;
+use crate::shard::mailbox::ShardMessage;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const GROUPS_PER_REQUEST: usize = 2000;
+
+impl Broker {
+    /// Runs until it is dropped.
+    pub(crate) async fn trim_while_full(&self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if self.fitness(self.node()) != Fitness::Full {
+                continue;
+            }
+            for leader in self
+                .image()
+                .brokers()
+                .filter(|it| self.parts.cluster.protocol_with(it.node) >= Protocol::CONDITIONS)
+                .collect::<Vec<_>>()
+            {
+                let led = self.leaders().led_by(leader.replica).into_iter().map(|(group, _)| group);
+                let followed = Vec::from_iter(led.filter(|group| self.partition(*group).is_some()));
+                for groups in followed.chunks(GROUPS_PER_REQUEST) {
+                    self.follow_log_starts(leader.node, groups).await;
+                }
+            }
+        }
+    }
+
+    async fn follow_log_starts(&self, leader: NodeId, groups: &[GroupId]) {
+        let request = LaterRequest::LogStarts(groups.to_vec());
+        let starts: Option<LogStarts> =
+            self.parts.leader_requests.ask(leader, request, Instant::now() + INTERVAL).await;
+        for (group, (epoch, start)) in starts.unwrap_or_default() {
+            self.parts.shards.send(group, ShardMessage::LeaderLogStart(group, epoch, start));
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The conditions of all nodes, as this one knows them. `node/health` publishes them. Handovers, placement,
+//! healing and everything that operators see read them here.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use helix_raft::ReplicaId;
+use serde::{Deserialize, Serialize};
+
+use crate::env::clock::Reading;
+use crate::ops::conditions::{Finding, Fitness};
+use crate::{versioned, watch};
+
+/// What a node tells the others about itself, every second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HealthReport {
+    pub(crate) findings: Vec<Finding>,
+    /// It serves clients, and its disk has been prompt just now.
+    pub(crate) can_take_over: bool,
+    /// The usual waits for its disk, and for its quickest followers.
+    pub(crate) disk_latency_ms: u32,
+    pub(crate) link_latency_ms: u32,
+    pub(crate) traffic: Traffic,
+    pub(crate) stalled_for_ms: u64,
+    pub(crate) metadata_index: u64,
+}
+
+/// What a node has sent to the others in the last 20 s.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Traffic {
+    pub(crate) bytes: u64,
+    /// Its followers have lagged all that time.
+    pub(crate) is_at_limit: bool,
+}
+
+/// Decodes a report of another node, for the fuzzer. Returns its lines for operators.
+#[must_use]
+pub fn read_health_report(bytes: &[u8]) -> Vec<String> {
+    let (report, _): (HealthReport, Reading) = versioned::decode(bytes).unwrap_or_default();
+    report.findings.iter().map(ToString::to_string).collect()
+}
+
+/// The conclusion about one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NodeHealth {
+    pub(crate) fitness: Fitness,
+    pub(crate) can_take_over: bool,
+    pub(crate) stalled_for: Option<Duration>,
+}
+
+/// The conclusions at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct HealthView {
+    pub(crate) own: HealthReport,
+    /// Of the nodes that this one reaches, itself included.
+    pub(crate) nodes: BTreeMap<ReplicaId, NodeHealth>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl HealthView {
+    pub(crate) fn of(&self, disk: ReplicaId) -> NodeHealth {
+        self.nodes.get(&disk).copied().unwrap_or_default()
+    }
+
+    /// The nodes that should lead nothing, because another one is fitter.
+    pub(crate) fn demoted(&self) -> Vec<ReplicaId> {
+        let best = self.nodes.values().map(|it| it.fitness).min().unwrap_or_default().max(Fitness::Recovered);
+        self.nodes.iter().filter(|(_, it)| it.fitness > best).map(|(disk, _)| *disk).collect()
+    }
+}
+
+/// What requests must not wait for on this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stalls {
+    pub(crate) disk: bool,
+    pub(crate) reads: bool,
+    /// Other nodes apply metadata, and this one doesn't.
+    pub(crate) metadata: bool,
+}
+
+pub(crate) struct Health {
+    view: ArcSwap<HealthView>,
+    stalls: watch::Sender<Stalls>,
+    /// The longest that the shards have noted since the last check.
+    replication_wait_ms: AtomicU32,
+    is_stray: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+}
+
+impl Default for Health {
+    fn default() -> Self {
+        let (view, replication_wait_ms, is_stray) = Default::default();
+        Self { view, stalls: watch::Sender::new(Stalls::default()), replication_wait_ms, is_stray }
+    }
+}
+
+impl Health {
+    pub(crate) fn view(&self) -> Arc<HealthView> {
+        self.view.load_full()
+    }
+
+    pub(crate) fn fitness(&self, disk: ReplicaId) -> Fitness {
+        self.view.load().of(disk).fitness
+    }
+
+    pub(crate) fn publish(&self, view: HealthView, stalls: Stalls) {
+        self.view.store(Arc::new(view));
+        self.stalls.send_if_modified(|known| std::mem::replace(known, stalls) != stalls);
+    }
+
+    pub(crate) fn stalls(&self) -> Stalls {
+        self.stalls.get()
+    }
+
+    /// Waits for such a stall.
+    pub(crate) async fn stalled(&self, is_meant: fn(&Stalls) -> bool) {
+        let _sender_is_here = self.stalls.subscribe().wait_for(is_meant).await;
+    }
+
+    /// Even the quickest follower of a group is this far behind.
+    pub(crate) fn note_replication_wait(&self, wait_ms: u32) {
+        self.replication_wait_ms.fetch_max(wait_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_replication_wait_ms(&self) -> u32 {
+        self.replication_wait_ms.swap(0, Ordering::Relaxed)
+    }
+
+    /// Whether this node has founded a cluster of its own by mistake.
+    pub(crate) fn is_stray(&self) -> bool {
+        self.is_stray.get().is_some_and(|check| check())
+    }
+
+    pub(crate) fn watch_stray(&self, check: impl Fn() -> bool + Send + Sync + 'static) {
+        self.is_stray.get_or_init(|| Box::new(check));
+    }
+}

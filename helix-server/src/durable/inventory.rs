@@ -1,0 +1,66 @@
+//! Notices that the log has lost files, or its end. Such a disk must not count as sound: it could elect a leader
+//! that lacks committed records.
+
+use std::io;
+
+use helix_wal::disk::{Disk, NoteFile};
+use helix_wal::{Loss, inspect};
+
+use super::layout::STATE_FILE;
+use super::{state, whole_file};
+
+const FILE: &str = "inventory";
+/// The number of groups that only this node has. The log that says so may be among the lost files.
+pub(crate) const SOLE_FILE: &str = "sole-replicas";
+/// The operator creates this file to start with what is left.
+const ACCEPT_FILE: &str = "accept-loss";
+
+/// What the log of a stopped node lacks. Changes nothing.
+///
+/// # Errors
+///
+/// If the disk can't be read.
+pub fn find_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss>> {
+    if !is_kept(directory)? || helix_raft::planted("lost-segments-unnoticed") {
+        return Ok(None);
+    }
+    inspect::find_loss(wal, &NoteFile::read(directory, FILE)?)
+}
+
+/// An earlier release may have run since the inventory was written.
+fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
+    Ok(whole_file::read(directory, STATE_FILE)?.is_some_and(|stored| state::keeps_inventory(&stored)))
+}
+
+/// Returns a loss with which the node may start, because other nodes can repair it. Fails for any other: once the
+/// node has started, no file can be put back.
+pub(crate) fn check(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss>> {
+    let Some(loss) = find_loss(directory, wal)? else { return Ok(None) };
+    if NoteFile::read(directory, SOLE_FILE)? == [0] || directory.open(ACCEPT_FILE).is_ok() {
+        return Ok(Some(loss));
+    }
+    let advice = format!(
+        "{loss}, and this node may have the only replica of a partition. Put back what was taken from wal/. If that \
+         is lost, create the file `{ACCEPT_FILE}` in the data directory and start again: records that only this node \
+         had are then LOST"
+    );
+    Err(io::Error::new(io::ErrorKind::NotFound, advice))
+}
+
+/// Must precede the first write of the state file, which declares the inventory valid.
+pub(crate) fn open(directory: &dyn Disk) -> io::Result<NoteFile> {
+    let file = NoteFile::open(directory, FILE)?;
+    if !is_kept(directory)? {
+        file.write(&[])?;
+        file.sync()?;
+    }
+    Ok(file)
+}
+
+/// The operator's consent holds for one start.
+pub(crate) fn end_consent(directory: &dyn Disk) -> io::Result<()> {
+    match directory.open(ACCEPT_FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        _ => directory.remove(ACCEPT_FILE).and_then(|()| directory.sync_dir()),
+    }
+}

@@ -1,0 +1,90 @@
+//! Puts the conditions of this node into words, each with the next step.
+
+use std::time::Duration;
+
+use super::symptoms::Symptoms;
+use crate::broker::Broker;
+use crate::broker::leader_request::partition_names;
+use crate::env::clock::ClockFault;
+use crate::ids::NodeId;
+use crate::node::disk::{DiskReport, Trouble};
+use crate::ops::conditions::{Condition, Finding};
+
+pub(super) fn of_symptoms(node: NodeId, symptoms: &Symptoms) -> Vec<Finding> {
+    let mut found = Vec::new();
+    let (disk_ms, link_ms) = (symptoms.disk.usual_ms(), symptoms.link.usual_ms());
+    if let Some(time) = symptoms.stalled_for() {
+        let advice = format!(
+            "It has waited for {}. Check the volume and the kernel log, then repair or replace the disk.",
+            span(time)
+        );
+        found.push(Condition::DiskStalled.found(node, advice));
+    } else if symptoms.disk.is_slow {
+        let advice = format!(
+            "It takes {disk_ms} ms, far longer than the others. Check the volume's limits, or replace it."
+        );
+        found.push(Condition::DiskSlow.found(node, advice));
+    } else if symptoms.link.is_slow {
+        let advice = format!("Its records take {link_ms} ms to reach another node. Check its network.");
+        found.push(Condition::LinkSlow.found(node, advice));
+    }
+    if symptoms.is_unreadable() {
+        found.push(Condition::DiskUnreadable.found(node, "Check the kernel log, and replace the disk."));
+    }
+    found
+}
+
+pub(super) fn of_disk(node: NodeId, report: &DiskReport) -> impl Iterator<Item = Finding> {
+    let trouble = report.trouble.as_ref().map(|trouble| {
+        let condition =
+            if matches!(trouble, Trouble::Unknown(_)) { Condition::Unknown } else { Condition::DiskFull };
+        condition.found(node, format!("At present {trouble}."))
+    });
+    let lost = report.given_up_file.as_ref().map(|file| {
+let advice = format!("See {file} in its data directory. Pass what you miss to `helix-server produce --input json`, then delete the file.");
+Condition::RecordsLost.found(node, advice)
+});
+    trouble.into_iter().chain(lost)
+}
+
+pub(super) fn of_clock(node: NodeId, fault: ClockFault) -> Finding {
+    let (ClockFault::Wrong { by_ms } | ClockFault::Stepped { by_ms }) = fault;
+    let amount = format!(
+        "{} {}",
+        span(Duration::from_millis(by_ms.unsigned_abs())),
+        if by_ms > 0 { "ahead" } else { "behind" }
+    );
+    match fault {
+ClockFault::Wrong { .. } => Condition::ClockWrong.found(node, format!("It is {amount}. Check the time service (NTP) of each node.")),
+ClockFault::Stepped { .. } => Condition::ClockStepped.found(node, format!("It is {amount} now. For a day, data expires by the earlier time. Correct the clock or, if it is \
+                 right, run `helix-server node accept-clock {node}`.")),
+}
+}
+
+pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
+    let groups = Vec::from_iter(broker.repairs().beyond_repair().into_keys());
+    (!groups.is_empty()).then(|| {
+let names = partition_names(&broker.image(), &groups).join(", ");
+let advice = format!("No other replica has supplied those of {names}, so consumers stop there. Start the nodes that are \
+             down, or see \"Damage in the log\" in the manual.");
+Condition::RecordsDamaged.found(broker.node(), advice)
+})
+}
+
+pub(super) fn of_probation(node: NodeId, cause: &str, left: Duration) -> Finding {
+    Condition::Recovered.found(
+        node,
+        format!("It had the condition {cause}, which may show only under load. They return in {} at the earliest.", span(left)),
+    )
+}
+
+pub(super) fn of_demotion(node: NodeId) -> Finding {
+    Condition::Demoted.found(node, format!("It leads only where no other node can. To end that, run `helix-server node demote {node} --cancel`."))
+}
+
+fn span(time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    let units = [(86_400.0, "days"), (3600.0, "hours"), (60.0, "minutes")];
+    let (unit_s, name) = units.into_iter().find(|(unit_s, _)| seconds >= 2.0 * unit_s).unwrap_or((1.0, "s"));
+    format!("{:.0} {name}", seconds / unit_s)
+}

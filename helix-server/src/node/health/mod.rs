@@ -1,0 +1,192 @@
+//! Finds the conditions of this node, learns those of the others, and publishes both as a [`HealthView`]. Nothing
+//! here waits for the disk or a shard.
+
+mod findings;
+mod reports;
+mod symptoms;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_raft::{ReplicaId, planted};
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+use self::reports::Received;
+use self::symptoms::{INTERVAL, Probation, Symptoms};
+use super::disk::DiskReport;
+use crate::broker::Broker;
+use crate::cluster::health::{HealthReport, HealthView, NodeHealth, Stalls};
+use crate::env::Task;
+use crate::ids::NodeId;
+use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
+use crate::peers::hello::Protocol;
+use crate::watch;
+
+/// No leadership goes to a node whose report is older.
+const FRESH_FOR: Duration = Duration::from_millis(2500);
+const UNKNOWN_AFTER: Duration = Duration::from_secs(10);
+/// After this many checks without the metadata that others have, the node sends clients away.
+const BEHIND_AFTER: u32 = 10;
+const CLOCKS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Checks twice a second until this is dropped.
+pub(super) struct HealthWatch {
+    task: Task<()>,
+    knows_time: watch::Receiver<bool>,
+}
+
+impl HealthWatch {
+    pub(super) fn start(
+        broker: Arc<Broker>,
+        disk: impl Fn() -> DiskReport + Send + Sync + 'static,
+        is_serving: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let (known, knows_time) = watch::channel(false);
+        let task = broker.env().clone().spawn(async move {
+            let (received, mut checker) = (Mutex::default(), Checker::default());
+            let checking = async {
+                loop {
+                    let received = Received::clone(&received.lock());
+                    checker.check(&broker, &disk(), is_serving(), &received);
+                    tokio::time::sleep(INTERVAL).await;
+                }
+            };
+            futures_util::future::join(reports::gather(&broker, &received, &known), checking).await;
+        });
+        Self { task, knows_time }
+    }
+
+    /// Gives the nodes a moment to compare their clocks, so that the first clients get the right time.
+    pub(super) async fn compare_clocks(&self) {
+        let _or_later =
+            tokio::time::timeout(CLOCKS_TIMEOUT, self.knows_time.clone().wait_for(|known| *known)).await;
+    }
+}
+
+impl Drop for HealthWatch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+#[derive(Default)]
+struct Checker {
+    symptoms: Symptoms,
+    probation: Probation,
+    /// The last condition that has cost the node its leaderships.
+    cause: String,
+    sent_bytes: u64,
+    behind_checks: u32,
+}
+
+impl Checker {
+    fn check(&mut self, broker: &Broker, disk: &DiskReport, is_serving: bool, received: &Received) {
+        let (before, me) = (broker.health().view(), broker.parts.cluster.own_disk());
+        let fresh: Vec<&HealthReport> =
+            received.values().filter(|(at, _)| at.elapsed() < FRESH_FOR).map(|(_, it)| &**it).collect();
+        self.sample(broker, &fresh);
+        let own = HealthReport {
+            findings: self.findings(broker, disk, &fresh),
+            can_take_over: is_serving && self.symptoms.is_prompt(),
+            disk_latency_ms: self.symptoms.disk.usual_ms(),
+            link_latency_ms: self.symptoms.link.usual_ms(),
+            traffic: self.symptoms.traffic(),
+            stalled_for_ms: self.symptoms.stalled_for().unwrap_or_default().as_millis() as u64,
+            metadata_index: broker.metadata_index(),
+        };
+        log_changes(&before.own.findings, &own.findings);
+        let is_behind = fresh.iter().any(|other| other.metadata_index > own.metadata_index);
+        let is_stuck = is_behind && own.metadata_index == before.own.metadata_index;
+        self.behind_checks = if is_stuck { self.behind_checks.saturating_add(1) } else { 0 };
+        let (is_stalled, reads) = (own.stalled_for_ms > 0, self.symptoms.are_reads_stalled);
+        let metadata =
+            self.behind_checks >= BEHIND_AFTER || (is_stalled && fresh.iter().any(|it| it.can_take_over));
+
+        let mut view = HealthView::default();
+        add_node(&mut view, broker, (broker.node(), me), &own);
+        add_others(&mut view, broker, received);
+        let stalls = Stalls { disk: is_stalled || reads, reads, metadata };
+        broker.health().publish(HealthView { own, ..view }, stalls);
+    }
+
+    fn sample(&mut self, broker: &Broker, others: &[&HealthReport]) {
+        let before = std::mem::replace(&mut self.sent_bytes, broker.parts.cluster.sent_bytes());
+        self.symptoms
+            .add_link(broker.health().take_replication_wait_ms(), self.sent_bytes.saturating_sub(before));
+        self.symptoms.add_disk(broker.env().disk_meter().sample());
+        let healthy = others.iter().filter(|it| it.can_take_over && fitness_of(&it.findings) == Fitness::Fit);
+        let healthy = Vec::from_iter(healthy.map(|it| (it.disk_latency_ms, it.link_latency_ms)));
+        self.symptoms.compare_traffic(&Vec::from_iter(others.iter().map(|it| it.traffic)));
+        self.symptoms.compare(broker.cluster_size(), &healthy);
+    }
+
+    fn findings(&mut self, broker: &Broker, disk: &DiskReport, others: &[&HealthReport]) -> Vec<Finding> {
+        let node = broker.node();
+        let mut found = findings::of_symptoms(node, &self.symptoms);
+        found.extend(findings::of_disk(node, disk));
+        found.extend(broker.env().clock().fault().map(|fault| findings::of_clock(node, fault)));
+        found.extend(findings::of_damage(broker));
+        let fitness = fitness_of(&found);
+        let is_worse = fitness.is_sick()
+            && others.iter().any(|it| it.can_take_over && fitness_of(&it.findings) < fitness);
+        if let Some(worst) = found.iter().find(|it| is_worse && it.fitness == fitness) {
+            self.cause.clone_from(&worst.condition);
+        }
+        let left = self.probation.advance(is_worse);
+        if !fitness.is_sick() && !left.is_zero() {
+            found.push(findings::of_probation(node, &self.cause, left));
+        }
+        found
+    }
+}
+
+fn add_others(view: &mut HealthView, broker: &Broker, received: &Received) {
+    for other in broker.image().brokers().filter(|it| it.node != broker.node() && broker.is_alive(it.node)) {
+        let mut report = HealthReport::default();
+        match received.get(&other.replica) {
+            _ if broker.parts.cluster.is_older(other.node, Protocol::CONDITIONS) => {
+                report.can_take_over = true;
+                report
+                    .findings
+                    .push(Condition::Unknown.found(other.node, "Its release doesn't tell: upgrade it."));
+            }
+            Some((at, last)) if at.elapsed() < UNKNOWN_AFTER => {
+                report.clone_from(last);
+                report.can_take_over &= at.elapsed() < FRESH_FOR;
+            }
+            _ => report.findings.push(
+                Condition::Unknown.found(other.node, "It has sent no report. If that lasts, check its log."),
+            ),
+        }
+        add_node(view, broker, (other.node, other.replica), &report);
+    }
+}
+
+fn add_node(
+    view: &mut HealthView,
+    broker: &Broker,
+    (node, disk): (NodeId, ReplicaId),
+    report: &HealthReport,
+) {
+    let first = view.findings.len();
+    view.findings.extend_from_slice(&report.findings);
+    view.findings.extend(broker.image().is_demoted(node).then(|| findings::of_demotion(node)));
+    let health = NodeHealth {
+        fitness: if planted("sick-node-leads") { Fitness::Fit } else { fitness_of(&view.findings[first..]) },
+        can_take_over: report.can_take_over || planted("any-node-takes-over"),
+        stalled_for: (report.stalled_for_ms > 0).then(|| Duration::from_millis(report.stalled_for_ms)),
+    };
+    view.nodes.insert(disk, health);
+}
+
+fn log_changes(before: &[Finding], now: &[Finding]) {
+    let lacks = |all: &[Finding], one: &Finding| all.iter().all(|it| it.condition != one.condition);
+    // The watch of the disk logs its own.
+    for finding in now.iter().filter(|it| lacks(before, it) && !it.is(Condition::DiskFull)) {
+        warn!(condition = finding.condition, "{finding}");
+    }
+    for finding in before.iter().filter(|it| lacks(now, it)) {
+        info!(condition = finding.condition, "a condition of this node has ended");
+    }
+}

@@ -1,0 +1,52 @@
+//! Asks the other nodes for their conditions and clocks. They answer on their control threads, without a disk.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use helix_raft::ReplicaId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::broker::Broker;
+use crate::cluster::health::HealthReport;
+use crate::ids::NodeId;
+use crate::peers::hello::Protocol;
+use crate::watch;
+
+/// Also the timeout, which bounds the error of a clock's reading.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After a start, and until enough clocks are known.
+const EAGER_INTERVAL: Duration = Duration::from_millis(200);
+const EAGER_FOR: Duration = Duration::from_secs(3);
+/// The metadata has no more voters, and a cluster works with most of those.
+const MAX_CLOCKS: usize = 5;
+
+/// The last report from each disk, with the time of its arrival.
+pub(super) type Received = BTreeMap<ReplicaId, (Instant, Arc<HealthReport>)>;
+
+/// Runs until it is dropped.
+pub(super) async fn gather(broker: &Broker, received: &Mutex<Received>, knows_time: &watch::Sender<bool>) {
+    let (cluster, clock, begun) = (&broker.parts.cluster, broker.env().clock(), Instant::now());
+    loop {
+        let (asked, nodes) = (Instant::now(), cluster.nodes());
+        // Earlier releases tell no time. Where they are needed for a majority, fewer clocks have to do.
+        let older = nodes.iter().filter(|node| cluster.is_older(**node, Protocol::CONDITIONS)).count();
+        clock.expect((broker.cluster_size().min(MAX_CLOCKS) / 2).saturating_sub(older), &nodes);
+        let ask = async |node: NodeId| {
+            let (disk, _) = cluster.process_on(node)?;
+            let (report, reading) = broker.parts.leader_requests.health(node, asked + INTERVAL).await?;
+            // This process may have been paused since the answer came.
+            if asked.elapsed() <= INTERVAL {
+                clock.learn(node, reading);
+            }
+            knows_time.send_replace(clock.now().is_known());
+            received.lock().insert(disk, (Instant::now(), Arc::new(report)))
+        };
+        join_all(nodes.into_iter().map(ask).collect::<Vec<_>>()).await;
+        knows_time.send_replace(clock.now().is_known());
+        let is_eager = begun.elapsed() < EAGER_FOR || !knows_time.get();
+        tokio::time::sleep_until(asked + if is_eager { EAGER_INTERVAL } else { INTERVAL }).await;
+    }
+}

@@ -1,0 +1,128 @@
+//! Keeps the small files that the next start relies on: see `durable/layout.rs`.
+//! Their syncs also show whether an idle or a busy disk still works.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use helix_raft::ReplicaId;
+use helix_wal::Wal;
+use helix_wal::disk::{Disk, NoteFile, is_out_of_space};
+use parking_lot::Mutex;
+
+use super::parts::Parts;
+use crate::cluster::ClusterLink;
+use crate::controller::image::ClusterImage;
+use crate::controller::moves::ReplicaAssignment;
+use crate::durable::ballast;
+use crate::durable::inventory::SOLE_FILE;
+use crate::durable::layout::PEER_MARKS_FILE;
+use crate::env::Task;
+use crate::peers::PeerMarks;
+use crate::watch;
+
+const INTERVAL: Duration = Duration::from_millis(1500);
+const ROUNDS_PER_BALLAST: u64 = 8;
+
+pub(super) struct Notes {
+    wal: Wal,
+    directory: Arc<dyn Disk>,
+    cluster: ClusterLink,
+    image: Arc<ArcSwap<ClusterImage>>,
+    is_current: watch::Receiver<bool>,
+    /// Locked while a file is written.
+    stored: Mutex<Stored>,
+}
+
+#[derive(Default)]
+struct Stored {
+    marks: PeerMarks,
+    sole_replicas: Option<u64>,
+    /// The image in which they were counted.
+    counted: Weak<ClusterImage>,
+}
+
+impl Notes {
+    /// Stores them until the task is aborted.
+    pub(super) fn start(
+        parts: &Parts,
+        wal: &Wal,
+        directory: &Arc<dyn Disk>,
+        cluster: &ClusterLink,
+        is_current: &watch::Receiver<bool>,
+    ) -> (Arc<Self>, Task<()>) {
+        let notes = Arc::new(Self {
+            wal: wal.clone(),
+            directory: Arc::clone(directory),
+            cluster: cluster.clone(),
+            image: Arc::clone(&parts.image),
+            is_current: is_current.clone(),
+            stored: Mutex::default(),
+        });
+        let (kept, env, fatal) = (Arc::clone(&notes), parts.env.clone(), parts.fatal.clone());
+        let segment_bytes = parts.config.broker.wal_segment_bytes;
+        let task = parts.env.spawn(async move {
+            for round in 0_u64.. {
+                let notes = Arc::clone(&kept);
+                let stored = env.spawn_blocking(move || {
+                    if round.is_multiple_of(ROUNDS_PER_BALLAST) {
+                        let _or_next_time = ballast::fill(&*notes.directory, segment_bytes);
+                    }
+                    notes.store()
+                });
+                if let Ok(Err(error)) = stored.await {
+                    return fatal
+                        .report(format!("can't write to the data directory: {error}; check the disk"));
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        });
+        (notes, task)
+    }
+
+    /// Blocks on the disk. A full one is no error: outdated notes only notice less.
+    pub(super) fn store(&self) -> io::Result<()> {
+        self.wal
+            .store_inventory()
+            .and_then(|()| self.store_marks())
+            .and_then(|()| self.store_sole_replicas())
+            .or_else(|error| if is_out_of_space(&error) { Ok(()) } else { Err(error) })
+    }
+
+    fn store_marks(&self) -> io::Result<()> {
+        let (mut stored, marks) = (self.stored.lock(), self.cluster.marks());
+        if marks != stored.marks && !helix_raft::planted("marks-are-forgotten") {
+            self.write(PEER_MARKS_FILE, &marks.to_numbers())?;
+            stored.marks = marks;
+        }
+        Ok(())
+    }
+
+    fn store_sole_replicas(&self) -> io::Result<()> {
+        let (mut stored, is_current, image) =
+            (self.stored.lock(), self.is_current.get(), self.image.load_full());
+        if !is_current || stored.counted.ptr_eq(&Arc::downgrade(&image)) {
+            return Ok(());
+        }
+        let count = sole_replicas(&image, self.cluster.own_disk());
+        if stored.sole_replicas != Some(count) {
+            self.write(SOLE_FILE, &[count])?;
+        }
+        (stored.sole_replicas, stored.counted) = (Some(count), Arc::downgrade(&image));
+        Ok(())
+    }
+
+    fn write(&self, name: &str, numbers: &[u64]) -> io::Result<()> {
+        let file = NoteFile::open(&*self.directory, name)?;
+        file.write(numbers).and_then(|()| file.sync())
+    }
+}
+
+/// A move counts at both of its ends.
+fn sole_replicas(image: &ClusterImage, me: ReplicaId) -> u64 {
+    let is_sole = |replicas: &[ReplicaAssignment]| matches!(replicas, [only] if only.replica == me);
+    let targets = image.topics().flat_map(|topic| &topic.partitions).filter(|it| is_sole(&it.replicas));
+    let sources = image.moves().iter().filter(|(_, one)| is_sole(&one.before));
+    (targets.count() + sources.count() + usize::from(image.voting_disks().all(|disk| disk == me))) as u64
+}

@@ -1,0 +1,137 @@
+//! What can be wrong with a node that runs, and what operators are told about it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::NodeId;
+
+/// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Finding`]s of all nodes.
+pub(crate) const CONDITIONS_TAG: i32 = 0x485C;
+/// That of Metadata in which they ask whether the node's metadata is stuck. The response has it only then.
+pub(crate) const STUCK_TAG: i32 = 0x485D;
+
+/// How well a node can lead, from best to worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Fitness {
+    #[default]
+    Fit,
+    /// It keeps its leaderships, but none return to it. All worse nodes hand theirs over.
+    Recovered,
+    Demoted,
+    /// It may refuse logins.
+    WrongClock,
+    Slow,
+    Unreadable,
+    /// It stores metadata and votes, but no records.
+    Full,
+    /// It stores nothing.
+    Stalled,
+}
+
+impl Fitness {
+    pub(crate) fn is_sick(self) -> bool {
+        self > Self::Demoted
+    }
+
+    pub(crate) fn stores_records(self) -> bool {
+        self < Self::Full
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    DiskStalled,
+    DiskFull,
+    DiskUnreadable,
+    DiskSlow,
+    LinkSlow,
+    ClockWrong,
+    RecordsDamaged,
+    RecordsLost,
+    ClockStepped,
+    Demoted,
+    Recovered,
+    Unknown,
+}
+
+impl Condition {
+    pub(crate) const ALL: [Self; 12] = [
+        Self::DiskStalled,
+        Self::DiskFull,
+        Self::DiskUnreadable,
+        Self::DiskSlow,
+        Self::LinkSlow,
+        Self::ClockWrong,
+        Self::RecordsDamaged,
+        Self::RecordsLost,
+        Self::ClockStepped,
+        Self::Demoted,
+        Self::Recovered,
+        Self::Unknown,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        self.facts().0
+    }
+
+    /// Its name, its effect, and the rest of a sentence about the node.
+    const fn facts(self) -> (&'static str, Fitness, &'static str) {
+        match self {
+            Self::DiskStalled => ("disk_stalled", Fitness::Stalled, "has a disk that doesn't respond"),
+            Self::DiskFull => ("disk_full", Fitness::Full, "has a full disk"),
+            Self::DiskUnreadable => ("disk_unreadable", Fitness::Unreadable, "can't read its disk"),
+            Self::DiskSlow => ("disk_slow", Fitness::Slow, "has a slow disk"),
+            Self::LinkSlow => ("link_slow", Fitness::Slow, "has a slow network link"),
+            Self::ClockWrong => {
+                ("clock_wrong", Fitness::WrongClock, "has a clock that differs from most others")
+            }
+            Self::RecordsDamaged => ("records_damaged", Fitness::Fit, "has damaged records"),
+            Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster has lost"),
+            Self::ClockStepped => ("clock_stepped", Fitness::Fit, "has a clock that has jumped"),
+            Self::Demoted => ("demoted", Fitness::Demoted, "is demoted"),
+            Self::Recovered => ("recovered", Fitness::Recovered, "gets no leaderships back yet"),
+            Self::Unknown => ("unknown", Fitness::Fit, "is in an unknown condition"),
+        }
+    }
+
+    pub(crate) fn found(self, node: NodeId, advice: impl Into<String>) -> Finding {
+        let (name, fitness, state) = self.facts();
+        Finding {
+            node,
+            condition: name.to_owned(),
+            title: format!("Node {node} {state}"),
+            advice: advice.into(),
+            fitness,
+            is_fault: fitness.is_sick() || self == Self::RecordsDamaged,
+        }
+    }
+}
+
+/// A condition of a node. It travels as text, so that every release can show those of later ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) node: NodeId,
+    pub(crate) condition: String,
+    pub(crate) title: String,
+    /// The details and the next step.
+    pub(crate) advice: String,
+    pub(crate) fitness: Fitness,
+    /// Otherwise it is a warning, and the cluster counts as healthy.
+    pub(crate) is_fault: bool,
+}
+
+impl Finding {
+    pub(crate) fn is(&self, condition: Condition) -> bool {
+        self.condition == condition.name()
+    }
+}
+
+impl std::fmt::Display for Finding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}. {}", self.title, self.advice)
+    }
+}
+
+/// That of the worst finding.
+pub(crate) fn fitness_of<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Fitness {
+    findings.into_iter().map(|finding| finding.fitness).max().unwrap_or_default()
+}

@@ -1,0 +1,65 @@
+//! Keeps replication from using up the reserve of a full disk. The node needs that for the metadata, and to free
+//! space.
+
+use helix_raft::{Body, Entry, GroupId, Message, MessageBody, ReplicaId};
+use helix_wal::SpaceClass;
+
+use super::core::Shard;
+use crate::controller::commands::METADATA_GROUP;
+use crate::entry::Command;
+
+/// Deletions and the markers of transactions are smaller.
+const SMALL_APPEND_BYTES: usize = 64 << 10;
+
+impl Shard {
+    /// Whether a group can't commit without a node whose disk is full.
+    pub(super) fn needs_full_disk(&self, group: GroupId) -> bool {
+        let Some(status) = self.without_room.first().and_then(|_| self.raft.status(group)) else {
+            return false;
+        };
+        let (health, members) = (self.context.cluster.health().view(), &status.membership);
+        let stores =
+            |voter: &&ReplicaId| health.nodes.get(voter).is_some_and(|it| it.fitness.stores_records());
+        [&members.voters, &members.outgoing].into_iter().any(|voters| {
+            voters.iter().any(|voter| self.without_room.contains(voter))
+                && 2 * voters.iter().filter(stores).count() <= voters.len()
+        })
+    }
+
+    /// Whether a follower would drop the entries that it lacks.
+    pub(super) fn is_left_behind(&self, group: GroupId, follower: ReplicaId) -> bool {
+        self.without_room.contains(&follower) && group != METADATA_GROUP && !self.needs_full_disk(group)
+    }
+
+    /// Half of the reserve is for what leaders send before they know. After that a follower falls behind, unless
+    /// its group needs it to commit a deletion.
+    pub(super) fn has_room_for(&self, message: &Message<Command>) -> bool {
+        let MessageBody::Append(append) = &message.body else { return true };
+        let reserve_bytes = self.context.config.started().broker.disk_reserve_bytes;
+        let has = |bytes| self.context.wal.check_space(bytes, SpaceClass::Critical).is_ok();
+        if has(reserve_bytes / 2) || !append.entries.iter().any(has_records) {
+            return true;
+        }
+        let bytes: usize = append.entries.iter().map(Entry::len_bytes).sum();
+        self.needs_full_disk(message.group) && (bytes < SMALL_APPEND_BYTES || has(reserve_bytes / 8))
+    }
+
+    /// The leader of this epoch has committed a log start, in an entry for which this replica has no room.
+    pub(super) fn follow_log_start(&mut self, group: GroupId, epoch: i32, log_start: i64) {
+        let Some(partition) = self.replicas.get_mut(group).and_then(|replica| replica.partition()) else {
+            return;
+        };
+        let leadership = partition.view().leadership();
+        if leadership.epoch == epoch
+            && !leadership.serving
+            && let Some(start) = partition.raise_log_start(log_start)
+            && let Some(replica) = self.replicas.get(group)
+        {
+            self.move_log_start(group, replica, start);
+        }
+    }
+}
+
+fn has_records(entry: &Entry<Command>) -> bool {
+    matches!(&entry.body, Body::Data(command) if command.offset_count > 0)
+}
