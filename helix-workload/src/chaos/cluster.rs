@@ -29,8 +29,7 @@ const SPARE_BYTES: u64 = 3 << 30;
 /// The text that a node logs when it ends because of a fatal error.
 const FATAL_MESSAGE: &str = "the node cannot go on";
 
-/// Counts the produce requests that a node refuses because its disk is full.
-const REFUSED_WRITES: &str = "helix_request_errors_total{api=\"Produce\",error=\"KafkaStorageError\"}";
+const DISK_FULL: &str = "helix_node_condition{condition=\"disk_full\"}";
 /// Long enough to fill the segments that a log has prepared, at any reasonable rate.
 const PREPARED_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of lines at the end of the log that must include the reason.
@@ -228,7 +227,7 @@ impl ChaosCluster {
                 }
             }
             Fault::DiskFull => {
-                victims.iter().for_each(|id| self.await_refused_write(*id));
+                victims.iter().for_each(|id| self.await_full(*id));
                 self.wait(Instant::now() + planned.duration)?;
             }
             // All nodes are down already, so waiting would test nothing more.
@@ -236,6 +235,11 @@ impl ChaosCluster {
             _ => self.wait(until)?,
         }
         Ok(())
+    }
+
+    /// The node with a file system of its own.
+    pub(super) const fn small_disk(&self) -> Option<&(u32, SmallDisk)> {
+        self.small_disk.as_ref()
     }
 
     /// Ends all faults and starts the nodes that do not run, in this order.
@@ -312,19 +316,13 @@ impl ChaosCluster {
         }
     }
 
-    /// Waits until a node refuses a write because its disk is full. It first uses up its prepared segments,
-    /// and refuses nothing if it leads no partition.
-    fn await_refused_write(&self, id: u32) {
-        let refused = || {
+    /// Waits until a node reports its full disk. It first uses up its prepared segments.
+    fn await_full(&self, id: u32) {
+        // A timeout is not an error: the load may be too small, or the release too old.
+        let _ = wait::until("a full disk", PREPARED_SEGMENTS_TIMEOUT, || {
             let samples =
                 Samples::fetch(&self.cluster.http_address(id)).map_err(|error| error.to_string())?;
-            Ok::<_, String>(samples.value(REFUSED_WRITES).unwrap_or(0.0))
-        };
-        let before = refused().unwrap_or(0.0);
-        // A timeout is not an error: the node may not have received any write to refuse.
-        let _ = wait::until("a refused write", PREPARED_SEGMENTS_TIMEOUT, || match refused()? {
-            now if now > before => Ok(()),
-            _ => Err("none yet".into()),
+            samples.value(DISK_FULL).filter(|is_full| *is_full > 0.0).ok_or_else(|| "not yet".to_owned())
         });
     }
 

@@ -22,7 +22,7 @@ pub enum Fault {
     SlowLinks,
     /// A node's links are cut and restored again and again, at intervals of up to 1.5 seconds.
     FlappingLinks,
-    /// A node's file system is full.
+    /// A node's file system is full. Before the first fault, it also hangs once.
     DiskFull,
     /// Every fsync and fdatasync of a node fails.
     SyncFails,

@@ -176,7 +176,7 @@ impl Run<'_> {
         let until = Instant::now() + self.options.duration;
         let plan = self.options.plan(self.cluster);
         let limit = self.options.rounds.map_or(usize::MAX, |rounds| rounds * plan.faults.len());
-        let mut views = self.cluster.await_recovered(self.loads);
+        let mut views = self.cluster.await_recovered(self.loads).and_then(|views| self.hang_disk(views));
         for planned in Schedule::new(plan).take(limit) {
             let Ok(whole) = &views else { break };
             if Instant::now() >= until {
@@ -191,6 +191,24 @@ impl Run<'_> {
         // After an error, partitions are still being reassigned.
         self.mover.iter_mut().for_each(|mover| mover.stop_shuffler());
         *self.status.lock() = "calm".into();
+    }
+
+    /// Freezes the small disk while its node still leads. Every partition must take writes before it thaws.
+    fn hang_disk(&mut self, views: [ClusterView; 2]) -> Result<[ClusterView; 2], ChaosError> {
+        let Some((id, disk)) = self.cluster.small_disk() else { return Ok(views) };
+        *self.status.lock() = format!("the disk of {id} hangs");
+        let frozen = disk.freeze()?;
+        self.loads.mark_fault();
+        match self.loads.await_recovery(|_, _| true) {
+            Ok(pause) => {
+                let text = format!("the disk of {id} hangs: all partitions take writes after {pause:.1?}");
+                self.stage.note(&format!("{:>7.1} s  {text}", self.timeline.now_s()));
+                self.timeline.note(&text);
+            }
+            Err(error) => self.violation(format!("while the disk of {id} hangs: {error}")),
+        }
+        drop(frozen);
+        self.cluster.await_recovered(self.loads)
     }
 
     /// Restarts a node that ended unexpectedly, so that one bug does not prevent the discovery of others.

@@ -1,10 +1,11 @@
-//! A separate file system for one node, so that it can be filled: ext4 in a sparse file, mounted through a
+//! A separate file system for one node, so that it can hang or fill: ext4 in a sparse file, mounted through a
 //! loop device.
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
@@ -69,6 +70,22 @@ impl SmallDisk {
         fs::remove_file(self.ballast())
     }
 
+    /// Lets every write hang until the result is dropped.
+    pub(super) fn freeze(&self) -> io::Result<Frozen> {
+        // The shell thaws it also if this program is killed. No signal ends a process that waits for it.
+        let script = r#"fsfreeze --freeze "$0" && echo && { read -r _; fsfreeze --unfreeze "$0"; }"#;
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", script])
+            .arg(&self.mount)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .process_group(0);
+        let mut frozen = Frozen(shell.spawn()?);
+        let said = frozen.0.stdout.as_mut().map(|out| out.read(&mut [0])).transpose()?;
+        if said == Some(1) { Ok(frozen) } else { Err(io::Error::other("fsfreeze has failed")) }
+    }
+
     fn ballast(&self) -> PathBuf {
         self.mount.join("ballast")
     }
@@ -81,6 +98,15 @@ impl Drop for SmallDisk {
         if !self.kept {
             let _ = fs::remove_file(&self.image);
         }
+    }
+}
+
+pub(super) struct Frozen(Child);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // This closes its input first.
+        let _ = self.0.wait();
     }
 }
 

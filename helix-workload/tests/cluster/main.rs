@@ -7,6 +7,7 @@ mod support;
 
 mod chaos;
 mod compare;
+mod conditions;
 mod consumer_groups;
 mod crash_all;
 mod disks;
