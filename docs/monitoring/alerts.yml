@@ -36,6 +36,14 @@ groups:
           summary: A partition continued although acknowledged records may be missing
           description: See "Groups without a leader" in recovery.md.
 
+      - alert: HelixNodeSick
+        # A slow link shows only while its node leads, so the condition may last for seconds.
+        expr: max_over_time(helix_node_condition{condition!="demoted"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has or had the condition {{ $labels.condition }}
+          description: Run `helix-server cluster health`, which names the next step. See "Sick nodes".
+
       - alert: HelixDiskNearlyFull
         expr: helix_disk_free_bytes < 0.1 * helix_disk_total_bytes
         for: 5m

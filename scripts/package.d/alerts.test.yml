@@ -15,6 +15,7 @@ tests:
       - {series: 'helix_wal_appends_failed_total{job="helix", instance="a"}', values: 0+1x20}
       - {series: 'up{job="helix", instance="a"}', values: 0x20}
       - {series: 'helix_damaged_places{job="helix", instance="a"}', values: 1x20}
+      - {series: 'helix_node_condition{job="helix", instance="a", condition="disk_stalled"}', values: 1x20}
       - {series: 'kafka_consumergroup_max_lag_seconds{job="helix", instance="a", consumergroup="g", topic="t"}', values: 301x20}
       - {series: 'process_open_fds{job="helix", instance="a"}', values: 95x20}
       - {series: 'process_max_fds{job="helix", instance="a"}', values: 100x20}
@@ -35,6 +36,7 @@ tests:
           - {labels: '{alertname="HelixNodeDown"}', value: 1}
           - {labels: '{alertname="HelixUnderReplicated"}', value: 1}
           - {labels: '{alertname="HelixLogDamaged"}', value: 1}
+          - {labels: '{alertname="HelixNodeSick"}', value: 1}
           - {labels: '{alertname="HelixConsumersLate"}', value: 1}
           - {labels: '{alertname="HelixTooManyOpenFiles"}', value: 1}
           - {labels: '{alertname="HelixCertificateExpiresSoon"}', value: 1}
@@ -139,6 +141,7 @@ tests:
       - {series: 'helix_wal_appends_failed_total{job="helix", instance="a"}', values: 3x20}
       - {series: 'up{job="helix", instance="a"}', values: 1x20}
       - {series: 'helix_damaged_places{job="helix", instance="a"}', values: 0x20}
+      - {series: 'helix_node_condition{job="helix", instance="a", condition="demoted"}', values: 1x20}
       - {series: 'kafka_consumergroup_max_lag_seconds{job="helix", instance="a", consumergroup="g", topic="t"}', values: 299x20}
       - {series: 'process_open_fds{job="helix", instance="a"}', values: 5x20}
       - {series: 'process_max_fds{job="helix", instance="a"}', values: 100x20}
