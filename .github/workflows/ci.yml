@@ -25,7 +25,7 @@ jobs:
       matrix:
         stages:
           - format scripts clippy doc
-          - prerequisites build tests models planted
+          - prerequisites build tests examples models planted
           - broker all-schedules stored-data chaos measurements
           - upgrade libraries
           - licences
