@@ -70,6 +70,21 @@ fn a_clock_that_is_wrong_by_years_deletes_and_refuses_nothing() {
 }
 
 #[test]
+fn retention_that_runs_before_the_handover_ignores_the_wrong_clock() {
+    // Retention runs every 700 ms.
+    for tenths in 0..7 {
+        block_on(async {
+            let mut world = calm_cluster(0).await;
+            let (place, _) = leader(&world).await;
+            sleep(3 * SETTLED + tenths * SETTLED / 10).await;
+            world.machines[place].set_sickness(Some(Sickness::YearsAhead));
+            sleep(3 * SETTLED).await;
+            assert_eq!(fetch_first(&leader(&world).await.1).await, 0, "{tenths}");
+        });
+    }
+}
+
+#[test]
 fn no_leadership_moves_if_all_nodes_have_the_same_trouble() {
     for sickness in [Sickness::HungDisk, Sickness::SlowDisk] {
         block_on(async {
