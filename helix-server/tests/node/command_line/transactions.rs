@@ -218,7 +218,9 @@ impl Apart {
             Cluster { node: Node::single(directory.path(), &arguments) }
         };
         let nodes: Vec<Cluster> = ["1", "2", "3"].into_iter().zip(&directories).map(start).collect();
-        nodes[0].node.connect().await;
+        for Cluster { node } in &nodes {
+            node.connect().await;
+        }
         until("all nodes", async || {
             let ran = nodes[0].run("topics create everywhere -r 3");
             (ran.succeeded || ran.errors.contains("exists")).then_some(())

@@ -15,8 +15,20 @@ use crate::support::writer::{ALL_HANG, leave_open};
 /// Labels that Prometheus adds to each metric.
 const ADDED_LABELS: [&str; 2] = ["job", "instance"];
 /// What else can stand where a metric can: words of the language, and a metric of Prometheus itself.
-const OTHER_WORDS: [&str; 11] =
-    ["and", "count", "histogram_quantile", "increase", "max", "min", "or", "rate", "sum", "time", "up"];
+const OTHER_WORDS: [&str; 12] = [
+    "and",
+    "count",
+    "histogram_quantile",
+    "increase",
+    "max",
+    "max_over_time",
+    "min",
+    "or",
+    "rate",
+    "sum",
+    "time",
+    "up",
+];
 
 /// A query, and the labels that its legend shows.
 struct Query {
