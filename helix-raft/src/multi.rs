@@ -201,8 +201,9 @@ impl<P: Payload> MultiRaft<P> {
             .ok_or(TransferError::UnknownGroup(id))?
     }
 
-    /// Lets the target of the current transfer campaign after half an election timeout, even without the whole
-    /// log. It is for a leader that can't replicate. As in any election, only uncommitted entries may be lost.
+    /// Lets the target of the current transfer campaign after half an election timeout, even without the
+    /// whole log. It is for a leader that can't replicate. As in any election, only uncommitted entries may
+    /// be lost.
     pub fn hurry_transfer(&mut self, id: GroupId) {
         self.with_group(id, |group, _| group.hurry_transfer());
     }
@@ -236,8 +237,8 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.restate_membership(cx)).ok_or(ChangeError::UnknownGroup(id))?
     }
 
-    /// Gives a founder that was reset, and is sound again, the configuration with which the group began. No entry
-    /// holds that, so the replica would never campaign. Does nothing if it has any configuration.
+    /// Gives a founder that was reset, and is sound again, the configuration with which the group began. No
+    /// entry holds that, so the replica would never campaign. Does nothing if it has any configuration.
     pub fn assume_first_membership(&mut self, id: GroupId, first: impl FnOnce() -> Option<Membership>) {
         self.with_group(id, |group, cx| group.assume_first_membership(cx, first));
     }

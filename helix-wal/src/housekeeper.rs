@@ -117,7 +117,8 @@ pub(crate) fn prepare(shared: &WalShared) -> io::Result<Arc<Segment>> {
     prepared
 }
 
-/// Prepares a short segment on a disk without room for a whole one. The owner can then store what its start needs.
+/// Prepares a short segment on a disk without room for a whole one. The owner can then store what its start
+/// needs.
 pub(crate) fn prepare_short(shared: &WalShared) -> Option<Arc<Segment>> {
     const LEAST_BYTES: u64 = 64 << 10;
     let bytes =

@@ -1,7 +1,8 @@
-//! Lists, outside the log's directory, which segments it has and how far it is synced. Without that, a log that
-//! has lost files looks like one that never had them.
+//! Lists, outside the log's directory, which segments it has and how far it is synced. Without that, a log
+//! that has lost files looks like one that never had them.
 //!
-//! The list never claims too much: a segment enters it once it is durable, and leaves it before its file does.
+//! The list never claims too much: a segment enters it once it is durable, and leaves it before its file
+//! does.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -450,7 +450,8 @@ impl Wal {
         repair::find(self.shared(), group, from, Counting::Damaged)
     }
 
-    /// The same, with the entries that the disk fails to read. These may be intact: repair them, but give none up.
+    /// The same, with the entries that the disk fails to read. These may be intact: repair them, but give
+    /// none up.
     pub fn find_unreadable(&self, group: GroupId, from: LogIndex) -> Result<Vec<DamagedRange>, ReadError> {
         repair::find(self.shared(), group, from, Counting::Unreadable)
     }

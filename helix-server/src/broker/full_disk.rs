@@ -1,5 +1,5 @@
-//! Lets retention free a full disk. Its replicas have fallen behind, so they never get to the entries that delete
-//! their records. The node asks their leaders instead.
+//! Lets retention free a full disk. Its replicas have fallen behind, so they never get to the entries that
+//! delete their records. The node asks their leaders instead.
 
 use std::time::Duration;
 

@@ -423,8 +423,8 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
-    /// A forced recovery forgets blocks of producer ids. But its term is above all earlier ones, by 100,000 in a
-    /// takeover, so it continues beyond those blocks.
+    /// A forced recovery forgets blocks of producer ids. But its term is above all earlier ones, by 100,000
+    /// in a takeover, so it continues beyond those blocks.
     pub(super) fn note_term(&mut self, term: u64) {
         if self.levels.helix() < Level::DEMOTIONS || term <= self.term {
             return;

@@ -1,5 +1,5 @@
-//! Notices that the log has lost files, or its end. Such a disk must not count as sound: it could elect a leader
-//! that lacks committed records.
+//! Notices that the log has lost files, or its end. Such a disk must not count as sound: it could elect a
+//! leader that lacks committed records.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use super::{state, whole_file};
 const FILE: &str = "inventory";
 /// The number of groups that only this node has. The log that says so may be among the lost files.
 pub(crate) const SOLE_FILE: &str = "sole-replicas";
-/// The operator creates this file to start with what is left.
+/// The operator creates this file to start the node with the remaining segments.
 const ACCEPT_FILE: &str = "accept-loss";
 
 /// What the log of a stopped node lacks. Changes nothing.
@@ -32,8 +32,8 @@ fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
     Ok(whole_file::read(directory, STATE_FILE)?.is_some_and(|stored| state::keeps_inventory(&stored)))
 }
 
-/// Returns a loss with which the node may start, because other nodes can repair it. Fails for any other: once the
-/// node has started, no file can be put back.
+/// Returns a loss with which the node may start, because other nodes can repair it. Fails for any other: once
+/// the node has started, no file can be put back.
 pub(crate) fn check(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss>> {
     let Some(loss) = find_loss(directory, wal)? else { return Ok(None) };
     if NoteFile::read(directory, SOLE_FILE)? == [0] || directory.open(ACCEPT_FILE).is_ok() {

@@ -1,7 +1,7 @@
 //! The time on which the nodes agree. One wrong wall clock must not delete records or refuse producers.
 //!
-//! Each clock is kept as its *base*: what it showed when this process began, by the monotonic clock. A base stays
-//! the same until somebody sets that clock, so a step of the own one shows at the next reading.
+//! Each clock is kept as its *base*: what it showed when this process began, by the monotonic clock. A base
+//! stays the same until somebody sets that clock, so a step of the own one shows at the next reading.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::ids::NodeId;
 
 /// Clocks that differ by no more than this agree.
 const TOLERANCE_MS: u64 = 60_000;
-/// A step that nobody confirms is accepted after this time.
+/// The node accepts an unconfirmed step after this time.
 const DOUBT_MS: i64 = 86_400_000;
 /// Reading two clocks takes a moment. Smaller changes of the base need no new agreement.
 const JITTER_MS: u64 = 50;

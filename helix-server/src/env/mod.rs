@@ -187,7 +187,8 @@ impl Env {
         &*self.platform
     }
 
-    /// Milliseconds since 1970, for people and for tokens. Nothing may expire by it, and it is not for storing.
+    /// Milliseconds since 1970, for people and for tokens. Nothing may expire by it, and it is not for
+    /// storing.
     pub(crate) fn unix_ms(&self) -> i64 {
         self.clock.now().unix_ms
     }

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Finding`]s of all nodes.
+/// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Finding`]s of all
+/// nodes.
 pub(crate) const CONDITIONS_TAG: i32 = 0x485C;
 /// That of Metadata in which they ask whether the node's metadata is stuck. The response has it only then.
 pub(crate) const STUCK_TAG: i32 = 0x485D;

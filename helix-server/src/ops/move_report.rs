@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// The tagged field of ListPartitionReassignments in which Helix's commands request a [`MoveReport`], and that
-/// of UnregisterBroker in which they send a [`NodeAction`]. Kafka ignores it, and would unregister the broker.
+/// of UnregisterBroker in which they send a [`NodeAction`]. Kafka ignores it, and would unregister the
+/// broker.
 pub(crate) const MOVES_TAG: i32 = 0x4858;
 
 /// The tagged field of ListPartitionReassignments in which Helix's commands request the [`Warning`]s.

@@ -141,8 +141,8 @@ pub struct EarlierRun {
 }
 
 impl EarlierRun {
-    /// The same as [`Self::is_missing_in`]. Above the first level every run keeps the marks, so further starts hide
-    /// nothing.
+    /// The same as [`Self::is_missing_in`]. Above the first level every run keeps the marks, so further
+    /// starts hide nothing.
     pub(super) fn is_missing_at(&self, level: Level, from: &Identity, about: &Introduction) -> bool {
         self.is_missing_in(from, about)
             || (level > Level::FIRST

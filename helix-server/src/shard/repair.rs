@@ -247,8 +247,8 @@ impl Repairs {
         self.inner.parts.shards.repaired(place.0);
     }
 
-    /// Repairs all damaged entries from `index` on. Unreadable ones are `copied` only once: a disk that can't read
-    /// the copy would fill up.
+    /// Repairs all damaged entries from `index` on. Unreadable ones are `copied` only once: a disk that can't
+    /// read the copy would fill up.
     async fn repair(&self, group: GroupId, index: Index, copied: &mut BTreeSet<(GroupId, Index)>) -> Outcome {
         let damaged = match self.find_damage(group, index).await {
             Some(Err(error)) if error.is_unreadable() => {

@@ -1,5 +1,5 @@
-//! Keeps replication from using up the reserve of a full disk. The node needs that for the metadata, and to free
-//! space.
+//! Keeps replication from using up the reserve of a full disk. The node needs that for the metadata, and to
+//! free space.
 
 use helix_raft::{Body, Entry, GroupId, Message, MessageBody, ReplicaId};
 use helix_wal::SpaceClass;
@@ -31,8 +31,8 @@ impl Shard {
         self.without_room.contains(&follower) && group != METADATA_GROUP && !self.needs_full_disk(group)
     }
 
-    /// Half of the reserve is for what leaders send before they know. After that a follower falls behind, unless
-    /// its group needs it to commit a deletion.
+    /// Half of the reserve is for what leaders send before they know. After that a follower falls behind,
+    /// unless its group needs it to commit a deletion.
     pub(super) fn has_room_for(&self, message: &Message<Command>) -> bool {
         let MessageBody::Append(append) = &message.body else { return true };
         let reserve_bytes = self.context.config.started().broker.disk_reserve_bytes;

@@ -50,7 +50,8 @@ impl Visitors {
         visitors
     }
 
-    /// Makes a node sick, and demands that writes, reads, commits and the creation of a topic succeed in time.
+    /// Makes a node sick, and demands that writes, reads, commits and the creation of a topic succeed in
+    /// time.
     pub(crate) async fn endure(
         &self,
         world: &mut World,

@@ -1,6 +1,7 @@
 //! A small file that is overwritten in place, so that it needs no free space and no sync of its directory.
 //!
-//! It holds a CRC-32, a count, and that many numbers, each in 8 bytes. A crash may tear it, and then it says nothing.
+//! It holds a CRC-32, a count, and that many numbers, each in 8 bytes. A crash may tear it, and then it says
+//! nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -36,8 +37,8 @@ impl NoteFile {
         Ok(decode(&bytes[..count]).unwrap_or_default())
     }
 
-    /// Replaces the numbers, but doesn't sync. Without space for them it empties the file, so that the old ones
-    /// never stay.
+    /// Replaces the numbers, but doesn't sync. Without space for them it empties the file, so that the old
+    /// ones never stay.
     pub fn write(&self, numbers: &[u64]) -> io::Result<()> {
         let body: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
         let head = [crc32fast::hash(&body).into(), numbers.len() as u64].map(u64::to_le_bytes);

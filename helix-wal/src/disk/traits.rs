@@ -127,7 +127,8 @@ pub fn is_out_of_files(error: &io::Error) -> bool {
     )
 }
 
-/// Whether a read has failed because the system can't deliver the bytes. That may pass, so it proves no damage.
+/// Whether a read has failed because the system can't deliver the bytes. That may pass, so it proves no
+/// damage.
 pub fn is_unreadable(error: &io::Error) -> bool {
     error.raw_os_error().is_some() && !is_out_of_files(error)
 }

@@ -1,5 +1,5 @@
-//! Finds the conditions of this node, learns those of the others, and publishes both as a [`HealthView`]. Nothing
-//! here waits for the disk or a shard.
+//! Finds the conditions of this node, learns those of the others, and publishes both as a [`HealthView`].
+//! Nothing here waits for the disk or a shard.
 
 mod findings;
 mod reports;

@@ -1,4 +1,5 @@
-//! Asks the other nodes for their conditions and clocks. They answer on their control threads, without a disk.
+//! Asks the other nodes for their conditions and clocks. They answer on their control threads, without a
+//! disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

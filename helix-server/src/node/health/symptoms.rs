@@ -1,7 +1,7 @@
 //! Decides from samples whether the node's disk or link is sick. Pure.
 //!
-//! A disk or link that moves much is busy, not slow. And slowness counts only beside a majority of quick nodes, so
-//! it demotes a minority at most.
+//! A disk or link that moves much is busy, not slow. And slowness counts only beside a majority of quick
+//! nodes, so it demotes a minority at most.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -123,8 +123,8 @@ impl Symptoms {
         Traffic { bytes: self.link.bytes(), is_at_limit: self.link.is_slow || self.is_overloaded }
     }
 
-    /// If slowness arrives with the leaderships of a node that sent about as much, the load is too high for any link.
-    /// Otherwise a busy partition would wander for ever.
+    /// If slowness arrives with the leaderships of a node that sent about as much, the load is too high for
+    /// any link. Otherwise a busy partition would wander for ever.
     pub(super) fn compare_traffic(&mut self, others: &[Traffic]) {
         let limit = others.iter().filter(|it| it.is_at_limit).map(|it| (it.bytes, FOLLOWS_WITHIN)).max();
         let passed = u32::from(!self.is_overloaded);

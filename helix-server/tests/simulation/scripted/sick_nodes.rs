@@ -1,4 +1,6 @@
 //! Nodes that run, but can't serve.
+//!
+//! Sleeps pass in simulated time, which advances only while all tasks wait.
 
 use std::sync::Arc;
 
