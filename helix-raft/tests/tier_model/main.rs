@@ -3,6 +3,8 @@
 //! Raft is reduced to its committed log, of which a power failure may lose what no replica has synced. One
 //! partition has two replicas. Left out: deleted topics, compaction, damage and forced elections.
 
+mod attach;
+
 use std::collections::BTreeSet;
 
 use stateright::{Checker, Model, Property};
