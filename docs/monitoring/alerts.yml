@@ -158,6 +158,13 @@ groups:
           summary: Every round of the backup has errors
           description: Read the log of `helix-server backup run`.
 
+      - alert: HelixBackupObjectsMissing
+        expr: helix_backup_missing_objects_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Objects have vanished from the backup, so earlier rounds can't be restored
+          description: Remove the store's lifecycle rules. Check the new copy with `backup verify`, then restart `backup run`.
+
       - alert: HelixTooManyOpenFiles
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) helix_build_info
         for: 5m

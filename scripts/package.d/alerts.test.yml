@@ -110,6 +110,7 @@ tests:
       - {series: 'up{job="backup", instance="a"}', values: 1 1 0x29}
       - {series: 'helix_backup_timestamp_seconds{job="backup", instance="b"}', values: 0+60x30}
       - {series: 'helix_backup_errors{job="backup", instance="b"}', values: 1x30}
+      - {series: 'helix_backup_missing_objects_total{job="backup", instance="b"}', values: 2x30}
       - {series: 'up{job="backup", instance="b"}', values: 1x30}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
@@ -117,6 +118,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="HelixBackupOld", instance="a"}', value: 1}
           - {labels: '{alertname="HelixBackupFailing", instance="b"}', value: 1}
+          - {labels: '{alertname="HelixBackupObjectsMissing", instance="b"}', value: 1}
 
   - name: a store that fails, and one that has failed briefly
     interval: 1m

@@ -1,6 +1,7 @@
 //! The objects of one topic: a full copy, and what each round has added. Pure.
 
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::mirror::facts::{Facts, Stored};
 use crate::ops::mirror_fields::MirrorReport;
@@ -25,6 +26,9 @@ pub(crate) struct Chain {
     /// What failed uploads may have left in the store.
     #[serde(skip)]
     pub(super) orphans: Vec<String>,
+    /// Since when the responses have had no records.
+    #[serde(skip)]
+    pub(super) silent_since: Option<Instant>,
     pub(crate) bytes: u64,
     weight: u64,
     pub(crate) parts: Vec<Part>,

@@ -30,6 +30,10 @@ const PARTITIONS_PER_FETCH: usize = 200;
 /// Then other topics have their turn.
 const OBJECTS_PER_TURN: usize = 8;
 
+/// A node sends nothing while it waits for the store of a tiered topic. It reports an error long before this.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
+const SILENCE_PAUSE: Duration = Duration::from_millis(20);
+
 pub(super) const CUT_OFF: &str =
     "the cluster has lost records that earlier rounds have; the topic is copied anew";
 
@@ -136,19 +140,26 @@ impl Extension<'_> {
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let mut fetched = partitions.map(|it| (it.partition_index as usize, it)).collect_map();
         let had_room = !fetched.values().any(has_whole_batch) && response.throttle_time_ms == 0;
+        self.chain.silent_since = had_room.then(|| self.chain.silent_since.unwrap_or_else(Instant::now));
+        let is_silent = self.chain.silent_since.is_some_and(|since| since.elapsed() >= MAX_SILENCE);
         goals.retain_mut(|goal| {
             let taken = fetched.remove(&goal.index).map_or(Ok(false), |data| {
                 site.side.check(data.error_code, None)?;
                 self.take(goal, data, object)
             });
             let error = match taken {
-                Ok(false) if had_room => site.side.says("it sends no records"),
+                Ok(false) if is_silent => site.side.says("it sends no records"),
                 Ok(_) => return !goal.check(&mut self.chain.parts[goal.index]),
                 Err(error) => error,
             };
             self.shared.report(format!("{}-{}: {error}", self.name, goal.index));
             false
         });
+        if goals.is_empty() && !is_silent {
+            self.chain.silent_since = None;
+        } else if had_room {
+            tokio::time::sleep(SILENCE_PAUSE).await;
+        }
         self.goals.splice(..0, goals);
         obey(response.throttle_time_ms).await;
     }

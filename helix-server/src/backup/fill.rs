@@ -4,14 +4,18 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, Bytes};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::chain::Part;
 use super::choice::Choice;
+use super::manifest::Manifest;
 use super::replay::{Pages, replay};
 use crate::client::retry::Retry;
+use crate::config::tiering::ENABLE;
 use crate::mirror::facts::Stored;
 use crate::mirror::lane::{self, MAX_REQUEST_BYTES, PARTITION_BYTES};
 use crate::mirror::listing::Listing;
@@ -22,6 +26,9 @@ use crate::mirror::settings::Rules;
 use crate::mirror::site::Site;
 use crate::partition::batch::BatchHeader;
 use crate::store::Store;
+use crate::store::policy::OUTAGE_PATIENCE;
+
+const JOINED_BYTES: usize = 512 << 10;
 
 pub(crate) struct Fill<'a> {
     site: &'a mut Site,
@@ -30,6 +37,7 @@ pub(crate) struct Fill<'a> {
     /// Each partition with its leader.
     partitions: Vec<(i32, Stored)>,
     is_known: bool,
+    is_held_up: bool,
     /// The offsets that the mirrors of all topics have got.
     progress: &'a Cell<i64>,
 }
@@ -37,6 +45,18 @@ pub(crate) struct Fill<'a> {
 /// Whether a writable topic came from this choice, whole.
 pub(crate) async fn is_restored(site: &mut Site, listing: &Listing, choice: &Choice) -> bool {
     is_whole(site, listing, choice, true).await
+}
+
+/// Whether a writable topic came from any round of this backup. Rounds differ in the lower half of the source's id.
+pub(crate) async fn has_restored_any(site: &mut Site, listing: &Listing, manifest: &Manifest) -> bool {
+    let partitions = Vec::from_iter(manifest.topics.keys().map(|name| (name.clone(), 0)));
+    let reports = Reports.at(site, listing, &partitions).await;
+    partitions.iter().zip(manifest.topics.values()).any(|(partition, topic)| {
+        reports.of(partition).and_then(Stored::read).is_ok_and(|it| {
+            it.report.is_writable
+                && (1..1 << 64).contains(&(it.facts.source_id.as_u128() ^ topic.id.as_u128()))
+        })
+    })
 }
 
 pub(crate) async fn is_whole(site: &mut Site, listing: &Listing, choice: &Choice, is_writable: bool) -> bool {
@@ -74,9 +94,35 @@ pub(super) fn step(
     Ok(position.step(&Rules::default(), &Marks::default(), 0))
 }
 
+/// Joins the small pages of each partition: a request takes only one of each.
+fn joined(pages: Pages) -> Pages {
+    let (mut runs, mut open) = (Vec::<(usize, Vec<Bytes>)>::new(), BTreeMap::<usize, (usize, usize)>::new());
+    for (index, batches) in pages {
+        if let Some((place, bytes)) =
+            open.get_mut(&index).filter(|(_, bytes)| bytes + batches.len() <= JOINED_BYTES)
+        {
+            *bytes += batches.len();
+            runs[*place].1.push(batches);
+        } else {
+            open.insert(index, (runs.len(), batches.len()));
+            runs.push((index, vec![batches]));
+        }
+    }
+    let join = |mut run: Vec<Bytes>| if run.len() == 1 { run.remove(0) } else { run.concat().into() };
+    runs.into_iter().map(|(index, run)| (index, join(run))).collect()
+}
+
 impl<'a> Fill<'a> {
     pub(crate) const fn new(site: &'a mut Site, choice: &'a Choice, progress: &'a Cell<i64>) -> Self {
-        Self { site, choice, mirror_id: Uuid::nil(), partitions: Vec::new(), is_known: false, progress }
+        Self {
+            site,
+            choice,
+            mirror_id: Uuid::nil(),
+            partitions: Vec::new(),
+            is_known: false,
+            is_held_up: false,
+            progress,
+        }
     }
 
     pub(crate) fn ends(&self) -> Vec<i64> {
@@ -87,15 +133,21 @@ impl<'a> Fill<'a> {
         let chain = &self.choice.topic.chain;
         // Empty partitions have no pages, and an interrupted copy may lack its log start.
         self.write((0..chain.parts.len()).map(|index| (index, Bytes::new())).collect()).await?;
-        replay(store, chain, &self.ends(), async |pages| self.write(pages).await).await
+        replay(store, chain, &self.ends(), async |pages| self.write(joined(pages)).await)
+            .await
+            .map_err(|it| it.to_string())
     }
 
     async fn write(&mut self, mut pages: Pages) -> Result<(), String> {
-        let mut retry = Retry::new();
+        let (mut retry, mut since) = (Retry::new(), Instant::now());
         while !pages.is_empty() {
             match if self.is_known { self.send(&mut pages).await } else { self.ask().await } {
-                Ok(true) => retry = Retry::new(),
+                Ok(true) => (retry, since) = (Retry::new(), Instant::now()),
                 Ok(false) => {}
+                // A tiered topic refuses records while its disks wait for the store.
+                Err(_) if retry.is_over() && self.is_held_up && since.elapsed() < OUTAGE_PATIENCE => {
+                    retry = Retry::new()
+                }
                 Err(error) if retry.is_over() => return Err(error),
                 Err(_) => {
                     self.is_known = false;
@@ -108,6 +160,7 @@ impl<'a> Fill<'a> {
 
     /// Asks where the mirror ends. That is no progress.
     async fn ask(&mut self) -> Result<bool, String> {
+        self.is_held_up = false;
         let (name, count) = (&self.choice.name, self.choice.topic.chain.parts.len());
         let listing = self.site.listing_of(Some(name)).await?;
         let mirror = listing
@@ -169,6 +222,8 @@ impl<'a> Fill<'a> {
             for ((index, after), result) in
                 sent.remove(&leader).unwrap_or_default().1.into_iter().zip(results)
             {
+                self.is_held_up = result.error_code == ResponseError::NotEnoughReplicas.code()
+                    && self.choice.topic.configs.contains_key(ENABLE);
                 self.site.side.check(result.error_code, result.error_message.as_ref())?;
                 self.note(index, leader, after);
             }

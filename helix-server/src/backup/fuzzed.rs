@@ -17,7 +17,8 @@ pub fn read_backup(bytes: &[u8]) {
     if let Ok((pages, rest)) = postcard::take_from_bytes::<Vec<Page>>(&bytes) {
         drop(object::pages("", &[&object::frame("", &pages), rest].concat().into()));
     }
-    if let Ok(manifest) = postcard::from_bytes::<Manifest>(&bytes) {
+    if let Ok((mut manifest, rest)) = postcard::take_from_bytes::<Manifest>(&bytes) {
+        manifest.settings = postcard::from_bytes(rest).ok();
         assert!(Manifest::decode(manifest.round, &manifest.encode()).is_ok());
     }
     drop(fill::step(

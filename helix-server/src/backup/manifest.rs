@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::access::Access;
 use super::chain::Chain;
+use super::settings::Settings;
 use crate::mirror::settings::Values;
 use crate::store::{StoreError, object};
 use crate::versioned;
@@ -35,6 +37,9 @@ pub(crate) struct Manifest {
     /// When the offsets of all groups were last read.
     pub(super) offsets_ms: Option<i64>,
     pub(crate) access: Access,
+    /// They follow in a frame of their own, which earlier releases neither write nor read.
+    #[serde(skip)]
+    pub(crate) settings: Option<Settings>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -65,20 +70,29 @@ pub(super) fn round_of(object: &str) -> Option<u64> {
     object.rsplit_once('/')?.1.parse().ok().filter(|round| name(*round) == object)
 }
 
+fn pack(round: u64, value: &impl Serialize) -> Bytes {
+    let packed = zstd::encode_all(&versioned::encode(value)[..], 0).expect("it reads and writes memory");
+    object::frame(&name(round), &packed)
+}
+
+/// Also returns the bytes that follow.
+fn unpack<T: DeserializeOwned>(round: u64, bytes: &Bytes) -> Result<(T, Bytes), StoreError> {
+    let ((packed, rest), mut plain) = (object::unframe::<Vec<u8>>(&name(round), bytes)?, Vec::new());
+    let unpacked = zstd::Decoder::new(&packed[..]).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut plain));
+    let value = unpacked.ok().and_then(|_| versioned::decode(&plain).ok());
+    Ok((value.ok_or_else(|| StoreError::damaged(&name(round)))?, rest))
+}
+
 impl Manifest {
     pub(super) fn encode(&self) -> Bytes {
-        let packed = zstd::encode_all(&versioned::encode(self)[..], 0).expect("it reads and writes memory");
-        object::frame(&name(self.round), &packed)
+        let settings = self.settings.as_ref().map(|it| pack(self.round, it));
+        [pack(self.round, self), settings.unwrap_or_default()].concat().into()
     }
 
     pub(super) fn decode(round: u64, bytes: &Bytes) -> Result<Self, StoreError> {
-        let (packed, mut plain) = (object::unframe::<Vec<u8>>(&name(round), bytes)?.0, Vec::new());
-        let unpacked =
-            zstd::Decoder::new(&packed[..]).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut plain));
-        unpacked
-            .ok()
-            .and_then(|_| versioned::decode(&plain).ok())
-            .ok_or_else(|| StoreError::damaged(&name(round)))
+        let (manifest, rest) = unpack(round, bytes)?;
+        let settings = if rest.is_empty() { None } else { Some(unpack(round, &rest)?.0) };
+        Ok(Self { settings, ..manifest })
     }
 
     pub(crate) fn chains(&self) -> impl Iterator<Item = &Chain> {

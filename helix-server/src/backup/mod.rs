@@ -4,6 +4,7 @@
 //! restore, `replay` reads a chain, and `fill` writes it to a mirror.
 
 pub(crate) mod access;
+mod audit;
 pub(crate) mod catalog;
 pub(crate) mod chain;
 pub(crate) mod choice;
@@ -16,6 +17,7 @@ pub(crate) mod manifest;
 pub(crate) mod offsets;
 pub(crate) mod replay;
 pub(crate) mod round;
+pub(crate) mod settings;
 mod sizes;
 #[cfg(test)]
 mod tests;

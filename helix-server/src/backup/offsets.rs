@@ -60,40 +60,34 @@ pub(crate) struct Target<'a> {
     pub(crate) ends: Vec<i64>,
 }
 
-/// Restores the offsets of a group, and reads them back. Returns the topics in which a client was faster.
-pub(crate) async fn restore<'a>(
-    site: &mut Site,
-    group: &str,
-    targets: &[&Target<'a>],
-) -> Result<BTreeSet<&'a str>, String> {
+/// Restores the offsets of a group, and reads them back. Returns false if a client was faster.
+pub(crate) async fn restore(site: &mut Site, group: &str, target: &Target<'_>) -> Result<bool, String> {
     let id = GroupId(text(group));
     let coordinators = offsets::coordinators(site, vec![text(group)]).await?;
     for _ in 0..2 {
-        let here =
-            offsets::fetch(site, coordinators.clone()).await.remove(&id).ok_or("it has no coordinator")??;
-        let (mut request, mut taken) =
-            (OffsetCommitRequest::default().with_group_id(id.clone()), BTreeSet::new());
-        for target in targets {
-            for (index, (offset, metadata)) in &target.saved.offsets[group] {
-                let Some(offset) = target.ends.get(*index as usize).map(|end| *end.min(offset)) else {
-                    continue;
-                };
-                let key = (target.name.to_owned(), *index);
-                match here.get(&key) {
-                    Some(it) if it.committed_offset == offset => {}
-                    Some(it) if !is_tagged(&it.unknown_tagged_fields) => drop(taken.insert(target.name)),
-                    stored => {
-                        let copy = OffsetCopy {
-                            topic_id: target.id,
-                            expected: stored.map(|it| it.committed_offset),
-                        };
-                        request.topics.push(offsets::copy_of(&key, offset, text(metadata), copy));
-                    }
+        let here = offsets::fetch_of(site, coordinators.clone(), Some((target.name, target.ends.len())))
+            .await
+            .remove(&id)
+            .ok_or("it has no coordinator")??;
+        let (mut request, mut is_whole) = (OffsetCommitRequest::default().with_group_id(id.clone()), true);
+        for (index, (offset, metadata)) in &target.saved.offsets[group] {
+            let Some(offset) = target.ends.get(*index as usize).map(|end| *end.min(offset)) else {
+                continue;
+            };
+            let key = (target.name.to_owned(), *index);
+            here.get(&key).map_or(Ok(()), |it| site.side.check(it.error_code, None))?;
+            match here.get(&key) {
+                Some(it) if it.committed_offset == offset => {}
+                Some(it) if !is_tagged(&it.unknown_tagged_fields) => is_whole = false,
+                stored => {
+                    let copy =
+                        OffsetCopy { topic_id: target.id, expected: stored.map(|it| it.committed_offset) };
+                    request.topics.push(offsets::copy_of(&key, offset, text(metadata), copy));
                 }
             }
         }
         if request.topics.is_empty() {
-            return Ok(taken);
+            return Ok(is_whole);
         }
         offsets::commit(site, coordinators[&id], request).await?;
     }

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::access::Access;
+use super::audit::Audit;
 use super::catalog::{self, Catalog, RoundError};
 use super::chain::Chain;
 use super::extend::Extension;
@@ -42,13 +43,23 @@ pub(crate) struct Saver<'a> {
     /// Every topic gets a new chain in the next round.
     pub(crate) is_full: bool,
     prune_at: Instant,
+    pub(crate) audit: Audit,
 }
 
 impl<'a> Saver<'a> {
     pub(crate) fn new(store: &'a Store, shared: &'a Shared, site: Site, last: Manifest) -> Self {
         let manifest = Manifest { writer: Env::real().random_u64(), ..last };
         let workers = std::array::from_fn(|_| site.again());
-        Self { store, shared, site, workers, manifest, is_full: false, prune_at: Instant::now() }
+        Self {
+            store,
+            shared,
+            site,
+            workers,
+            manifest,
+            is_full: false,
+            prune_at: Instant::now(),
+            audit: Audit::default(),
+        }
     }
 
     /// Returns whether the time was enough. Errors of single partitions and groups go to `shared`.
@@ -64,6 +75,11 @@ impl<'a> Saver<'a> {
         self.prune()
             .await
             .unwrap_or_else(|error| self.shared.report(format!("can't delete old rounds: {error}")));
+        for error in self.audit.step(self.store, &self.manifest, Instant::now() + time / 10).await {
+            self.shared.report(error);
+        }
+        let read = self.manifest.settings.get_or_insert_default().update(&mut self.site, &listing).await;
+        read.unwrap_or_else(|error| self.shared.report(format!("can't save the settings: {error}")));
         let mut offsets = offsets::Read::of(&mut self.site, &listing).await;
         // Again, or the last manifest of a topic that was just deleted would lack its offsets.
         let listing = self.listing().await?.only(selects);
@@ -139,7 +155,11 @@ impl<'a> Saver<'a> {
         for (name, topic) in &mut self.manifest.topics {
             let listed = &listing.topics[name];
             let bytes = listed.partitions(name).map(|it| sizes.of(&it).ok()).sum();
-            if (self.is_full && !topic.chain.parts.is_empty()) || topic.needs_new_chain(bytes, now_ms()) {
+            let is_broken = self.audit.broken.contains(&topic.chain.folder());
+            if (self.is_full && !topic.chain.parts.is_empty())
+                || (is_broken && topic.successor.is_none())
+                || topic.needs_new_chain(bytes, now_ms())
+            {
                 topic.successor = Some(new_chain(self.manifest.round));
             }
             // An outdated node may list fewer.

@@ -43,7 +43,7 @@ async fn a_lost_object_ends_only_the_partitions_that_need_it() {
             Ok(())
         })
         .await;
-        assert_eq!((outcome, read), (expected, vec![(0, start), (1, 0)]));
+        assert_eq!((outcome.map_err(|it| it.to_string()), read), (expected, vec![(0, start), (1, 0)]));
     }
 }
 

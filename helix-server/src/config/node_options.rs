@@ -26,4 +26,6 @@ pub(super) struct NodeOptions {
     pub(super) registry_listen: Option<HostPort>,
     /// `errors.deadletterqueue.topic.name.prefix`.
     pub(super) dead_letter_prefix: Option<String>,
+    /// `helix.restored.from`.
+    pub(super) restored_from: Option<String>,
 }

@@ -187,6 +187,7 @@ macro_rules! properties {
             SWEEP_INTERVAL,
             UPLOAD_RATE,
             REGISTRY_LISTEN,
+            RESTORED,
         ];
     };
 }
@@ -266,6 +267,21 @@ const REMOTE_STORE: Property = Property {
     dynamic: false,
     set: |config, text, _| tiering::read_store(text).map(|url| config.node_options_mut().remote.store = url),
     show: |config| config.remote().store.as_deref().unwrap_or(NOT_SET).to_owned(),
+};
+
+const RESTORED: Property = Property {
+    name: tiering::RESTORED_FROM,
+    doc: "`backup restore` notes here what it has restored, so that a repetition brings back no deleted user.",
+    type_name: "text",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    dynamic: true,
+    set: |config, text, _| {
+        config.node_options_mut().restored_from = Some(text.to_owned()).filter(|it| !it.is_empty());
+        Ok(())
+    },
+    show: |config| config.node_options().restored_from.as_deref().unwrap_or(NOT_SET).to_owned(),
 };
 
 const SWEEP_INTERVAL: Property = Property {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::properties::BrokerConfig;
-use super::tiering::{ENABLE, Remote, Tiering, is_true};
+use super::tiering::{ENABLE, Remote, Tiering, is_enabled};
 use super::topic::Draft;
 
 const MAX_SEGMENT_BYTES: usize = 32 << 20;
@@ -27,7 +27,7 @@ impl BrokerConfig {
 
 impl Tiering {
     pub(crate) fn of(own: &BTreeMap<String, String>, broker: &BrokerConfig) -> Option<Self> {
-        own.get(ENABLE).filter(|it| is_true(it))?;
+        is_enabled(own).then_some(())?;
         let Draft { config, tiering, .. } = Draft::of(own, broker);
         Some(Self {
             segment_bytes: config.segment_bytes.min(MAX_SEGMENT_BYTES).min(broker.tier_memory_bytes()) as u64,

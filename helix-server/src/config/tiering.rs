@@ -1,7 +1,10 @@
-//! The settings of tiered topics.
+//! The settings of tiered topics and restores.
+
+use std::collections::BTreeMap;
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 pub(crate) const STORE: &str = "helix.remote.store";
+pub(crate) const RESTORED_FROM: &str = "helix.restored.from";
 pub(crate) const STORE_FORMS: &str =
     "write the store as s3://BUCKET/PREFIX or file:///FOLDER, without credentials";
 
@@ -41,6 +44,10 @@ pub(crate) struct Tiering {
     pub(crate) compacts: bool,
 }
 
-pub(super) fn is_true(value: &str) -> bool {
+pub(crate) fn is_true(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("true")
+}
+
+pub(crate) fn is_enabled(of_topic: &BTreeMap<String, String>) -> bool {
+    of_topic.get(ENABLE).is_some_and(|it| is_true(it))
 }

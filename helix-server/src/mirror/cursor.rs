@@ -23,8 +23,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 const YIELD_FOR: Duration = Duration::from_secs(1);
 /// Bad responses in a row that stop a partition.
 const MAX_TRIES: u32 = 3;
-/// Kafka sends neither records nor an error from a batch with a damaged length.
-const STARVED_AFTER: Duration = Duration::from_secs(10);
+/// Kafka sends neither records nor an error from a batch with a damaged length. A slow store ends sooner.
+const STARVED_AFTER: Duration = Duration::from_secs(30);
 /// Fewer failures in a row are what an election causes.
 const REPORTED_FAILURES: u32 = 6;
 

@@ -18,7 +18,7 @@ const TIERING_TOPIC: &str = "__remote_log_metadata";
 pub(crate) struct Listing {
     pub(crate) cluster_id: String,
     pub(crate) has_mirrors: bool,
-    pub(super) nodes: BTreeMap<i32, HostPort>,
+    pub(crate) nodes: BTreeMap<i32, HostPort>,
     pub(crate) topics: BTreeMap<String, Listed>,
 }
 

@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
@@ -272,6 +272,22 @@ pub(crate) async fn fetch(
     site: &mut Site,
     coordinators: BTreeMap<GroupId, i32>,
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
+    fetch_of(site, coordinators, None).await
+}
+
+/// Of one topic with so many partitions, or of all.
+pub(crate) async fn fetch_of(
+    site: &mut Site,
+    coordinators: BTreeMap<GroupId, i32>,
+    topic: Option<(&str, usize)>,
+) -> BTreeMap<GroupId, Result<Committed, String>> {
+    let topics = topic.map(|(name, count)| {
+        vec![
+            OffsetFetchRequestTopics::default()
+                .with_name(topic_name(name))
+                .with_partition_indexes((0..count as i32).collect()),
+        ]
+    });
     let (side, mut requests, mut found) = (site.side, BTreeMap::new(), BTreeMap::new());
     let empty = match side {
         Side::Source => OffsetFetchRequest::default().with_require_stable(true),
@@ -279,7 +295,8 @@ pub(crate) async fn fetch(
         Side::Helix => OffsetFetchRequest::default().with_unknown_tagged_fields(tagged(&())),
     };
     for (group, node) in &coordinators {
-        let group = OffsetFetchRequestGroup::default().with_group_id(group.clone()).with_topics(None);
+        let group =
+            OffsetFetchRequestGroup::default().with_group_id(group.clone()).with_topics(topics.clone());
         requests.entry(*node).or_insert_with(|| empty.clone()).groups.push(group);
     }
     for (node, response) in site.each(requests, 8..=8).await {

@@ -3,23 +3,27 @@
 
 use std::error::Error as StdError;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
-use hyper::body::{Body as _, Bytes};
+use hyper::body::{Body as _, Bytes, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{HOST, HeaderValue};
+use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// An upload gets time for its bytes at this rate.
 const MIN_BYTES_PER_S: u64 = 64 << 10;
+/// So much of an upload may wait in the buffers of a slow connection.
+const BUFFERED_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Error)]
 pub(crate) enum HttpError {
@@ -78,9 +82,7 @@ pub(crate) async fn send(
     let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next()).unwrap_or_default();
     request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(host).map_err(other)?);
     *request.uri_mut() = uri.path_and_query().map_or("/", |path| path.as_str()).parse().map_err(other)?;
-    let upload = Duration::from_secs(request.body().size_hint().lower() / MIN_BYTES_PER_S);
-    let (head, mut body) =
-        timeout(limits.patience + upload, sender.send_request(request)).await??.into_parts();
+    let (head, mut body) = upload(sender, request, limits.patience).await?.into_parts();
     // Chunks are copied: a list of tiny ones would take many times their bytes.
     let mut bytes = Vec::new();
     while (limits.reads_any_body || head.status == StatusCode::OK)
@@ -93,6 +95,41 @@ pub(crate) async fn send(
         bytes.extend_from_slice(&chunk);
     }
     Ok(Response::from_parts(head, bytes.into()))
+}
+
+/// Gives up once the server has neither taken bytes nor answered for a while, however large the request is.
+async fn upload(
+    sender: &mut Sender,
+    mut request: Request<Body>,
+    patience: Duration,
+) -> Result<Response<Incoming>, HttpError> {
+    let total_bytes = request.body().size_hint().lower();
+    let after = move |bytes: u64| {
+        Instant::now()
+            + patience
+            + Duration::from_secs(total_bytes.min(BUFFERED_BYTES + bytes) / MIN_BYTES_PER_S)
+    };
+    let deadline = Arc::new(Mutex::new(after(0)));
+    if total_bytes > BUFFERED_BYTES {
+        let deadline = Arc::clone(&deadline);
+        // A mapped body no longer knows its length.
+        request.headers_mut().insert(CONTENT_LENGTH, total_bytes.into());
+        request = request.map(|body| {
+            body.map_frame(move |frame| {
+                *deadline.lock() = after(frame.data_ref().map_or(0, Bytes::len) as u64);
+                frame
+            })
+            .boxed_unsync()
+        });
+    }
+    let mut response = std::pin::pin!(sender.send_request(request));
+    loop {
+        let until = *deadline.lock();
+        match timeout_at(until, &mut response).await {
+            Err(_) if *deadline.lock() > until => {}
+            outcome => return Ok(outcome??),
+        }
+    }
 }
 
 /// Like [`send`], as the only request of a stream.

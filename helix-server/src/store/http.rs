@@ -12,11 +12,12 @@ use object_store::{ClientConfigKey, ClientOptions};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::policy::MAX_SILENCE;
 use crate::env::Env;
 use crate::security::http_client::HttpCall;
 use crate::security::http_connection::{self, HttpError as SendError, Limits, Sender};
 
-const LIMITS: Limits = Limits { patience: Duration::from_secs(20), max_bytes: 1 << 30, reads_any_body: true };
+const LIMITS: Limits = Limits { patience: MAX_SILENCE, max_bytes: 1 << 30, reads_any_body: true };
 /// Servers close idle connections soon after this.
 const MAX_IDLE: Duration = Duration::from_secs(4);
 
@@ -90,15 +91,44 @@ async fn connect(uri: &Uri) -> Result<Sender, SendError> {
 fn explain(status: StatusCode, body: &[u8]) -> String {
     let body = String::from_utf8_lossy(body);
     let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
-    let code = String::from_iter(code.chars().take_while(char::is_ascii_alphanumeric).take(60));
-    let advice = match status.as_u16() {
-        _ if code == "NoSuchBucket" => "create the bucket",
-        _ if code == "RequestTimeTooSkewed" => "correct the clock",
-        401 | 403 => "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
-        400 | 404 | 405 => "check AWS_ENDPOINT and AWS_REGION",
-        _ => "check the server",
-    };
+    let code =
+        String::from_iter(code.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == '.').take(60));
+    let advice = advice(status.as_u16(), &code, &body);
     if code.is_empty() { advice.to_owned() } else { format!("{code}; {advice}") }
+}
+
+fn advice(status: u16, code: &str, body: &str) -> &'static str {
+    let names = |word| body.to_lowercase().contains(word);
+    match (status, code) {
+        (_, "NoSuchBucket") => "create the bucket",
+        (_, "RequestTimeTooSkewed") => "correct the clock",
+        (_, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => {
+            "renew the session token; AWS_SHARED_CREDENTIALS_FILE allows that without a restart"
+        }
+        (_, "InvalidObjectState") => "the object is archived: restore it, and remove the lifecycle rule",
+        (_, "BadDigest" | "XAmzContentSHA256Mismatch" | "IncompleteBody" | "RequestTimeout") => {
+            "the upload has not arrived whole: check the network"
+        }
+        (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
+            "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        }
+        (301 | 307 | 404 | 405, _)
+        | (400, "" | "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException") => {
+            "check AWS_ENDPOINT and AWS_REGION"
+        }
+        (429, _) | (_, "SlowDown") => "the server limits the rate of requests: wait, or raise its limit",
+        _ if code.starts_with("KMS") || names("kms:") => {
+            "enable the bucket's encryption key, and allow its use"
+        }
+        _ if status == 507 || code.contains("Quota") || code.contains("Full") => {
+            "the store is full: add space"
+        }
+        (400 | 501, _) if names("checksum") => {
+            "set AWS_CHECKSUM_ALGORITHM to sha256 if the server wants checksums, or to none if it has none"
+        }
+        (401 | 403, _) => "check the rights of the key, and the bucket's policy and locks",
+        _ => "check the server",
+    }
 }
 
 #[cfg(test)]
@@ -109,5 +139,13 @@ mod tests {
     fn an_error_keeps_only_its_code() {
         let body = b"<Error><Code>NoSuchBucket</Code><AWSAccessKeyId>secret</AWSAccessKeyId></Error>";
         assert_eq!(explain(StatusCode::NOT_FOUND, body), "NoSuchBucket; create the bucket");
+        for (code, cause) in [
+            ("ExpiredToken", "session token"),
+            ("KMS.DisabledException", "encryption key"),
+            ("InvalidObjectState", "archived"),
+        ] {
+            let text = explain(StatusCode::BAD_REQUEST, format!("<Code>{code}</Code>").as_bytes());
+            assert!(text.starts_with(code) && text.contains(cause), "{text}");
+        }
     }
 }

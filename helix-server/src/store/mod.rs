@@ -1,8 +1,10 @@
 //! A store: a prefix in an S3 bucket, or a folder.
 
 mod http;
+pub(crate) mod key_file;
 pub(crate) mod object;
 mod open;
+pub(crate) mod policy;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -43,18 +45,30 @@ pub(crate) struct Store {
     pub(crate) url: String,
     objects: Arc<dyn ObjectStore>,
     folder: Option<PathBuf>,
+    retries: policy::Retries,
 }
 
 impl Store {
     /// With [`PutMode::Create`], it fails if the name is taken.
     pub(crate) async fn put(&self, name: &str, chunks: Vec<Bytes>, mode: PutMode) -> Result<(), StoreError> {
-        self.check_folder()?;
-        let put = self.objects.put_opts(&name.into(), chunks.into_iter().collect(), mode.into()).await;
-        put.map(drop).map_err(|error| self.failed(&error))
+        self.retries
+            .run(|| async {
+                self.check_folder()?;
+                let put = self
+                    .objects
+                    .put_opts(&name.into(), chunks.iter().cloned().collect(), mode.clone().into())
+                    .await;
+                put.map(drop).map_err(|error| self.failed(&error))
+            })
+            .await
     }
 
     /// A range may reach beyond the end.
     pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
+        self.retries.run(|| self.get_once(name, range.clone())).await
+    }
+
+    async fn get_once(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StoreError> {
         let (path, start) = (Path::from(name), range.as_ref().map(|it| it.start));
         let get = async |options| self.objects.get_opts(&path, options).await;
         match async { get(GetOptions::new().with_range(range)).await?.bytes().await }.await {
@@ -63,8 +77,9 @@ impl Store {
                 self.check_folder().and(Err(StoreError::Lost { name: name.to_owned(), how: "missing" }))
             }
             // No range may begin after the last byte.
-            Err(_)
+            Err(error)
                 if start.is_some()
+                    && !policy::is_busy(&error.to_string())
                     && get(GetOptions::new().with_head(true))
                         .await
                         .is_ok_and(|it| Some(it.meta.size) <= start) =>
@@ -89,7 +104,16 @@ impl Store {
         &self,
         folder: &str,
         after: Option<&str>,
-        is_wanted: impl Fn(&str) -> bool,
+        is_wanted: impl Fn(&str) -> bool + Sync,
+    ) -> Result<Vec<(String, i64)>, StoreError> {
+        self.retries.run(|| self.list_once(folder, after, &is_wanted)).await
+    }
+
+    async fn list_once(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<(String, i64)>, StoreError> {
         self.check_folder()?;
         let listed = match after {
@@ -103,12 +127,23 @@ impl Store {
         Ok(listed)
     }
 
+    /// The names in a folder, in order.
+    pub(crate) async fn names(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        Ok(self.list(folder, None).await?.into_iter().map(|(name, _)| name).collect())
+    }
+
     pub(crate) async fn folders(&self, parent: &str) -> Result<Vec<String>, StoreError> {
-        let listed = self.objects.list_with_delimiter(Some(&parent.into())).await;
-        Ok(listed.map_err(|error| self.failed(&error))?.common_prefixes.into_iter().map(Into::into).collect())
+        let list = || async {
+            self.objects.list_with_delimiter(Some(&parent.into())).await.map_err(|error| self.failed(&error))
+        };
+        Ok(self.retries.run(list).await?.common_prefixes.into_iter().map(Into::into).collect())
     }
 
     pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), StoreError> {
+        self.retries.run(|| self.delete_once(names.clone())).await
+    }
+
+    async fn delete_once(&self, names: Vec<String>) -> Result<(), StoreError> {
         let mut outcomes = self.objects.delete_stream(stream::iter(names).map(|it| Ok(it.into())).boxed());
         while let Some(outcome) = outcomes.next().await {
             match outcome {
@@ -125,11 +160,12 @@ impl Store {
             Some(root) => {
                 let path = root.join(name);
                 let removed = Env::real().spawn_blocking(|| std::fs::remove_dir_all(path)).await;
-                removed.map_err(|error| self.failed(&error))?.map_err(|error| self.failed(&error))
+                match removed.map_err(|error| self.failed(&error))? {
+                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.failed(&error)),
+                    _ => self.check_folder(),
+                }
             }
-            None => {
-                self.delete(self.list(name, None).await?.into_iter().map(|(name, _)| name).collect()).await
-            }
+            None => self.delete(self.names(name).await?).await,
         }
     }
 

@@ -19,7 +19,7 @@ const PREFIX_BYTES: usize = 8;
 pub(crate) struct Page {
     pub(crate) partition: u32,
     pub(crate) offsets: Range<i64>,
-    bytes: u32,
+    pub(crate) bytes: u32,
     checksum: u32,
 }
 

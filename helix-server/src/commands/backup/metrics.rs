@@ -20,8 +20,13 @@ pub(super) fn saved(manifest: &Manifest) -> Vec<Family> {
     ]
 }
 
-pub(super) fn work(errors: Option<usize>, copied_bytes: u64) -> [Family; 2] {
+pub(super) fn work(errors: Option<usize>, copied_bytes: u64, missing_objects: u64) -> [Family; 3] {
     [
+        (
+            "missing_objects_total",
+            "Objects that this process has found missing in the store.",
+            one(Some(missing_objects as i64)),
+        ),
         ("errors", "Errors in the last round; the log has them.", one(errors.map(|count| count as i64))),
         (
             "copied_bytes_total",

@@ -7,6 +7,9 @@ mod metrics;
 mod restore;
 mod rights;
 mod run;
+mod settings;
+mod space;
+mod stage;
 mod verify;
 
 use clap::{Args, Subcommand};

@@ -1,11 +1,13 @@
 //! `backup restore`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
-use futures_util::TryFutureExt;
 
 use super::choose::Chosen;
-use super::copy::{self, Faults};
-use super::rights;
+use super::space::{self, Demand};
+use super::stage::Stage;
+use super::{copy, rights, settings};
 use crate::backup::catalog::Catalog;
 use crate::backup::choice::Choice;
 use crate::backup::manifest::Manifest;
@@ -18,6 +20,7 @@ use crate::commands::output::{Change, Output, counted, warn};
 use crate::commands::progress::{StatusLine, showing};
 use crate::commands::schemas::api::Api;
 use crate::commands::time;
+use crate::config::tiering::{ENABLE, is_true};
 use crate::config::topic::REGISTRY;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
 use crate::mirror::listing::Listing;
@@ -29,10 +32,19 @@ use crate::store::Store;
 const NOT_ADOPTED: &str =
     "it is restored, but the registry doesn't use it yet: run `helix-server schemas adopt`";
 const OTHER_SCHEMAS: &str = "the cluster has its own, whose ids may mean other schemas. To replace it, run `helix-server schemas release` and delete that topic";
+const OPEN: &str = "the saved cluster had an authorizer, and this one lets everyone read a topic without ACLs: change that, or add --allow-open";
+const SAME_CLUSTER: &str =
+    "this is the cluster that was saved, and it would get revoked rights back: name topics with --topic";
 const EXISTS: &str =
     "the cluster has a topic of this name, which stays as it is: restore beside it with --topic and --as";
 
+const NO_SCHEMAS: &str = "it has its records, but stays read-only until _schemas is restored";
+
+/// Why topics are not restored, by their names.
+type Faults = BTreeMap<String, String>;
+
 #[derive(Debug, PartialEq, Eq, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
     chosen: Chosen,
@@ -54,6 +66,12 @@ pub(super) struct RestoreArgs {
     /// Restore although the saved cluster had ACLs and this one enforces none
     #[arg(long)]
     allow_open: bool,
+    /// Restore although the disks seem too small
+    #[arg(long)]
+    skip_space_check: bool,
+    /// Add missing users, ACLs, quotas and settings although an earlier restore has done so
+    #[arg(long, conflicts_with = "topic")]
+    repeat_rights: bool,
 }
 
 impl RestoreArgs {
@@ -62,7 +80,7 @@ impl RestoreArgs {
             return Err(Failure::new("--as needs exactly one --topic"));
         }
         let (store, mut site) =
-            (Store::open(&self.chosen.url)?, Site::new(Side::Helix, connection.settings()?));
+            (Store::open(&self.chosen.url)?.patient(warn), Site::new(Side::Helix, connection.settings()?));
         let (mut changes, mut faults) = (Vec::new(), Faults::new());
         let registry = Api(connection.registry(None)?);
         let outcome = self.restore(&store, &mut site, &registry, &mut changes, &mut faults).await;
@@ -89,27 +107,122 @@ impl RestoreArgs {
         let pin = |name: &str| listing.topics.get(self.name.as_deref().unwrap_or(name))?.source.as_deref();
         let (manifest, mut choices) = self.chosen.topics(&mut catalog, pin).await?;
         choices.iter_mut().zip(&self.name).for_each(|(choice, name)| choice.name.clone_from(name));
+        for choice in choices.iter_mut().filter(|it| !it.is_registry()) {
+            choice.topic.configs.extend(self.config.clone());
+        }
         put_schemas_first(&mut choices, &manifest, &listing);
-        if manifest.access.acls.is_some() && !self.allow_open && !acls::is_closed(site).await? {
-            return Err(Failure::new(
-                "the saved cluster had an authorizer, and this one lets everyone read a topic without ACLs: change that, or add --allow-open",
-            ));
+        self.check(site, &listing, &manifest).await?;
+        if !self.skip_space_check {
+            let checking = space::check(site, &listing, store, self.demands(&listing, &choices));
+            showing(|| "measuring the space that the topics need".to_owned(), checking).await?;
         }
-        if self.chosen.topic.is_empty() {
-            if manifest.cluster_id == listing.cluster_id {
-                return Err(Failure::new(
-                    "this is the cluster that was saved, and it would get revoked rights back: name topics with --topic",
-                ));
+        let lacks_quotas = self.restore_rights(site, &listing, &manifest, changes).await?;
+        let begun = self.begin_all(site, &listing, registry, &choices, changes, faults).await?;
+        // No topic takes records before its schemas are back.
+        let mut has_schemas = faults.get(SCHEMAS_TOPIC).is_none_or(|it| it != NOT_ADOPTED);
+        for part in begun.chunk_by(|one, _| one.name != SCHEMAS_TOPIC) {
+            let finish = async |site: &mut Site, choice: &Choice, target: &Target<'_>| {
+                has_schemas.then_some(()).ok_or(NO_SCHEMAS)?;
+                self.finish(site, choice, target).await?;
+                adopt(registry, choice).await
+            };
+            for (choice, outcome) in copy::topics(site, store, part, &finish).await {
+                match outcome {
+                    Ok(()) => changes.push(change(choice, "restored")),
+                    Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
+                }
             }
-            rights::restore(site, &manifest.access, self.dry_run, changes).await?;
+            has_schemas = !faults.contains_key(SCHEMAS_TOPIC);
         }
+        // Last, or they would slow the restore down.
+        if lacks_quotas {
+            rights::restore_quotas(site, &manifest.access, self.dry_run, changes).await?;
+            self.reach(site, &manifest, Stage::Quotas).await?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self, site: &mut Site, listing: &Listing, manifest: &Manifest) -> Result<(), String> {
+        if manifest.access.acls.is_some() && !self.allow_open && !acls::is_closed(site).await? {
+            return Err(OPEN.to_owned());
+        }
+        if self.chosen.topic.is_empty() && manifest.cluster_id == listing.cluster_id {
+            return Err(SAME_CLUSTER.to_owned());
+        }
+        Ok(())
+    }
+
+    fn demands<'a>(&self, listing: &Listing, choices: &'a [Choice]) -> Vec<Demand<'a>> {
+        let demand = |choice: &'a Choice| {
+            let is_set = |name| choice.topic.configs.get(name).is_some_and(|it| is_true(it));
+            let replicas = self.replication_factor.unwrap_or(choice.topic.replication_factor).max(1) as usize;
+            Demand { choice, replicas, is_tiered: is_set(ENABLE) && !is_set("remote.log.copy.disable") }
+        };
+        let is_due = |it: &&Choice| {
+            listing.topics.get(&it.name).is_none_or(|here| here.source.as_ref() == Some(&it.pin))
+        };
+        choices.iter().filter(is_due).map(demand).collect()
+    }
+
+    /// Restores what belongs to no topic, but only once. Returns whether the quotas are still to come.
+    async fn restore_rights(
+        &self,
+        site: &mut Site,
+        listing: &Listing,
+        manifest: &Manifest,
+        changes: &mut Vec<Change>,
+    ) -> Result<bool, Failure> {
+        if manifest.cluster_id == listing.cluster_id {
+            return Ok(false);
+        }
+        if !self.chosen.topic.is_empty() {
+            // Single topics need no right to the cluster's settings.
+            drop(self.stage(site, listing, manifest).await);
+            return Ok(false);
+        }
+        let stage = self.stage(site, listing, manifest).await?;
+        if stage >= Stage::Rights && !self.repeat_rights {
+            warn(
+                "this cluster was restored before, so its users, ACLs and settings stay as they are; see --repeat-rights",
+            );
+            return Ok(stage < Stage::Quotas);
+        }
+        rights::restore(site, &manifest.access, self.dry_run, changes).await?;
+        settings::restore(site, listing, manifest, self.dry_run, changes).await?;
+        self.reach(site, manifest, Stage::Rights).await.map(|()| true)
+    }
+
+    /// Earlier releases have noted none, and only their topics tell.
+    async fn stage(&self, site: &mut Site, listing: &Listing, manifest: &Manifest) -> Result<Stage, Failure> {
+        if let Some(stage) = Stage::read(site, &manifest.cluster_id).await? {
+            return Ok(stage);
+        }
+        let stage =
+            if fill::has_restored_any(site, listing, manifest).await { Stage::Quotas } else { Stage::Topics };
+        self.reach(site, manifest, stage).await.map(|()| stage)
+    }
+
+    async fn reach(&self, site: &mut Site, manifest: &Manifest, stage: Stage) -> Result<(), Failure> {
+        if self.dry_run { Ok(()) } else { stage.write(site, &manifest.cluster_id).await }
+    }
+
+    /// Creates all mirrors, before producers can take their names. Returns those that need records.
+    async fn begin_all<'a>(
+        &self,
+        site: &mut Site,
+        listing: &Listing,
+        registry: &Api,
+        choices: &'a [Choice],
+        changes: &mut Vec<Change>,
+        faults: &mut Faults,
+    ) -> Result<Vec<&'a Choice>, Failure> {
         let (mut begun, mut line) = (Vec::new(), StatusLine::late());
-        for choice in &choices {
+        for choice in choices {
             choice.topic.chain.flaw().inspect(|flaw| warn(&format!("topic {} is {flaw}", choice.name)));
         }
-        for choice in &choices {
+        for choice in choices {
             line.show(&format!("preparing {}", choice.name));
-            match self.begin(site, &listing, choice).await {
+            match self.begin(site, listing, choice).await {
                 Ok(false)
                     if choice.is_registry() && registry.call("GET", "/helix/owned", "").await? != true =>
                 {
@@ -125,26 +238,7 @@ impl RestoreArgs {
                 Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
             }
         }
-        drop(line);
-        let mut targets = copy::records(site, store, &begun, faults).await;
-        showing(|| "restoring the offsets of groups".to_owned(), copy::groups(site, &targets, faults))
-            .await?;
-        targets.order_by_key(|target| (target.name != SCHEMAS_TOPIC, target.name));
-        let mut line = StatusLine::late();
-        for (choice, target) in begun.into_iter().zip(&targets) {
-            if !faults.contains_key(target.name) {
-                line.show(&format!("promoting {}", choice.name));
-                match self.finish(site, choice, target).and_then(|()| adopt(registry, choice)).await {
-                    Ok(()) => changes.push(change(choice, "restored")),
-                    Err(fault) => drop(faults.insert(choice.name.clone(), fault)),
-                }
-            }
-        }
-        // Last, or they would slow the restore down.
-        if self.chosen.topic.is_empty() {
-            rights::restore_quotas(site, &manifest.access, self.dry_run, changes).await?;
-        }
-        Ok(())
+        Ok(begun)
     }
 
     /// Creates the mirror. Returns whether anything is left to do.
@@ -227,9 +321,9 @@ async fn adopt(registry: &Api, choice: &Choice) -> Result<(), String> {
     Ok(())
 }
 
-/// No topic takes records before its schemas are back.
+/// Small topics follow, so that most applications can start soon.
 fn put_schemas_first(choices: &mut [Choice], manifest: &Manifest, listing: &Listing) {
-    choices.order_by_key(|choice| choice.name != SCHEMAS_TOPIC);
+    choices.order_by_key(|choice| (choice.name != SCHEMAS_TOPIC, choice.topic.chain.bytes));
     let has_schemas = manifest.choose(SCHEMAS_TOPIC).is_some_and(|it| it.is_registry());
     if has_schemas && manifest.cluster_id != listing.cluster_id && !choices.iter().any(Choice::is_registry) {
         warn(

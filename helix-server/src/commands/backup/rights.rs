@@ -62,6 +62,6 @@ pub(super) async fn restore_quotas(
     Ok(())
 }
 
-fn added(name: String, is_dry_run: bool) -> Change {
+pub(super) fn added(name: String, is_dry_run: bool) -> Change {
     Change { name, text: if is_dry_run { "would be added" } else { "added" }.to_owned() }
 }

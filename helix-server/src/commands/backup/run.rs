@@ -107,7 +107,7 @@ impl RunArgs {
         let (mut backoff, mut retry, mut warned) = (Backoff::new(FIRST_PAUSE, every), None, BTreeSet::new());
         let (mut saved, selects) =
             (metrics::saved(&saver.manifest), |name: &str| Selection::any(topics, name));
-        metrics.set("backup", saved.iter().chain(&metrics::work(None, 0)));
+        metrics.set("backup", saved.iter().chain(&metrics::work(None, 0, 0)));
         loop {
             let (begun, before) = (Instant::now(), shared.copied_bytes.get());
             let copied = || shared.copied_bytes.get() - before;
@@ -129,7 +129,11 @@ impl RunArgs {
             }
             metrics.set(
                 "backup",
-                saved.iter().chain(&metrics::work(Some(errors.len()), shared.copied_bytes.get())),
+                saved.iter().chain(&metrics::work(
+                    Some(errors.len()),
+                    shared.copied_bytes.get(),
+                    saver.audit.missing_objects,
+                )),
             );
             let warnings =
                 BTreeSet::from_iter(errors.iter().take(MAX_WARNINGS).cloned().chain(flaws(manifest)));

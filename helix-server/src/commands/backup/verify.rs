@@ -3,7 +3,7 @@
 use super::choose::Chosen;
 use crate::backup::catalog::Catalog;
 use crate::backup::choice::Choice;
-use crate::backup::replay::{Pages, replay};
+use crate::backup::replay::{Pages, ReplayError, replay};
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::progress::StatusLine;
@@ -27,7 +27,15 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
             ));
             Ok(())
         };
-        let fault = replay(&store, chain, &vec![0; chain.parts.len()], count).await.err();
+        let fault = match replay(&store, chain, &vec![0; chain.parts.len()], count).await {
+            Err(ReplayError::Interrupted(error)) => {
+                return Err(format!(
+                    "can't check topic {name}, which may be sound: {error}. Then run this again"
+                )
+                .into());
+            }
+            outcome => outcome.err().map(|it| it.to_string()),
+        };
         let fault = fault.as_deref().or(chain.flaw());
         faults.extend(fault.map(|fault| format!("{name}: {fault}")));
         table.row([name.as_str().into(), bytes.into(), fault.unwrap_or("sound").into()]);

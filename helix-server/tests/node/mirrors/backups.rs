@@ -157,6 +157,12 @@ async fn only_a_super_user_saves_and_restores_users() {
         assert_eq!(new.run(line).ok(), old.run(line).ok());
     }
 
+    for line in ["users delete bob", "topics delete orders", &format!("backup restore {url}")] {
+        new.run(line).ok();
+    }
+    assert!(!new.run("users list").ok().contains("bob"));
+    assert_has(new.run(&format!("backup restore {url} --repeat-rights")).ok(), "user bob");
+
     assert_has(open.run(&format!("backup restore {url}")).failure(), "--allow-open");
     assert_has(open.run(&format!("backup restore {url} --allow-open {alice}")).failure(), "super.users");
     open.run_with("users set bob", "bob").ok();
@@ -176,4 +182,31 @@ async fn a_backup_of_the_first_format_is_restored() {
     new.write("shop", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=shop\nsasl.password=shop");
     assert_eq!(new.run("consume sales --group shop --command-config shop").ok(), "3\n4\n");
     assert_has(new.run("quotas list").ok(), "producer_byte_rate");
+}
+
+#[tokio::test]
+async fn settings_return_unless_they_depend_on_the_machines() {
+    let (pair, (url, _folder)) = (Pair::start().await, store());
+    pair.source.run("configs set --group jobs share.isolation.level=read_committed").ok();
+    pair.source.run("configs set --broker all message.max.bytes=54321 min.insync.replicas=1").ok();
+    pair.source.run("configs set --broker 1 message.max.bytes=65432").ok();
+    save(&pair.source, &url);
+    let restored = pair.helix.run(&format!("backup restore {url}")).ok();
+    assert_eq!(restored.matches("left out").count(), 2, "{restored}");
+    assert_has(pair.helix.run("configs describe --group jobs").ok(), "read_committed");
+    let settings = pair.helix.run("configs describe --broker 1").ok();
+    assert!(settings.contains("54321") && !settings.contains("min.insync"), "{settings}");
+}
+
+#[tokio::test]
+async fn a_backup_finds_a_missing_object_and_copies_its_topic_anew() {
+    let (pair, folder) = (Pair::start().await, tempfile::tempdir().unwrap());
+    let backup = |line: &str| pair.source.run(&format!("backup {line} file://{}", folder.path().display()));
+    pair.write("orders", "a");
+    backup("run --once").ok();
+    std::fs::remove_dir_all(folder.path().join("chains")).unwrap();
+    assert_has(backup("verify").failure(), "is missing");
+    assert_has(backup("run --once").errors, "is missing");
+    backup("restore --topic orders --as copy").ok();
+    assert_eq!(records(&pair.source, "copy"), "0:a");
 }

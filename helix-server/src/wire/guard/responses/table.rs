@@ -347,6 +347,10 @@ responses! {
             text("member_id"), text("group_instance_id").nullable(), int16("error_code"),
         ]).since(3),
     ];
+    ListConfigResourcesRequest, list_config_resources_response: [
+        int32("throttle_time_ms"), int16("error_code"),
+        many!("config_resources", ConfigResource, [text("resource_name"), int8("resource_type").since(1)]),
+    ];
     ListGroupsRequest, list_groups_response: [
         int32("throttle_time_ms").since(1), int16("error_code"),
         many!("groups", ListedGroup, [
