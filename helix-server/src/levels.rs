@@ -51,8 +51,10 @@ impl Level {
     pub const SHARE_GROUPS: Self = Self(15);
     /// Adds demoted nodes, and producer ids that no forced recovery repeats.
     pub const DEMOTIONS: Self = Self(16);
+    /// Adds history that is attached from the store.
+    pub const ATTACHMENTS: Self = Self(17);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::DEMOTIONS;
+    pub const NEWEST: Self = Self::ATTACHMENTS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -10,6 +10,7 @@ use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, Cr
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use super::attachments;
 use super::configs::check_length;
 use super::context::Context;
 use super::duplicates::{Occurrence, duplicate_topic, occurrences};
@@ -40,6 +41,7 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let broker = &*services.broker;
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let by_copier = mirrors::by_copier(context, &request.unknown_tagged_fields);
+    let (is_alone, mut history) = (request.topics.len() == 1, None);
     let named = occurrences(request.topics.iter().map(|topic| &topic.name));
     // A topic that the request names more than once gets one error.
     let requested =
@@ -47,9 +49,10 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     let (mut topics, mut resolved, mut names) = (Vec::new(), Vec::new(), HashSet::new());
     for (topic, occurrence) in requested {
         resolved.push(match occurrence {
-            Occurrence::Unique => {
-                check_mirror(&topic, by_copier.clone()).and_then(|()| resolve(broker, &topic, &mut names))
-            }
+            Occurrence::Unique => check_mirror(&topic, by_copier.clone())
+                .and_then(|()| attachments::of(broker, &topic, by_copier.clone(), is_alone))
+                .map(|found| history = found)
+                .and_then(|()| resolve(broker, &topic, &mut names)),
             _ => Err(duplicate_topic()),
         });
         topics.push(topic);
@@ -63,11 +66,11 @@ pub(super) async fn handle(context: &mut Context, request: CreateTopicsRequest) 
     }
     let Context { services, version, response_budget, .. } = context;
     let (broker, version) = (&*services.broker, *version);
-    let create = async |topics| {
-        if request.validate_only {
-            validate(broker, topics)
-        } else {
-            broker.create_topics(topics, timeout).await
+    let create = |mut topics: Vec<NewTopic>| async move {
+        match history {
+            _ if request.validate_only => validate(broker, topics),
+            Some(history) => vec![broker.create_attached(topics.remove(0), history, timeout).await],
+            None => broker.create_topics(topics, timeout).await,
         }
     };
     let outcomes = submit_valid(resolved, create).await;

@@ -16,9 +16,10 @@ use super::context::Context;
 use crate::broker::Broker;
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::ops::compaction_report::REPORT_TAG;
-use crate::ops::tier_report::{TIER_TAG, TierReport, WHOLE_SIZE_TAG};
+use crate::ops::tier_report::{STORE_TAG, TIER_TAG, TierReport, WHOLE_SIZE_TAG};
 use crate::ordered::CollectOrdered;
 use crate::partition::reader::{dirt, stored_bytes, trimmed_end};
+use crate::versioned;
 
 /// What only Helix's commands ask for.
 struct Extra {
@@ -68,6 +69,9 @@ pub(super) async fn handle(
             result.error_code = ResponseError::KafkaStorageError.code();
         }
     }
+    let store =
+        wants(STORE_TAG).then(|| (STORE_TAG, versioned::encode(&broker.health().view().stores.own).into()));
+    result.unknown_tagged_fields.extend(store);
     DescribeLogDirsResponse::default().with_results(vec![result])
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::{maybe_done, select};
 use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, FetchRequest, TopicName};
@@ -15,6 +16,7 @@ use uuid::Uuid;
 
 use super::context::{Services, Session};
 use super::fetch_encode::{FetchReply, FetchedPartition, FetchedTopic};
+use super::fetch_history;
 use super::fetch_plan::{self, PlannedPartition, SessionPart};
 use super::leader_endpoints::leader_endpoints;
 use super::reading_pace::ReadingPace;
@@ -33,6 +35,7 @@ use crate::partition::reader::trimmed_end;
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
 use crate::partition::view::{PartitionView, ReadState, WatchGuard};
+use crate::tier::read::MAX_LOADS;
 use crate::watch;
 
 /// A fetch that waits for memory asks for at most this fraction of all that fetches have (one eighth).
@@ -55,9 +58,6 @@ const LEADER_HINT_VERSION: i16 = 16;
 
 /// As in Kafka, a fetch that has nothing yet waits this long for the store, even if its client allows less.
 const MIN_REMOTE_WAIT: Duration = Duration::from_millis(500);
-
-/// A fetch loads so many partitions from the store at a time, so that other consumers get their turn.
-const MAX_LOADS: usize = 32;
 
 /// How a client wants to read.
 struct FetchOptions {
@@ -158,8 +158,16 @@ async fn fetch(
             view.consumers().note_fetch(*pace.consumer, one.requested.fetch_offset, begun);
         }
     }
-    let mut idle = Duration::ZERO;
+    let mut interrupted = std::pin::pin!(maybe_done(interrupted));
+    if broker.tier().remote.exists()
+        && !options.is_throttled
+        && let Some(wait) = pace.store_wait()
+    {
+        select(Box::pin(fetch_history::load(broker, &planned, wait)), &mut interrupted).await;
+    }
+    let mut idle = begun.elapsed();
     let (partitions, permit) = wait_and_read(broker, &planned, &options, interrupted, &mut idle).await;
+    pace.note_fetched(fetch_history::is_crowded(broker, &planned, &partitions));
     broker.metrics().fetch_processed(begun.elapsed().saturating_sub(idle));
     for (one, partition) in planned.iter().zip(&partitions) {
         if let Ok(view) = &one.view {

@@ -7,6 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::store_wait::{LastFetch, StoreWait};
 use crate::partition::consumers::ConsumerId;
 
 /// A client is slow if a write takes this long.
@@ -27,6 +28,7 @@ pub(crate) struct ReadingPace {
     /// to retry.
     heard: Mutex<Option<[Instant; 2]>>,
     slow_until: Mutex<Option<Instant>>,
+    last_fetch: Mutex<Option<LastFetch>>,
 }
 
 impl Default for ReadingPace {
@@ -35,6 +37,7 @@ impl Default for ReadingPace {
             consumer: Arc::new(ConsumerId::unique()),
             heard: Mutex::new(Some([Instant::now(); 2])),
             slow_until: Mutex::default(),
+            last_fetch: Mutex::default(),
         }
     }
 }
@@ -59,6 +62,14 @@ impl ReadingPace {
     /// When the client was heard before its last request, unless it is known to retry.
     pub(super) fn impatient_since(&self) -> Option<Instant> {
         self.heard.lock().map(|[before, _]| before)
+    }
+
+    pub(super) fn note_fetched(&self, was_crowded: bool) {
+        *self.last_fetch.lock() = Some(LastFetch { ended: Instant::now(), was_crowded });
+    }
+
+    pub(super) fn store_wait(&self) -> Option<StoreWait> {
+        StoreWait::after(*self.last_fetch.lock(), Instant::now())
     }
 
     pub(super) fn is_slow(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, select};
+use futures_util::future::{join, join_all, maybe_done, select};
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
@@ -67,6 +67,9 @@ async fn run(services: &Services, from: &Request, step: &Step, mut fetch: Fetch,
         std::pin::pin!(step.session.ended()),
         std::pin::pin!(interrupted(from.reading.clone(), from.permits.first())),
     );
+    let mut interrupted = std::pin::pin!(maybe_done(async {
+        select(ended, interrupted).await;
+    }));
     let failed = find_sources(services, from, step, &mut fetch.sources).await;
     let mut reply = join(step.stored(), fetch.prepare()).await.0;
     // These counted as confirmed because of a write that has failed.
@@ -78,12 +81,12 @@ async fn run(services: &Services, from: &Request, step: &Step, mut fetch: Fetch,
         fetch.until = Instant::now();
     } else if fetch.sources.is_empty() && !failed.is_empty() {
         fetch.until = fetch.until.min(Instant::now() + ERROR_PAUSE);
+    } else if let Some(wait) = from.pace.store_wait() {
+        select(Box::pin(fetch.load_history(wait.longest)), &mut interrupted).await;
     }
-    reply.permit = fetch
-        .run(async {
-            select(ended, interrupted).await;
-        })
-        .await;
+    reply.permit = fetch.run(interrupted).await;
+    // Any partition may satisfy the whole demand.
+    from.pace.note_fetched(true);
     if let Some(first) =
         fetch.sources.iter().find(|it| it.outcome.as_ref().is_ok_and(|it| it.records.bytes > 0))
     {

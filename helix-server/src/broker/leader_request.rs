@@ -92,6 +92,8 @@ pub(super) enum LaterRequest {
     // From `Protocol::CONDITIONS` on.
     Health,
     AcceptClock,
+    // From `Protocol::STORES` on.
+    HealthWithStore,
 }
 
 /// Their version byte.
@@ -274,7 +276,12 @@ impl LeaderRequests {
 
     /// The conditions and the clock of another node; `None` if it does not tell.
     pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
-        (self.shared.cluster.protocol_with(node) >= Protocol::CONDITIONS).then_some(())?;
+        let protocol = self.shared.cluster.protocol_with(node);
+        if protocol >= Protocol::STORES {
+            let (report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
+            return Some((HealthReport { store, ..report }, reading));
+        }
+        (protocol >= Protocol::CONDITIONS).then_some(())?;
         self.ask(node, LaterRequest::Health, until).await
     }
 
@@ -370,6 +377,10 @@ impl LeaderRequests {
                 &self.shared.cluster.health().view().own,
                 self.shared.env.clock().reading(),
             )),
+            LaterRequest::HealthWithStore => {
+                let own = &self.shared.cluster.health().view().own;
+                versioned::encode(&(own, self.shared.env.clock().reading(), &own.store))
+            }
             LaterRequest::AcceptClock => {
                 self.shared.env.clock().accept_step();
                 versioned::encode(&())

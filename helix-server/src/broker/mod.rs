@@ -353,7 +353,7 @@ impl Broker {
             .ok()
             .and_then(|number| topic.partitions.get(number))
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let view = self.parts.partitions.get(partition.group).ok_or(ResponseError::NotLeaderOrFollower)?;
+        let view = self.partition(partition.group).ok_or(ResponseError::NotLeaderOrFollower)?;
         let leadership = view.leadership();
         if current_leader_epoch >= 0 {
             if current_leader_epoch < leadership.epoch {
@@ -371,9 +371,9 @@ impl Broker {
         crate::partition::reader::head::loose_pieces(self.wal(), &self.parts.partitions.all())
     }
 
-    /// A partition replica of this node.
+    /// A partition replica of this node, unless it still waits for its history.
     pub(crate) fn partition(&self, group: GroupId) -> Option<Arc<PartitionView>> {
-        self.parts.partitions.get(group)
+        self.parts.partitions.get(group).filter(|view| !self.tier().awaits_history(view))
     }
 
     /// The last batch of every producer that a partition on this node remembers.

@@ -220,6 +220,9 @@ impl Reporter<'_> {
                     names(self.nodes_of(&[*disk]))
                 ));
             }
+            stage if *stage == Stage::UNPROVEN_STORE => {
+                return Some("all its nodes to find its history in one store: if that lasts, see `helix-server cluster health`".to_owned());
+            }
             Stage::NoRoom(disk) => self.silent(self.nodes_of(&[*disk]))?,
             Stage::Silent(disks) => names(self.nodes_of(disks)),
             _ => return None,

@@ -15,6 +15,7 @@ use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
 use crate::ops::tier_report::{TierReport, TierSample};
 use crate::ordered::CollectOrdered;
+use crate::peers::hello::Protocol;
 
 /// Pages and commands show the rest without a slow node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,7 +67,8 @@ impl Broker {
         let samples = self.ask_about_tiers::<TierSample>(REPORT_TIMEOUT, |_| LaterRequest::TierSample).await;
         let any_has_store = samples.iter().any(|(_, it)| it.has_store);
         let warning = |(node, sample): (NodeId, TierSample)| {
-            if any_has_store && !sample.has_store {
+            // Later releases have a condition for this.
+            if any_has_store && !sample.has_store && self.parts.cluster.is_older(node, Protocol::STORES) {
                 let advice =
                     "As a leader, it can't upload, read or delete history. Restart it with --remote-store."
                         .to_owned();

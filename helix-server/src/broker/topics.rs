@@ -11,9 +11,11 @@ use uuid::Uuid;
 use super::Broker;
 use super::placing::in_parts;
 use crate::broker::controller::SubmitError;
+use crate::controller::attachments::Attachment;
 use crate::controller::commands::{CommandError, CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::{PartitionImage, TopicImage};
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::controller::later_commands::Command;
 use crate::ids::NodeId;
 
 /// How long an automatic creation may take before the client has to retry.
@@ -117,6 +119,18 @@ impl Broker {
         }
         self.wait_for_leaders(created, deadline).await;
         outcomes
+    }
+
+    /// Creates a topic whose partitions continue after their history in the store.
+    pub(crate) async fn create_attached(
+        &self,
+        mut topic: NewTopic,
+        history: Vec<Attachment>,
+        timeout: Duration,
+    ) -> Result<CommandOutcome, SubmitError> {
+        let deadline = Instant::now() + timeout;
+        topic.assignments = self.placer().await.place(topic.partitions, topic.replication_factor, &[]);
+        self.controller().submit_any(Command::CreateAttached(topic, history), deadline).await
     }
 
     /// The first node of a new cluster may serve clients a moment before the others have registered. Waits for

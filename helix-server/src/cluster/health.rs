@@ -10,8 +10,10 @@ use arc_swap::ArcSwap;
 use helix_raft::ReplicaId;
 use serde::{Deserialize, Serialize};
 
+use super::stores::Stores;
 use crate::env::clock::Reading;
 use crate::ops::conditions::{Finding, Fitness};
+use crate::ops::tier_report::StoreReport;
 use crate::{versioned, watch};
 
 /// What a node tells the others about itself, every second.
@@ -26,6 +28,9 @@ pub(crate) struct HealthReport {
     pub(crate) traffic: Traffic,
     pub(crate) stalled_for_ms: u64,
     pub(crate) metadata_index: u64,
+    /// It travels beside the rest, from `Protocol::STORES` on.
+    #[serde(skip)]
+    pub(crate) store: Option<StoreReport>,
 }
 
 /// What a node has sent to the others in the last 20 s.
@@ -39,6 +44,7 @@ pub(crate) struct Traffic {
 /// Decodes a report of another node, for the fuzzer. Returns its lines for operators.
 #[must_use]
 pub fn read_health_report(bytes: &[u8]) -> Vec<String> {
+    drop(versioned::decode::<(HealthReport, Reading, Option<StoreReport>)>(bytes));
     let (report, _): (HealthReport, Reading) = versioned::decode(bytes).unwrap_or_default();
     report.findings.iter().map(ToString::to_string).collect()
 }
@@ -55,6 +61,7 @@ pub(crate) struct NodeHealth {
 #[derive(Debug, Default)]
 pub(crate) struct HealthView {
     pub(crate) own: HealthReport,
+    pub(crate) stores: Stores,
     /// Of the nodes that this one reaches, itself included.
     pub(crate) nodes: BTreeMap<ReplicaId, NodeHealth>,
     pub(crate) findings: Vec<Finding>,

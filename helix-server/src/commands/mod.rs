@@ -31,6 +31,7 @@ mod retention;
 mod schemas;
 mod selection;
 mod table;
+mod tier;
 mod time;
 mod topics;
 mod transactions;
@@ -102,6 +103,8 @@ pub enum Tool {
     Backup(backup::BackupArgs),
     /// List, get, register, check and delete schemas; adopt those of another registry
     Schemas(schemas::SchemasArgs),
+    /// List the history of tiered topics in a store, and attach it to a new cluster
+    Tier(tier::TierArgs),
 }
 
 impl Tool {
@@ -113,6 +116,7 @@ impl Tool {
         match self {
             Self::Mirror(args) => block_on(Box::pin(args.run())),
             Self::Schemas(args) => block_on(Box::pin(args.run())),
+            Self::Tier(args) => block_on(Box::pin(args.run())),
             Self::Backup(args) => block_on(Box::pin(args.run())),
         }
     }

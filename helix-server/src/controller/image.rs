@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::access::Access;
+use super::attachments::{Attachment, Attachments};
 use super::commands::{
     BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange, ConfigSubject,
     MAX_TOPIC_PARTITIONS, MetadataCommand, NewTopic,
@@ -125,6 +126,7 @@ pub struct ClusterImage {
     pub(super) intents: Intents,
     /// None below level 16.
     pub(super) demoted: BTreeSet<NodeId>,
+    pub(super) attachments: Arc<Attachments>,
     /// The term of the last entry; 0 below level 16.
     pub(super) term: u64,
 }
@@ -461,12 +463,45 @@ impl ClusterImage {
         let partitions = self.new_partitions(&assignments);
         let image =
             TopicImage { name: topic.name, topic_id: topic.topic_id, partitions, configs: topic.configs };
-        if image.is_mirror() && self.first_producer_id() == 0 {
-            // A random place, below the 2^53 that JavaScript can count to.
-            self.next_producer_id = DISTANT_PRODUCER_IDS + (image.topic_id.as_u128() % (1 << 52)) as i64;
+        if image.is_mirror() {
+            self.avoid_foreign_producer_ids(image.topic_id);
         }
         let outcome = created(&image);
         self.topics.insert(Arc::new(image));
+        Ok(outcome)
+    }
+
+    /// The producers of another cluster may come here with their ids.
+    fn avoid_foreign_producer_ids(&mut self, random: Uuid) {
+        if self.first_producer_id() == 0 {
+            // A random place, below the 2^53 that JavaScript can count to.
+            self.next_producer_id = DISTANT_PRODUCER_IDS + (random.as_u128() % (1 << 52)) as i64;
+        }
+    }
+
+    pub(crate) fn attachments(&self) -> &Attachments {
+        &self.attachments
+    }
+
+    /// An empty attachment removes that of its group.
+    pub(super) fn attach(&mut self, changes: Vec<(GroupId, Attachment)>) {
+        let all = Arc::make_mut(&mut self.attachments);
+        for (group, it) in changes {
+            if it.origins.is_empty() {
+                all.remove(&group)
+            } else {
+                all.insert(group, it)
+            };
+        }
+    }
+
+    pub(super) fn create_attached(&mut self, topic: NewTopic, history: Vec<Attachment>) -> CommandResult {
+        let (topic_id, is_new) = (topic.topic_id, self.topic(topic.topic_id).is_none());
+        let outcome = self.apply(MetadataCommand::CreateTopic(topic))?;
+        if let Some(topic) = self.topic(topic_id).filter(|_| is_new) {
+            self.attach(topic.partitions.iter().map(|it| it.group).zip(history).collect());
+            self.avoid_foreign_producer_ids(topic_id);
+        }
         Ok(outcome)
     }
 

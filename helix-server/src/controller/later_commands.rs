@@ -4,7 +4,10 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::commands::{CommandOutcome, CommandResult, MetadataCommand, NodeRegistration, WITH_LEVEL};
+use super::attachments::Attachment;
+use super::commands::{
+    CommandOutcome, CommandResult, MetadataCommand, NewTopic, NodeRegistration, WITH_LEVEL,
+};
 use super::image::ClusterImage;
 use crate::config::agreement::{Declared, Inherited};
 use crate::ids::{GroupId, NodeId};
@@ -30,6 +33,10 @@ pub(crate) enum Command {
     SetDemoted(NodeId, bool),
     /// A disk has the log of this group, but the metadata has lost it. No new partition may get its records.
     SkipGroups(GroupId),
+    /// Create a topic, with the history of each partition.
+    CreateAttached(NewTopic, Vec<Attachment>),
+    /// Partitions that have lost their disks get their history, or deleted ones need it no more.
+    Attach(Vec<(GroupId, Attachment)>),
 }
 
 impl Command {
@@ -37,6 +44,7 @@ impl Command {
         match self {
             Self::Earlier(command) => command.level(),
             Self::SetDemoted(..) | Self::SkipGroups(_) => Level::DEMOTIONS,
+            Self::CreateAttached(..) | Self::Attach(_) => Level::ATTACHMENTS,
             _ => Level::HEALING,
         }
     }
@@ -66,6 +74,8 @@ impl Command {
             Self::Register(registration, declared) => return image.register_with(registration, declared),
             Self::ByHand(command) => return image.apply_by_hand(command),
             Self::SetDemoted(node, is_demoted) => return image.set_demoted(node, is_demoted),
+            Self::CreateAttached(topic, history) => return image.create_attached(topic, history),
+            Self::Attach(changes) => image.attach(changes),
             Self::Inherit(node, inherited) => image.inherit(node, inherited),
             Self::SkipGroups(last) => image.next_group = image.next_group.max(last.0.min(1 << 60) + 1),
             Self::Release(topics) => image.release(&topics),

@@ -56,10 +56,12 @@ enum Part {
     Intents = 13,
     /// Demoted nodes and the last term, from level 16 on.
     Demotions = 14,
+    /// From level 17 on.
+    Attachments = 15,
 }
 
 impl Part {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -74,6 +76,7 @@ impl Part {
         Self::Moves,
         Self::Intents,
         Self::Demotions,
+        Self::Attachments,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -88,6 +91,7 @@ impl Part {
             Level::CONSUMER_PROTOCOL => &Self::ALL[..11],
             Level::MOVES => &Self::ALL[..12],
             _ if level < Level::DEMOTIONS => &Self::ALL[..13],
+            Level::DEMOTIONS => &Self::ALL[..14],
             _ => &Self::ALL,
         }
     }
@@ -214,6 +218,7 @@ impl ClusterImage {
             Part::GroupConfigs => bytes(&self.group_configs),
             Part::Moves => bytes(&(&self.moves, &self.nodes)),
             Part::Intents => bytes(&(&self.settings, &self.intents)),
+            Part::Attachments => bytes(&self.attachments),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
@@ -269,6 +274,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let (moves, nodes): (Moves, NodeStates) = decode_later(parts, Part::Moves)?;
     let (settings, intents) = decode_later(parts, Part::Intents)?;
     let (demoted, term) = decode_later(parts, Part::Demotions)?;
+    let attachments = decode_later(parts, Part::Attachments)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -298,6 +304,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         intents,
         demoted,
         term,
+        attachments,
         ..image
     }))
 }

@@ -173,7 +173,7 @@ pub(super) fn start(
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
     let marker = Marker { wal: wal.clone(), cluster: cluster.clone(), is_accepted: is_current.clone() };
     let suspect_log_keeper = marker.start(parts, disk.state, received_updates);
-    let tier = tier(parts, wal, founded);
+    let tier = tier(parts, wal, founded, &cluster);
     let (notes, note_keeper) = Notes::start(parts, wal, &disk.directory, &cluster, &is_current);
     Ok(Engine {
         me,
@@ -239,9 +239,10 @@ fn reconciler(
     }
 }
 
-fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster) -> Arc<Tier> {
+fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster, cluster: &ClusterLink) -> Arc<Tier> {
     let (env, config) = (parts.env.clone(), &parts.config.broker);
-    let remote = Remote::new(env.clone(), config.remote().store.clone(), founded.cluster.to_string());
+    let remote =
+        Remote::new(env.clone(), config.remote().store.clone(), founded.cluster, Arc::clone(&parts.image));
     Arc::new(Tier {
         reader: Reader::new(env.clone(), Arc::clone(&remote), config.tier_memory_bytes()),
         config: Arc::clone(&parts.live),
@@ -249,6 +250,9 @@ fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster) -> Arc<Ti
         partitions: Arc::clone(&parts.partitions),
         wal: wal.clone(),
         sweep_error: Default::default(),
+        cluster: cluster.clone(),
+        probe: Default::default(),
+        disk_percent: 0.into(),
         env,
         remote,
     })

@@ -83,7 +83,17 @@ impl Recovery {
         if request.force {
             let forcing = forced::Request { broker: &broker, image: &image, me };
             for (group, outcome) in take_over(&forcing, &request.groups, &hosted, &running, stranded).await {
-                reports.entry(group).and_modify(|report| report.forced = Some(outcome));
+                let Some(report) = reports.get_mut(&group) else { continue };
+                if let Some(history) = broker
+                    .image()
+                    .attachments()
+                    .get(&group)
+                    .filter(|_| outcome == Forced::TookOver && report.last_index == 0)
+                {
+                    report.name +=
+                        &format!(" (continues at offset {}, after its history in the store)", history.end());
+                }
+                report.forced = Some(outcome);
             }
         }
         let elsewhere = waiting_elsewhere(&broker, &image, selected.as_ref(), &reports);

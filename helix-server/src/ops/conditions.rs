@@ -49,13 +49,15 @@ pub(crate) enum Condition {
     RecordsDamaged,
     RecordsLost,
     ClockStepped,
+    StoreUnusable,
+    StoreNotOwned,
     Demoted,
     Recovered,
     Unknown,
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -65,6 +67,8 @@ impl Condition {
         Self::RecordsDamaged,
         Self::RecordsLost,
         Self::ClockStepped,
+        Self::StoreUnusable,
+        Self::StoreNotOwned,
         Self::Demoted,
         Self::Recovered,
         Self::Unknown,
@@ -88,6 +92,9 @@ impl Condition {
             Self::RecordsDamaged => ("records_damaged", Fitness::Fit, "has damaged records"),
             Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster has lost"),
             Self::ClockStepped => ("clock_stepped", Fitness::Fit, "has a clock that has jumped"),
+            // It costs the node only its tiered partitions.
+            Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the store of tiered topics"),
+            Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
             Self::Demoted => ("demoted", Fitness::Demoted, "is demoted"),
             Self::Recovered => ("recovered", Fitness::Recovered, "gets no leaderships back yet"),
             Self::Unknown => ("unknown", Fitness::Fit, "is in an unknown condition"),

@@ -6,6 +6,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) const TIER_TAG: i32 = 0x4859;
 /// With this one, sizes include the records that only the store has.
 pub(crate) const WHOLE_SIZE_TAG: i32 = 0x485a;
+/// With this one, the response has the node's [`StoreReport`].
+pub(crate) const STORE_TAG: i32 = 0x485e;
+/// The tagged field of a topic in CreateTopics with the history of its partitions.
+pub(crate) const ATTACH_TAG: i32 = 0x485e;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct TierReport {
@@ -28,4 +32,21 @@ pub(crate) struct TierSample {
     pub(crate) has_store: bool,
     pub(crate) errors: u64,
     pub(crate) first_error: Option<String>,
+}
+
+/// What a node tells the others about its store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(crate) struct StoreReport {
+    pub(crate) has_store: bool,
+    /// The random number that this process has put there.
+    pub(crate) token: Option<u64>,
+    /// Those of the other nodes that it has found.
+    pub(crate) seen: Vec<u64>,
+    /// A hash of its advertised address.
+    pub(crate) address: u32,
+    pub(crate) has_error: bool,
+    /// Its store works, and is that of most nodes.
+    pub(crate) is_sound: bool,
+    pub(crate) is_disk_full: bool,
 }

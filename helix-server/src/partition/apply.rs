@@ -4,6 +4,8 @@ use helix_raft::{Index, Term, planted};
 use tracing::error;
 
 use super::compactable::Compactable;
+use super::epochs::EpochCache;
+use super::history::{ATTACHED, History};
 use super::mirrored::MirrorEntry;
 use super::producers::ProducerBatch;
 use super::segments::TIERED;
@@ -39,7 +41,7 @@ impl Partition {
                 self.view.set_compactable(compactable.map(|it| it.up_to(self.view.high_watermark())));
             }
             EntryTag::LaterMetadata => {
-                if let Err(error) = self.apply_extra(index, &command.payload.to_bytes()) {
+                if let Err(error) = self.apply_extra(index, term, command) {
                     error!(group = %self.view.group, %index, %error, "skipping an unreadable entry");
                 }
             }
@@ -58,19 +60,38 @@ impl Partition {
         self.finish(index, term);
     }
 
-    fn apply_extra(&self, index: Index, bytes: &[u8]) -> Result<(), versioned::VersionedError> {
-        let view = &self.view;
-        if let (TIERED, segment) = versioned::split(bytes)? {
-            view.segments().add(versioned::decode_rest(segment)?, view.log_start());
-            view.note_remote_change();
-        } else {
-            versioned::decode::<MirrorEntry>(bytes)?.apply(
+    fn apply_extra(
+        &mut self,
+        index: Index,
+        term: Term,
+        command: &Command,
+    ) -> Result<(), versioned::VersionedError> {
+        let (view, bytes) = (&self.view, command.payload.to_bytes());
+        match versioned::split(&bytes)? {
+            (TIERED, segment) => {
+                view.segments().add(versioned::decode_rest(segment)?, view.log_start());
+                view.note_remote_change();
+            }
+            (ATTACHED, history) => {
+                self.attach(versioned::decode_rest(history)?, term, command.next_offset().0 as i64);
+            }
+            _ => versioned::decode::<MirrorEntry>(&bytes)?.apply(
                 &mut view.mirrored(),
                 index,
                 view.high_watermark(),
-            );
+            ),
         }
         Ok(())
+    }
+
+    fn attach(&mut self, history: History, term: Term, end: i64) {
+        let log_start = history.log_start.min(end).max(self.view.log_start());
+        self.view.segments().attach(history.segments, log_start);
+        self.view.segments().forget_below(log_start);
+        // Consumers that know earlier epochs then continue where they are, at most at the end of the history.
+        self.epochs = EpochCache::new();
+        self.record_epoch(term, end);
+        self.view.reset(log_start, end);
     }
 
     fn finish(&mut self, index: Index, term: Term) {

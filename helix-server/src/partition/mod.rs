@@ -16,6 +16,7 @@ pub(crate) mod copy;
 pub mod epochs;
 pub(crate) mod extras;
 pub(crate) mod head;
+pub(crate) mod history;
 pub(crate) mod last_record;
 pub mod log_start_request;
 mod marker_windows;

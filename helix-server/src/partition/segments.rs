@@ -11,6 +11,8 @@ use crate::versioned;
 
 /// The version byte of an entry that adds a segment. Those of mirrors have the same tag, and version 1.
 pub(super) const TIERED: u8 = 2;
+/// The time of the upload for a segment whose records this log has never had.
+const ATTACHED_MS: i64 = -1;
 
 /// Consecutive settled batches. It ends with an entry of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,10 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
+    pub(crate) const fn is_attached(&self) -> bool {
+        self.uploaded_ms == ATTACHED_MS
+    }
+
     pub(crate) fn command(&self, next_offset: Offset) -> Command {
         let payload = Payload::from_chunks(vec![versioned::encode_as(TIERED, self).into()]);
         Command::without_offsets(EntryTag::LaterMetadata, next_offset, payload)
@@ -54,6 +60,16 @@ impl Segments {
         if segment.end > self.end().max(log_start) {
             self.0.push_back(segment);
         }
+    }
+
+    pub(super) fn attach(&mut self, segments: Vec<Segment>, log_start: i64) {
+        segments.into_iter().for_each(|it| self.add(it, log_start));
+        self.0.iter_mut().for_each(|it| it.uploaded_ms = ATTACHED_MS);
+    }
+
+    /// The attached segments come first. It is 0 without any.
+    pub(crate) fn attached_end(&self) -> i64 {
+        self.0.partition_point(Segment::is_attached).checked_sub(1).map_or(0, |last| self.0[last].end)
     }
 
     fn count_up_to(&self, offset: i64) -> usize {

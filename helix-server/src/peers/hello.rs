@@ -34,8 +34,10 @@ impl Protocol {
     pub const HEALING: Self = Self(9);
     /// Adds the question about a node's conditions and clock.
     pub const CONDITIONS: Self = Self(10);
+    /// Adds what a node sees in the store of tiered topics.
+    pub const STORES: Self = Self(11);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::CONDITIONS;
+    pub const NEWEST: Self = Self::STORES;
 }
 
 /// The format of a hello and of its response.

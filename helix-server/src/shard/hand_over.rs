@@ -38,6 +38,12 @@ impl Shard {
                     fitter_successor(&health, own, group, status)
                 });
             }
+            if health.stores.hands_over {
+                let tiered = self.tiered_groups();
+                self.transfer_all(MAX_TRANSFERS_PER_ROUND, |group, status| {
+                    successor_with_store(&health, group, status).filter(|_| tiered.contains(&group))
+                });
+            }
             self.raft.set_demoted(demoted);
         }
         self.without_room = health
@@ -120,11 +126,32 @@ fn fitter_successor(health: &HealthView, own: Fitness, group: GroupId, status: &
     if holds_up && 2 * fitter().count() <= status.membership.voters.len() {
         return None;
     }
-    // The hash spreads the groups over the successors.
-    let order = |it: &&ReplicaProgress| {
-        (health.of(it.replica).fitness, (group.0 ^ it.replica.0).wrapping_mul(0x9E37_79B9_7F4A_7C15))
-    };
-    let quick = fitter().filter(|it| it.replicating && it.lagging_ticks <= MAX_LAG_TICKS).min_by_key(order);
+    let quick = best(health, group, fitter());
     let longest = || fitter().filter(|_| cannot_replicate(own)).max_by_key(|it| it.matched);
     quick.or_else(longest).map(|it| it.replica)
+}
+
+fn successor_with_store(health: &HealthView, group: GroupId, status: &Status) -> Option<ReplicaId> {
+    let is_able = |it: &&ReplicaProgress| {
+        let other = health.of(it.replica);
+        other.can_take_over
+            && other.fitness <= Fitness::Recovered
+            && health.stores.report_of(it.replica).is_some_and(|it| it.is_sound)
+    };
+    best(health, group, followers(status).filter(is_able)).map(|it| it.replica)
+}
+
+/// Among those that have caught up. The hash spreads the groups over the successors.
+fn best<'a>(
+    health: &HealthView,
+    group: GroupId,
+    all: impl Iterator<Item = &'a ReplicaProgress>,
+) -> Option<&'a ReplicaProgress> {
+    all.filter(|it| it.replicating && it.lagging_ticks <= MAX_LAG_TICKS).min_by_key(|it| {
+        (
+            health.of(it.replica).fitness,
+            health.stores.is_worse(it.replica),
+            (group.0 ^ it.replica.0).wrapping_mul(0x9E37_79B9_7F4A_7C15),
+        )
+    })
 }

@@ -30,6 +30,7 @@ use crate::partition::append_request::{AppendReply, AppendRequest};
 use crate::partition::copy::CheckedCopy;
 use crate::partition::epochs::EpochNumbering;
 use crate::partition::head::{Head, HeadChange, PieceId};
+use crate::partition::history::History;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
 use crate::partition::segments::Segment;
@@ -189,8 +190,10 @@ pub(crate) enum HeadMessage {
     Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) enum TierMessage {
+    /// The partition is to continue after this history.
+    Attach(History),
     /// The store has this segment, which was read from the log during this leadership.
     Uploaded { segment: Segment, leadership: Leadership },
     /// The log may begin at the end of a segment.

@@ -160,11 +160,19 @@ impl Shard {
     fn take_step(
         &mut self,
         group: GroupId,
-        step: Step,
+        mut step: Step,
         status: &Status,
         moving: Option<&Move>,
         copying_bytes: &mut u64,
     ) -> Stage {
+        if let (Step::ChangeVoters(candidates), Some(moving)) = (&mut step, moving)
+            && !candidates.is_empty()
+        {
+            candidates.retain(|next| self.keeps_history(group, moving, &status.membership, next));
+            if candidates.is_empty() {
+                return Stage::UNPROVEN_STORE;
+            }
+        }
         match step {
             Step::Done => self.arrive(group, status),
             Step::InProgress => Stage::Switching,

@@ -22,6 +22,12 @@ pub enum Stage {
     Arrived(Position),
 }
 
+impl Stage {
+    /// A replica can't be given up, because its successors may not find the history. Programs match all variants,
+    /// so this is none of its own.
+    pub(crate) const UNPROVEN_STORE: Self = Self::Silent(Vec::new());
+}
+
 /// A group that is changing its members, as its leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changing {

@@ -1,7 +1,12 @@
-//! A shard's part in tiering: it proposes segments, and trims logs.
+//! A shard's part in tiering: it proposes segments, trims logs, and keeps replicas whose records the store may
+//! lack.
 
+use helix_raft::{GroupId, Membership, ReplicaId, planted};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::config::tiering::is_enabled;
+use crate::controller::moves::Move;
 use crate::partition::Fate;
 use crate::partition::view::PartitionView;
 use crate::shard::core::Shard;
@@ -14,6 +19,14 @@ impl Shard {
         let Some(replica) = self.replicas.get(group).filter(|_| is_current) else { return };
         match message {
             TierMessage::Trim { end } => self.move_log_start(group, replica, end),
+            TierMessage::Attach(history) => {
+                // Otherwise an earlier attempt is on its way.
+                if replica.track.next_offset().0 as i64 == view.high_watermark() {
+                    for command in history.commands(view.high_watermark()) {
+                        self.propose_fate(group, Fate::Tiered, |_| command);
+                    }
+                }
+            }
             TierMessage::Uploaded { segment, leadership } => {
                 // In a later term, an unclean recovery may have put other records at these offsets.
                 if view.leadership() == leadership {
@@ -21,5 +34,60 @@ impl Shard {
                 }
             }
         }
+    }
+
+    /// The groups that need the store.
+    pub(super) fn tiered_groups(&self) -> BTreeSet<GroupId> {
+        let (image, mut groups) = (self.context.image.load(), BTreeSet::new());
+        let has_segments = |group: &GroupId| {
+            self.context.partitions.get(*group).is_some_and(|it| it.segments().last().is_some())
+        };
+        groups.extend(
+            image
+                .topics()
+                .filter(|it| is_enabled(&it.configs))
+                .flat_map(|it| &it.partitions)
+                .map(|it| it.group),
+        );
+        groups.extend(self.replicas.led().into_iter().filter(has_segments));
+        let awaits =
+            |group, end| self.context.partitions.get(group).is_some_and(|it| it.high_watermark() < end);
+        groups.extend(
+            image
+                .attachments()
+                .iter()
+                .filter(|(group, it)| awaits(**group, it.end()))
+                .map(|(group, _)| *group),
+        );
+        groups
+    }
+
+    /// New replicas copy only the local log. So a voter may leave only if the others find the rest in the store.
+    pub(super) fn keeps_history(
+        &self,
+        group: GroupId,
+        moving: &Move,
+        now: &Membership,
+        next: &Membership,
+    ) -> bool {
+        let Some(view) = self.context.partitions.get(group).filter(|it| it.segments().last().is_some())
+        else {
+            return true;
+        };
+        let (stores, image, me) =
+            (&self.context.cluster.health().view().stores, self.context.image.load(), self.context.me);
+        let is_down = |disk: ReplicaId| disk != me && stores.peers.get(&disk).is_none_or(|it| !it.is_alive);
+        let is_lost = |disk| {
+            image
+                .broker_of_replica(disk)
+                .is_none_or(|it| is_down(disk) && (image.is_dead(it.node) || image.is_draining(it.node)))
+        };
+        let is_checked = stores.own.has_store
+            && !view.config().compacts
+            && image.moving(moving).is_some_and(|(it, _)| is_enabled(&it.configs));
+        let has_history = !is_checked || view.tier_status().has_found_all;
+        now.voters.iter().all(|it| next.voters.contains(it) || is_lost(*it))
+            || (has_history && next.voters.iter().all(|it| *it == me || is_down(*it) || stores.is_same(*it)))
+            || planted("released-without-store")
     }
 }

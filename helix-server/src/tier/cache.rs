@@ -14,7 +14,7 @@ use super::remote::{PATIENCE, SLOW};
 use crate::store::StoreError;
 
 /// How long a new part waits for its reader. A failed load is repeated after this time.
-const RESERVED: Duration = Duration::from_secs(1);
+pub(super) const RESERVED: Duration = Duration::from_secs(1);
 /// Reading ahead evicts no part that was asked for within this time, unless it is finished.
 const RECENT: Duration = Duration::from_secs(10);
 /// Covers a slot, and a whole footer.

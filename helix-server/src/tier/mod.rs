@@ -1,9 +1,16 @@
-//! Tiered topics: leaders `upload` segments to the store, each replica `trim`s its own log, and clients `read`
-//! the rest. Only `node::sweep` deletes objects.
+//! Tiered topics: leaders `upload` segments to the store and `describe` them there, each replica `trim`s its own
+//! log, and clients `read` the rest. A partition that has lost its disks can `attach` its history again. Only
+//! `node::sweep` deletes objects.
 
+mod attach;
+mod audit;
 mod cache;
+mod describe;
+pub(crate) mod description;
 pub(crate) mod fuzzed;
+pub(crate) mod members;
 pub(crate) mod object;
+mod probe;
 pub(crate) mod read;
 pub(crate) mod remote;
 mod replica;
@@ -13,18 +20,33 @@ mod upload;
 pub(crate) mod worker;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use self::probe::Probe;
 use arc_swap::ArcSwap;
 use helix_wal::Wal;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use self::read::Reader;
+use self::read::{MAX_LOADS, Reader};
 use self::remote::Remote;
+use crate::cluster::ClusterLink;
+use crate::cluster::health::HealthView;
 use crate::config::live::LiveConfig;
 use crate::controller::image::ClusterImage;
 use crate::env::Env;
 use crate::levels::Level;
+use crate::partition::reader::trimmed_end;
 use crate::partition::table::PartitionTable;
+use crate::partition::view::PartitionView;
+
+/// From this use of the disk on, local retention keeps nothing that the store has.
+const CROWDED_PERCENT: u64 = 80;
+/// From this on, a partition whose uploads lag must leave the rest to other topics.
+const FULL_PERCENT: u64 = 90;
+/// A failure is followed by a pause of this many rounds.
+const RETRY_ROUNDS: u32 = 5;
 
 /// What the parts of tiering share on a node.
 pub(crate) struct Tier {
@@ -35,6 +57,9 @@ pub(crate) struct Tier {
     pub(crate) wal: Wal,
     pub(crate) remote: Arc<Remote>,
     pub(crate) reader: Reader,
+    pub(crate) cluster: ClusterLink,
+    pub(crate) probe: Mutex<Probe>,
+    pub(crate) disk_percent: AtomicU64,
     pub(crate) sweep_error: Mutex<Option<String>>,
 }
 
@@ -53,5 +78,65 @@ impl Tier {
 
     pub(crate) fn has_level(&self) -> bool {
         self.image.load().levels().helix() >= Level::TIERING
+    }
+
+    fn health(&self) -> Arc<HealthView> {
+        self.cluster.health().view()
+    }
+
+    fn round(&self) -> Duration {
+        (self.config.get().trim_interval() / 4).min(Duration::from_secs(1))
+    }
+
+    fn retry_pause(&self) -> Duration {
+        RETRY_ROUNDS * self.round()
+    }
+
+    fn is_disk_crowded(&self) -> bool {
+        self.disk_percent.load(Ordering::Relaxed) >= CROWDED_PERCENT
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.disk_percent.load(Ordering::Relaxed) >= FULL_PERCENT
+    }
+
+    /// Whether most nodes have this node's store, and no other cluster has taken it over.
+    pub(crate) fn is_proven(&self) -> bool {
+        let (stores, probe) = (&self.health().stores, self.probe.lock());
+        stores.is_shared
+            && stores.own.token == probe.token
+            && probe.members.owner.as_ref().is_none_or(|it| it.cluster == self.remote.cluster)
+    }
+
+    /// In an outage, only the probe tries.
+    fn may_write(&self) -> bool {
+        self.is_proven() && self.probe.lock().error.is_none()
+    }
+
+    /// `None` while no owner is known.
+    pub(crate) fn owns_store(&self) -> Option<bool> {
+        Some(self.probe.lock().members.owner.as_ref()?.is(self.remote.cluster, &self.health().stores))
+    }
+
+    /// A copy of the cluster must not describe what only it has written or deleted.
+    fn describes(&self) -> bool {
+        self.image.load().levels().helix() >= Level::ATTACHMENTS && self.owns_store() != Some(false)
+    }
+
+    /// Until then, a record would take an offset of the history, and a consumer would be out of range.
+    pub(crate) fn awaits_history(&self, view: &PartitionView) -> bool {
+        self.image.load().attachments().get(&view.group).is_some_and(|it| view.high_watermark() < it.end())
+    }
+
+    /// Whether only the store has this offset.
+    pub(crate) fn is_remote(&self, view: &PartitionView, offset: i64) -> bool {
+        (view.log_start()..trimmed_end(&self.wal, view)).contains(&offset)
+    }
+
+    /// Waits until those of these offsets that only the store has can be read.
+    pub(crate) async fn load(&self, mut positions: Vec<(&Arc<PartitionView>, i64)>, longest: Duration) {
+        positions.retain(|(view, offset)| self.is_remote(view, *offset));
+        positions.truncate(MAX_LOADS);
+        self.reader.load(positions, Instant::now() + longest).await;
     }
 }

@@ -7,12 +7,15 @@ use helix_raft::{GroupId, planted};
 use helix_wal::Payload;
 use serde::{Deserialize, Serialize};
 
+use crate::controller::attachments::Folder;
 use crate::partition::batch::codec::FetchedBatch;
 use crate::partition::batch::settle::settle;
+use crate::partition::batch::{BATCH_PREFIX_BYTES, BatchHeader, patch_prefix};
 use crate::partition::segments::Segment;
 use crate::store::StoreError;
 use crate::store::object::{frame, unframe};
 
+pub(crate) const SEGMENTS: &str = "segments";
 /// Far more than a footer has.
 pub(super) const MAX_FOOTER_BYTES: u64 = 1 << 20;
 
@@ -37,9 +40,23 @@ impl Page {
     }
 }
 
-pub(super) fn name(cluster: &str, group: GroupId, segment: &Segment) -> String {
+/// Another partition's leader epochs would make clients distrust the leader of this one.
+pub(super) fn without_epochs(page: &Payload) -> Payload {
+    let (mut bytes, mut at) = (page.chunks().concat(), 0);
+    while let Some(header) = bytes.get(at..).and_then(|rest| BatchHeader::parse(rest).ok()) {
+        bytes[at..][..BATCH_PREFIX_BYTES].copy_from_slice(&patch_prefix(
+            header.base_offset,
+            header.length,
+            -1,
+        ));
+        at += header.total_bytes();
+    }
+    Payload::from_chunks(vec![bytes.into()])
+}
+
+pub(super) fn name(folder: Folder, segment: &Segment) -> String {
     let id = if planted("uploads-share-a-name") { 0 } else { segment.id };
-    format!("{cluster}/segments/{}/{:020}-{id:016x}", group.0, segment.end)
+    format!("{}/{:020}-{id:016x}", folder.path(SEGMENTS), segment.end)
 }
 
 /// The group and the end of the segment with this name.

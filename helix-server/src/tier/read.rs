@@ -1,4 +1,4 @@
-//! Reads segments. No function waits: it begins the loads that it needs, and their ends wake the partition's
+//! Reads segments. A read never waits: it begins the loads that it needs, and their ends wake the partition's
 //! readers.
 
 use std::sync::Arc;
@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use helix_wal::Payload;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 pub(crate) use super::cache::Loaded;
-use super::cache::{Cache, Key};
+use super::cache::{Cache, Key, RESERVED};
 use super::object::Page;
 use super::remote::{HOLE, NO_STORE, Remote, advice};
 use crate::budget::Budget;
@@ -25,6 +26,11 @@ use crate::store::StoreError;
 const MAX_PAGES_AHEAD: usize = 32;
 /// Other consumers of the same records may come within this time.
 const KEPT: Duration = Duration::from_secs(10);
+
+/// A fetch loads so many partitions from the store at a time, so that other consumers get their turn.
+pub(crate) const MAX_LOADS: usize = 32;
+/// A reader that returns within this time finds its page, however busy the cache is.
+pub(crate) const PICKUP: Duration = Duration::from_millis(RESERVED.as_millis() as u64 / 2);
 
 const ROOM_CHECK: Duration = Duration::from_millis(2);
 
@@ -80,6 +86,23 @@ impl Reader {
         }
         self.read_ahead(view, offset, pages_ahead);
         Poll::Ready(Ok(Slice { cut: true, ..out }))
+    }
+
+    /// Waits for the pages at these offsets. Once the first has come, the others must not cost it its place.
+    pub(super) async fn load(&self, mut wanted: Vec<(&Arc<PartitionView>, i64)>, mut deadline: Instant) {
+        let changed = Arc::new(Notify::new());
+        let _watches = Vec::from_iter(wanted.iter().map(|(view, _)| view.watch(&changed)));
+        let mut first = None;
+        loop {
+            wanted.retain(|(view, offset)| self.wanted_page(view, *offset).is_pending());
+            let Some((view, _)) = wanted.first() else { return };
+            if *first.get_or_insert(view.group) != view.group {
+                deadline = deadline.min(Instant::now() + PICKUP);
+            }
+            if Instant::now() >= deadline || timeout_at(deadline, changed.notified()).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// The page with this offset, for a reader that needs no other.

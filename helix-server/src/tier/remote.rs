@@ -1,28 +1,33 @@
 //! A node's requests to the store. They run on threads of their own, so that neither signing 32 MiB nor a
 //! folder that hangs delays a client.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use helix_raft::GroupId;
 use helix_wal::Payload;
 use object_store::PutMode;
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::members::Members;
 use super::object::{self, MAX_FOOTER_BYTES, Page};
 use crate::budget::Budget;
+use crate::controller::attachments::Folder;
+use crate::controller::image::ClusterImage;
 use crate::env::Env;
+use crate::ids::ClusterId;
 use crate::partition::segments::Segment;
 use crate::store::{Store, StoreError};
 
-pub(super) const NO_STORE: &str = "this node has no store: start it with --remote-store";
+pub(crate) const NO_STORE: &str = "this node has no store: start it with --remote-store";
 /// A request that takes longer is reported, and continues.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 pub(super) const SLOW: &str = "the store takes over 10 s to answer: check it, and the network";
 pub(super) const HOLE: &str = "this replica lacks a segment in its list: move it to another node";
-const MAX_REQUESTS: usize = 64;
+const MAX_REQUESTS: usize = 128;
 
 /// Never dropped, because that would wait for a thread that hangs.
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
@@ -43,11 +48,14 @@ pub(crate) struct Remote {
     env: Env,
     url: Option<String>,
     /// The folder with this cluster's objects.
-    pub(crate) cluster: String,
+    pub(crate) cluster: ClusterId,
+    image: Arc<ArcSwap<ClusterImage>>,
     /// Opened on demand: a start doesn't need it.
     store: OnceLock<Arc<Store>>,
     turns: Budget,
     pub(super) requests: AtomicU64,
+    /// A request has failed since the last probe.
+    pub(super) has_failed: AtomicBool,
 }
 
 /// What to do about a missing or damaged object.
@@ -70,7 +78,12 @@ pub(crate) async fn watched<T>(work: impl Future<Output = T>, report: impl FnOnc
 }
 
 impl Remote {
-    pub(crate) fn new(env: Env, url: Option<String>, cluster: String) -> Arc<Self> {
+    pub(crate) fn new(
+        env: Env,
+        url: Option<String>,
+        cluster: ClusterId,
+        image: Arc<ArcSwap<ClusterImage>>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             env,
             url,
@@ -78,6 +91,8 @@ impl Remote {
             store: OnceLock::new(),
             turns: Budget::new(MAX_REQUESTS),
             requests: 0.into(),
+            has_failed: false.into(),
+            image,
         })
     }
 
@@ -118,11 +133,30 @@ impl Remote {
             let _turn = turn;
             request(remote.open().map_err(StoreError::Failed)?).await
         });
-        task.await.map_err(|error| StoreError::Failed(error.to_string()))?
+        let outcome = task.await.map_err(|error| StoreError::Failed(error.to_string()))?;
+        outcome.inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
+    }
+
+    pub(crate) const fn own_folder(&self, group: GroupId) -> Folder {
+        Folder { cluster: self.cluster, group }
+    }
+
+    /// Attached segments stay where they were uploaded.
+    pub(super) fn folder(&self, group: GroupId, segment: &Segment) -> Folder {
+        let origin = || self.image.load().attachments().get(&group)?.folder_of(segment.end);
+        segment.is_attached().then(origin).flatten().unwrap_or(self.own_folder(group))
     }
 
     pub(super) fn name(&self, group: GroupId, segment: &Segment) -> String {
-        object::name(&self.cluster, group, segment)
+        object::name(self.folder(group, segment), segment)
+    }
+
+    pub(crate) async fn members(self: &Arc<Self>, cluster: ClusterId) -> Result<Members, StoreError> {
+        self.call(move |store| async move { Members::read(&store, cluster).await }).await
+    }
+
+    pub(crate) async fn names(self: &Arc<Self>, folder: String) -> Result<Vec<String>, StoreError> {
+        self.call(|store| async move { store.names(&folder).await }).await
     }
 
     pub(crate) async fn put(self: &Arc<Self>, name: String, chunks: Vec<Bytes>) -> Result<(), StoreError> {
@@ -148,8 +182,11 @@ impl Remote {
         page: Page,
     ) -> Result<Payload, StoreError> {
         let name = self.name(group, &segment);
-        self.call(|store| async move { page.check(&name, store.get(&name, Some(page.bytes.clone())).await?) })
-            .await
+        self.call(move |store| async move {
+            let batches = page.check(&name, store.get(&name, Some(page.bytes.clone())).await?)?;
+            Ok(if segment.is_attached() { object::without_epochs(&batches) } else { batches })
+        })
+        .await
     }
 }
 

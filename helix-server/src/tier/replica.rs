@@ -1,6 +1,5 @@
 //! A tiered replica, as its uploads and trims see it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -14,19 +13,12 @@ use super::remote::threads;
 use crate::budget::Budget;
 use crate::config::tiering::Tiering;
 use crate::log_limit::LogLimit;
-use crate::partition::reader::limits;
+use crate::partition::reader::{limits, local_start};
 use crate::partition::tier_status::TierStatus;
 use crate::partition::view::PartitionView;
 use crate::shard::Shards;
 use crate::shard::mailbox::{ShardMessage, TierMessage};
 use crate::shard::repair::Repairs;
-
-/// From this use of the disk on, local retention keeps nothing that the store has.
-const CROWDED_PERCENT: u64 = 80;
-/// From this on, a partition whose uploads lag must leave the rest to other topics.
-const FULL_PERCENT: u64 = 90;
-/// A failure is followed by a pause of this many rounds.
-pub(super) const RETRY_ROUNDS: u32 = 5;
 
 /// A thread keeps the memory of the last segment that it has built, and the node's pool can have 512 of them.
 static LOG_READERS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
@@ -39,8 +31,10 @@ pub(super) struct Shared {
     pub(super) shards: Shards,
     pub(super) repairs: Repairs,
     pub(super) round: Duration,
-    pub(super) disk_percent: AtomicU64,
+
     pub(super) upload_bytes: Budget,
+    /// Small uploads and large ones don't wait for each other.
+    pub(super) small_upload_bytes: Budget,
     /// When the throttle let the last upload pass, and its bytes.
     pub(super) throttle: tokio::sync::Mutex<(Instant, u64)>,
     /// Leave most requests and blocking threads to clients.
@@ -53,6 +47,7 @@ pub(super) struct Replica {
     pub(super) shared: Arc<Shared>,
     pub(super) tier: Arc<Tier>,
     pub(super) topic_id: Uuid,
+    pub(super) number: usize,
     pub(super) view: Arc<PartitionView>,
     pub(super) config: Tiering,
 }
@@ -63,10 +58,6 @@ impl Replica {
         let image = self.tier.image.load();
         let now = image.topic(self.topic_id).and_then(|it| Tiering::of(&it.configs, &self.tier.config.get()));
         now == Some(self.config)
-    }
-
-    pub(super) fn is_disk_crowded(&self) -> bool {
-        self.shared.disk_percent.load(Ordering::Relaxed) >= CROWDED_PERCENT
     }
 
     /// The first offset that the store lacks.
@@ -114,21 +105,35 @@ impl Replica {
 
     pub(super) async fn guard_disk(&self) {
         loop {
-            let is_full = self.shared.disk_percent.load(Ordering::Relaxed) >= FULL_PERCENT;
-            let is_stuck = self.config.is_paused || self.view.tier_status().upload_error.is_some();
-            let lags = async || {
-                self.first_of_newest(2 * self.config.segment_bytes)
-                    .await
-                    .is_ok_and(|it| it >= self.tiered_end())
-            };
-            // Records that wait for the end of their transaction must not keep it from ending.
-            let refuses = is_full
-                && self.view.leadership().serving
-                && self.tiered_end() < self.view.stable_end()
-                && (is_stuck || lags().await);
+            let refuses = self.view.leadership().serving && self.has_full_disk() && self.is_stuck().await;
             self.view.tier_status().refuses_writes = refuses;
             tokio::time::sleep(self.shared.round).await;
         }
+    }
+
+    /// A follower's disk may be smaller, and has other topics too.
+    fn has_full_disk(&self) -> bool {
+        let (stores, image) = (&self.tier.health().stores, self.tier.image.load());
+        let partition = image.topic(self.topic_id).and_then(|it| it.partitions.get(self.number));
+        let mut followers =
+            partition.iter().flat_map(|it| &it.replicas).filter_map(|it| stores.report_of(it.replica));
+        self.tier.is_disk_full() || (!stores.own.is_sound && followers.any(|it| it.is_disk_full))
+    }
+
+    /// Records that wait for the end of their transaction don't count: they must not keep it from ending.
+    async fn is_stuck(&self) -> bool {
+        let Self { tier, view, config, .. } = self;
+        let cannot_trim = view.tier_status().trim_error.is_some();
+        if cannot_trim || !tier.may_write() {
+            return local_start(&tier.wal, view) < view.stable_end();
+        }
+        let is_stopped = config.is_paused || view.tier_status().upload_error.is_some();
+        self.tiered_end() < view.stable_end()
+            && (is_stopped
+                || self
+                    .first_of_newest(2 * config.segment_bytes)
+                    .await
+                    .is_ok_and(|it| it >= self.tiered_end()))
     }
 }
 

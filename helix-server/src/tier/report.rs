@@ -62,7 +62,7 @@ impl Tier {
                             tiered_end,
                             remote_bytes,
                             idle,
-                            tier_error: self.error(&view),
+                            tier_error: self.error(&view).or_else(|| self.health().stores.fault.clone()),
                         },
                     ));
                 }
@@ -80,7 +80,7 @@ impl Tier {
             remote_bytes: led.map(|view| view.segments().bytes_up_to(i64::MAX)).sum(),
             requests: self.remote.requests.load(Ordering::Relaxed),
             has_store: self.remote.exists(),
-            errors: errors.len() as u64,
+            errors: errors.len() as u64 + u64::from(self.health().stores.fault.is_some()),
             first_error: errors.into_iter().next(),
         }
     }

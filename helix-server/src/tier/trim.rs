@@ -1,5 +1,5 @@
-//! Local retention. A replica drops only records whose objects it has found itself: nodes may see different
-//! stores by mistake.
+//! Local retention. A replica drops only records whose objects it has found itself, in the store that most
+//! nodes have.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use helix_raft::planted;
 use tokio::time::{Instant, sleep};
 
 use super::remote::{HOLE, advice, watched};
-use super::replica::{RETRY_ROUNDS, Replica};
-use super::upload;
+use super::replica::Replica;
+use super::{RETRY_ROUNDS, probe, upload};
 use crate::partition::reader::local_start;
 use crate::partition::segments::Segment;
 use crate::shard::mailbox::TierMessage;
@@ -28,8 +28,11 @@ impl Trimmer<'_> {
     async fn follow_retention(&self) {
         let (replica, mut due, mut is_in_doubt) = (self.replica, Instant::now(), true);
         loop {
+            while !replica.tier.is_proven() {
+                sleep(replica.shared.round).await;
+            }
             let mut outcome = Ok(());
-            if Instant::now() >= due || replica.is_disk_crowded() {
+            if Instant::now() >= due || replica.tier.is_disk_crowded() {
                 due = Instant::now() + replica.tier.config.get().trim_interval();
                 outcome = Box::pin(self.trim_expired(is_in_doubt)).await;
             }
@@ -43,6 +46,8 @@ impl Trimmer<'_> {
             is_in_doubt = outcome.is_err();
             if is_in_doubt {
                 due = Instant::now();
+            } else {
+                replica.view.tier_status().has_found_all = true;
             }
             replica.note(|it| &mut it.trim_error, outcome.err());
             sleep(rounds * replica.shared.round).await;
@@ -52,7 +57,8 @@ impl Trimmer<'_> {
     async fn relieve_disk(&self) {
         loop {
             // Only while the store gives no answer does an earlier one count.
-            if self.replica.is_disk_crowded() && self.replica.view.tier_status().trim_error.is_some() {
+            let has_error = self.replica.view.tier_status().trim_error.is_some();
+            if self.replica.tier.is_disk_crowded() && has_error {
                 let _is_reported_by_retention = self.trim(self.found_end()).await;
             }
             sleep(self.replica.shared.round).await;
@@ -76,14 +82,17 @@ impl Trimmer<'_> {
     async fn trim_expired(&self, is_in_doubt: bool) -> Result<(), String> {
         let Replica { config, tier, .. } = self.replica;
         let by_size = match config.local_bytes.filter(|_| self.next_after(0).is_some()) {
-            _ if self.replica.is_disk_crowded() => i64::MAX,
+            _ if self.replica.tier.is_disk_crowded() => i64::MAX,
             Some(bytes) => self.replica.first_of_newest(bytes).await?,
             None => -1,
         };
         let oldest_ms = config.local_ms.map(|ms| tier.env.expiry_ms().saturating_sub_unsigned(ms));
+        let described_end = self.described_end();
         // A timestamp in the future must not keep records on the disk.
-        let is_expired =
-            |it: &Segment| it.end <= by_size || Some(it.written_ms.min(it.uploaded_ms)) <= oldest_ms;
+        let is_expired = |it: &Segment| {
+            it.end <= described_end
+                && (it.end <= by_size || Some(it.written_ms.min(it.uploaded_ms)) <= oldest_ms)
+        };
         if is_in_doubt || self.next_after(0).filter(is_expired).is_some() {
             self.find_history().await?;
         }
@@ -93,7 +102,19 @@ impl Trimmer<'_> {
         {
             outcome = self.find(segment).await.map(|()| end = segment.end);
         }
+        if end > 0 {
+            let _turn = self.replica.shared.checks.acquire(1).await;
+            watched(probe::confirm(tier), |slow| self.replica.note(|it| &mut it.trim_error, Some(slow)))
+                .await?;
+        }
         self.trim(end).await.and(outcome)
+    }
+
+    /// A leader keeps what could not be attached yet, while it has room.
+    fn described_end(&self) -> i64 {
+        let Replica { tier, view, .. } = self.replica;
+        let waits = view.leadership().serving && tier.describes() && !tier.is_disk_crowded();
+        if waits { view.tier_status().described.end } else { i64::MAX }
     }
 
     /// An empty mount point takes uploads too. The right store has the last trimmed segment, or else the first.
@@ -106,7 +127,7 @@ impl Trimmer<'_> {
             found => found,
         };
         if let Err(lost @ StoreError::Lost { .. }) = &found {
-            view.tier_status().found_end = 0;
+            view.tier_status().note_lost(0);
             return Err(advice(lost, &first));
         }
         Ok(found?)
@@ -124,7 +145,7 @@ impl Trimmer<'_> {
         let replica @ Replica { view, .. } = self.replica;
         let (leadership, mut found) = (view.leadership(), self.read_footer(segment).await);
         if let Err(lost @ StoreError::Lost { .. }) = &found {
-            view.tier_status().found_end = self.found_end().min(segment.start);
+            view.tier_status().note_lost(segment.start);
             if leadership.serving && upload::put(replica, leadership, segment).await?.is_some() {
                 tracing::warn!(group = %view.group, "{lost}: uploaded it again");
                 found = self.read_footer(segment).await;
@@ -142,7 +163,7 @@ impl Trimmer<'_> {
 
     async fn trim(&self, end: i64) -> Result<(), String> {
         let Replica { tier, view, .. } = self.replica;
-        if end <= self.local_start() {
+        if end <= self.local_start() || !tier.is_proven() {
             return Ok(());
         }
         if !view.segments().bridges(view.log_start(), end) {

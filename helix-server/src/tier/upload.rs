@@ -8,9 +8,11 @@ use helix_wal::{ReadError, Wal};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::RETRY_ROUNDS;
 use super::object::Builder;
 use super::remote::{PATIENCE, watched};
-use super::replica::{RETRY_ROUNDS, Replica};
+use super::replica::Replica;
+use crate::budget::Permit;
 use crate::partition::batch::BatchHeader;
 use crate::partition::batch::codec::FetchedBatch;
 use crate::partition::head::Head;
@@ -54,6 +56,7 @@ impl Uploader<'_> {
         if replica.config.is_paused
             || !leadership.serving
             || start >= view.stable_end()
+            || !replica.tier.may_write()
             || !self.is_due(start).await?
         {
             return Ok(false);
@@ -83,7 +86,7 @@ impl Uploader<'_> {
         if age_ms >= config.segment_ms {
             return Ok(true);
         }
-        let is_small = age_ms >= SMALL_AFTER_MS || self.replica.is_disk_crowded();
+        let is_small = age_ms >= SMALL_AFTER_MS || self.replica.tier.is_disk_crowded();
         let state = (view.committed_bytes(), config.segment_bytes / if is_small { 8 } else { 1 });
         let is_due = self.too_little != Some(state) && self.replica.first_of_newest(state.1).await? >= start;
         self.too_little = (!is_due).then_some(state);
@@ -98,26 +101,16 @@ pub(super) async fn put(
     wanted: Segment,
 ) -> Result<Option<Segment>, String> {
     let Replica { shared, tier, view, config, .. } = replica;
-    let least_bytes = shared.upload_bytes.limit() / MAX_UPLOADS;
-    let _memory =
-        shared.upload_bytes.acquire(least_bytes.max(config.segment_bytes.max(wanted.bytes) as usize)).await;
-    let send = async |name, chunks| {
-        let sent = watched(tier.remote.put(name, chunks), |slow| {
-            replica.note(|it| &mut it.upload_error, Some(slow));
-        })
-        .await;
-        if sent.is_err() {
-            // Still with the memory, so that thousands of partitions don't fail as fast as they can.
-            replica.note(|it| &mut it.upload_error, sent.clone().err().map(Into::into));
-            sleep(shared.round).await;
-        }
-        sent
-    };
-    if view.tier_status().upload_error.is_some() {
-        send(format!("{}/probe", tier.remote.cluster), vec!["helix".into()]).await?;
-    }
-    let builder = Builder::new(wanted.id, wanted.start, 4 * tier.config.started().head_sizes.page_bytes);
     let offsets = wanted.start..wanted.end.min(view.stable_end());
+    let _memory = match wanted.bytes {
+        0 => reserve(replica, waiting_bytes(replica, wanted.start).await?).await,
+        bytes => reserve(replica, bytes).await,
+    };
+    if !tier.may_write() {
+        return Ok(None);
+    }
+
+    let builder = Builder::new(wanted.id, wanted.start, 4 * tier.config.started().head_sizes.page_bytes);
     let max_bytes = if wanted.bytes == 0 { config.segment_bytes } else { u64::MAX };
     let built = replica.read_log(move |wal, view| build(wal, view, builder, offsets, max_bytes)).await?;
     let Some(built) = built.filter(|_| view.leadership() == leadership) else { return Ok(None) };
@@ -127,8 +120,31 @@ pub(super) async fn put(
     if !replica.has_current_settings() {
         return Ok(None);
     }
-    send(name, chunks).await?;
+    let note = |error| replica.note(|it| &mut it.upload_error, Some(error));
+    if let Err(error) = watched(tier.remote.put(name, chunks), note).await {
+        // Still with the memory, so that thousands of partitions don't fail as fast as they can.
+        note(error.to_string());
+        sleep(shared.round).await;
+        return Err(error.into());
+    }
     Ok(Some(Segment { uploaded_ms: tier.env.stamp_ms(), ..segment }))
+}
+
+/// An upper bound for the next segment.
+async fn waiting_bytes(replica: &Replica, start: i64) -> Result<u64, String> {
+    let most = replica.config.segment_bytes;
+    for bytes in [most / 128, most / 16, most / 4] {
+        if replica.first_of_newest(bytes).await? < start {
+            return Ok(bytes);
+        }
+    }
+    Ok(most)
+}
+
+async fn reserve(Replica { shared, .. }: &Replica, bytes: u64) -> Permit {
+    let is_small = bytes as usize <= shared.small_upload_bytes.limit() / 2;
+    let budget = if is_small { &shared.small_upload_bytes } else { &shared.upload_bytes };
+    budget.acquire((bytes as usize).max(budget.limit() / MAX_UPLOADS)).await
 }
 
 /// Waits for the time that the previous upload takes at the current limit.

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::{join3, join5};
 use helix_raft::GroupId;
 use tokio::time::Instant;
 
-use super::replica::{RETRY_ROUNDS, Replica, Shared};
-use super::{Tier, trim, upload};
+use super::replica::{Replica, Shared};
+use super::{RETRY_ROUNDS, Tier, attach, audit, describe, probe, trim, upload};
 use crate::budget::Budget;
 use crate::config::tiering::Tiering;
 use crate::env::Task;
@@ -33,8 +32,8 @@ pub(crate) async fn run(tier: Arc<Tier>, shards: Shards, repairs: Repairs) {
     let config = tier.config.get();
     let shared = Arc::new(Shared {
         tier: Arc::clone(&tier),
-        round: (config.trim_interval() / 4).min(Duration::from_secs(1)),
-        disk_percent: 0.into(),
+        round: tier.round(),
+        small_upload_bytes: Budget::new(config.tier_memory_bytes() / 8),
         upload_bytes: Budget::new(config.tier_memory_bytes()),
         throttle: (Instant::now(), 0).into(),
         checks: Budget::new(8),
@@ -43,16 +42,26 @@ pub(crate) async fn run(tier: Arc<Tier>, shards: Shards, repairs: Repairs) {
         shards,
         repairs,
     });
-    let mut running = BTreeMap::new();
+    join5(
+        follow(&shared),
+        probe::run(&tier),
+        describe::run(&shared),
+        attach::run(&shared),
+        audit::run(&tier),
+    )
+    .await;
+}
+
+async fn follow(shared: &Arc<Shared>) {
+    let (tier, mut running) = (&shared.tier, BTreeMap::new());
     for round in (0..2 * RETRY_ROUNDS).cycle() {
         let wal = tier.wal.clone();
         if let Ok(Ok(space)) = tier.env.spawn_blocking(move || wal.disk_space()).await {
             let used = u128::from(space.total_bytes.saturating_sub(space.free_bytes));
-            shared
-                .disk_percent
+            tier.disk_percent
                 .store((100 * used / u128::from(space.total_bytes.max(1))) as u64, Ordering::Relaxed);
         }
-        running = follow_topics(&shared, running);
+        running = follow_topics(shared, running);
         if round == 0 {
             tier.partitions.all().iter().for_each(|view| tier.reader.retry_failed(view));
         }
@@ -66,8 +75,12 @@ fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -
     let (tier, mut running) = (&shared.tier, BTreeMap::new());
     for topic in tier.image.load().topics() {
         let Some(config) = Tiering::of(&topic.configs, &tier.config.get()) else { continue };
-        let views = topic.partitions.iter().filter_map(|it| tier.partitions.get(it.group));
-        for view in views.filter(|view| tier.why_idle(Some(config), view).is_none()) {
+        let views = topic
+            .partitions
+            .iter()
+            .enumerate()
+            .filter_map(|(number, it)| Some((number, tier.partitions.get(it.group)?)));
+        for (number, view) in views.filter(|(_, view)| tier.why_idle(Some(config), view).is_none()) {
             let same = before
                 .remove(&view.group)
                 .filter(|it| Arc::ptr_eq(&it.0.view, &view) && it.0.config == config);
@@ -75,7 +88,7 @@ fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -
                 view.group,
                 same.unwrap_or_else(|| {
                     let (shared, tier) = (Arc::clone(shared), Arc::clone(tier));
-                    start(Replica { shared, tier, topic_id: topic.topic_id, view, config })
+                    start(Replica { shared, tier, topic_id: topic.topic_id, number, view, config })
                 }),
             );
         }

@@ -12,6 +12,7 @@ mod scaling;
 mod schemas;
 mod shares;
 mod sick_nodes;
+mod stores;
 mod tiering;
 
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The store of tiered topics. It is slow, fails, loses responses, and finishes requests of dead nodes.
+//! The store of tiered topics. It is slow, throttles, fails, loses responses, and finishes requests of dead
+//! nodes. One node may see an empty mount point in its place.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +24,10 @@ pub(crate) struct Mood {
     random: SmallRng,
     pub(crate) is_faulty: bool,
     pub(crate) down_until: Instant,
+    busy_until: Instant,
+    /// Of every request.
+    pub(crate) latency: Duration,
+    pub(crate) is_mounted: bool,
     /// For the next upload of a segment.
     pub(crate) delay: Option<Duration>,
 }
@@ -30,6 +35,8 @@ pub(crate) struct Mood {
 #[derive(Clone)]
 pub(crate) struct Store {
     pub(crate) objects: Arc<InMemory>,
+    /// What this node sees unless the store `is_mounted`.
+    mount_point: Option<Arc<InMemory>>,
     pub(crate) mood: Arc<Mutex<Mood>>,
     witness: Arc<Witness>,
 }
@@ -46,8 +53,8 @@ impl std::fmt::Display for Store {
     }
 }
 
-fn failure() -> Error {
-    Error::Generic { store: "simulation", source: "no response".into() }
+fn failure(why: &str) -> Error {
+    Error::Generic { store: "simulation", source: why.into() }
 }
 
 fn is_segment(name: &Name) -> bool {
@@ -60,9 +67,12 @@ impl Store {
             random: SmallRng::seed_from_u64(seed),
             is_faulty: false,
             down_until: Instant::now(),
+            busy_until: Instant::now(),
+            latency: Duration::from_millis(if seed % 5 == 1 { 50 } else { 0 }),
+            is_mounted: true,
             delay: None,
         };
-        Self { objects: Arc::default(), mood: Arc::new(Mutex::new(mood)), witness }
+        Self { objects: Arc::default(), mount_point: None, mood: Arc::new(Mutex::new(mood)), witness }
     }
 
     pub(crate) async fn segments(&self) -> BTreeSet<Name> {
@@ -70,22 +80,37 @@ impl Store {
         all.into_iter().map(|it| it.location).filter(is_segment).collect()
     }
 
+    /// The store as a node sees it that lacks its mount for now.
+    pub(crate) fn unmounted(&self) -> Self {
+        self.mood.lock().is_mounted = false;
+        Self { mount_point: Some(Arc::default()), ..self.clone() }
+    }
+
+    fn seen(&self) -> &Arc<InMemory> {
+        self.mount_point.as_ref().filter(|_| !self.mood.lock().is_mounted).unwrap_or(&self.objects)
+    }
+
     /// The way of a request, or of its response.
     async fn travel(&self) -> Result<()> {
-        let (ms, fails) = {
-            let Mood { random, is_faulty, down_until, .. } = &mut *self.mood.lock();
-            let (luck, long_ms) =
-                (if *is_faulty { random.random_range(0..400) } else { 400 }, random.random_range(0..2000));
-            if luck == 0 {
-                *down_until = Instant::now() + Duration::from_millis(long_ms);
+        let (time, outcome) = {
+            let (mood, now) = (&mut *self.mood.lock(), Instant::now());
+            let luck = if mood.is_faulty { mood.random.random_range(0..400) } else { 400 };
+            let long = Duration::from_millis(mood.random.random_range(0..2000));
+            match luck {
+                0 => mood.down_until = now + long,
+                14 => mood.busy_until = now + long,
+                _ => {}
             }
+            let error = (luck < 8 || now < mood.down_until)
+                .then_some("no response")
+                .or((now < mood.busy_until).then_some("503 SlowDown"));
             (
-                if (6..14).contains(&luck) { long_ms } else { long_ms % 8 },
-                luck < 8 || Instant::now() < *down_until,
+                mood.latency + if (6..14).contains(&luck) { long } else { long / 250 },
+                error.map(failure).map_or(Ok(()), Err),
             )
         };
-        sleep(Duration::from_millis(ms)).await;
-        if fails { Err(failure()) } else { Ok(()) }
+        sleep(time).await;
+        outcome
     }
 
     async fn change<T: Send + 'static>(
@@ -107,7 +132,7 @@ impl Store {
 impl ObjectStore for Store {
     async fn put_opts(&self, name: &Name, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         let delay = self.mood.lock().delay.take_if(|_| is_segment(name));
-        let (objects, name) = (Arc::clone(&self.objects), name.clone());
+        let (objects, name) = (Arc::clone(self.seen()), name.clone());
         self.clone()
             .change(async move {
                 sleep(delay.unwrap_or_default()).await;
@@ -121,7 +146,7 @@ impl ObjectStore for Store {
         if matches!(&options.range, Some(GetRange::Bounded(range)) if range.start == 0) {
             self.witness.reach(Path::ReadFromStore);
         }
-        self.objects.get_opts(name, options).await
+        self.seen().get_opts(name, options).await
     }
 
     fn delete_stream(&self, names: BoxStream<'static, Result<Name>>) -> BoxStream<'static, Result<Name>> {
@@ -129,7 +154,7 @@ impl ObjectStore for Store {
         let delete = self.clone().change(async move {
             let names: Vec<Name> = names.try_collect().await?;
             for name in &names {
-                store.objects.delete(name).await?;
+                store.seen().delete(name).await?;
                 if is_segment(name) && store.mood.lock().is_faulty {
                     store.witness.reach(Path::SweptUnderFaults);
                 }
@@ -141,21 +166,21 @@ impl ObjectStore for Store {
 
     fn list(&self, prefix: Option<&Name>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (store, prefix) = (self.clone(), prefix.cloned());
-        stream::once(async move { store.travel().await.map(|()| store.objects.list(prefix.as_ref())) })
+        stream::once(async move { store.travel().await.map(|()| store.seen().list(prefix.as_ref())) })
             .try_flatten()
             .boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Name>) -> Result<ListResult> {
         self.travel().await?;
-        self.objects.list_with_delimiter(prefix).await
+        self.seen().list_with_delimiter(prefix).await
     }
 
     async fn put_multipart_opts(&self, _: &Name, _: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        Err(failure())
+        Err(failure("not supported"))
     }
 
     async fn copy_opts(&self, _: &Name, _: &Name, _: CopyOptions) -> Result<()> {
-        Err(failure())
+        Err(failure("not supported"))
     }
 }

@@ -81,6 +81,9 @@ impl World {
         );
         let store = Store::new(plan.extras.store.unwrap_or(0), Arc::clone(&witness));
         machines.iter().for_each(|machine| machine.set_store(&store));
+        if let Some(seed) = plan.extras.store.filter(|seed| seed % 13 == 5) {
+            machines[seed as usize % machines.len()].set_store(&store.unmounted());
+        }
         Self { machines, network, store, witness, nodes, peers, is_closed: plan.extras.acls, stranger: None }
     }
 
@@ -298,6 +301,7 @@ async fn run_phases(
         faults.next(world).await;
     }
     world.store.mood.lock().is_faulty = false;
+    world.store.mood.lock().is_mounted = true;
     faults.heal(world).await;
     clients.finish(&world.nodes, ledger);
     settle(world, faults, ledger, &mut clients).await?;
@@ -323,6 +327,19 @@ async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Optio
     visitors.endure(world, ledger, (place, sickness), sickness.limit() + Duration::from_secs(10)).await?;
     world.network.set_conditions(plan.conditions);
     Ok(Some(visitors))
+}
+
+/// A forced recovery refuses a partition whose objects have no description yet.
+async fn give_up_history(world: &World) {
+    let few = world.topics_with_up_to(2);
+    for topic in SMALL_TOPICS.map(|it| it.0).into_iter().filter(|it| few.iter().any(|name| name == it)) {
+        let change = admin::configure(
+            &world.nodes,
+            Some(topic),
+            &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")],
+        );
+        let _is_repeated = tokio::time::timeout(FORCE_INTERVAL, change).await;
+    }
 }
 
 async fn empty_store(world: &mut World, faults: &mut Faults) {
@@ -373,6 +390,9 @@ async fn settle(
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
+            if Instant::now() + RECOVERY_TIMEOUT / 2 >= deadline {
+                give_up_history(world).await;
+            }
             faults.force(world);
             force_at += FORCE_INTERVAL;
         }

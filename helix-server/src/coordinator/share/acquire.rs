@@ -80,6 +80,18 @@ impl Fetch {
         permit
     }
 
+    /// Waits for the first source with records, if only the store has those. Otherwise it would lose its turn.
+    pub(crate) async fn load_history(&self, longest: Duration) {
+        let first = self.sources.iter().find_map(|it| Some((&it.reader.queue, it.reader.offer().ok()??)));
+        if let Some((queue, offsets)) = first {
+            queue
+                .broker
+                .tier()
+                .load(vec![(&queue.view, offsets.start.max(queue.view.log_start()))], longest)
+                .await;
+        }
+    }
+
     /// Confirms and returns the first sources that have enough records together.
     pub(crate) async fn prepare(&mut self) -> Vec<&mut Source> {
         let (mut ready, mut missing) = (Vec::new(), self.demand.records);

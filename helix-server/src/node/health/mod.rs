@@ -3,6 +3,7 @@
 
 mod findings;
 mod reports;
+mod store;
 mod symptoms;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use self::reports::Received;
+use self::store::StoreCheck;
 use self::symptoms::{INTERVAL, Probation, Symptoms};
 use super::disk::DiskReport;
 use crate::broker::Broker;
@@ -74,6 +76,7 @@ impl Drop for HealthWatch {
 struct Checker {
     symptoms: Symptoms,
     probation: Probation,
+    store: StoreCheck,
     /// The last condition that has cost the node its leaderships.
     cause: String,
     sent_bytes: u64,
@@ -86,8 +89,12 @@ impl Checker {
         let fresh: Vec<&HealthReport> =
             received.values().filter(|(at, _)| at.elapsed() < FRESH_FOR).map(|(_, it)| &**it).collect();
         self.sample(broker, &fresh);
+        let (stores, mut findings) =
+            (self.store.compare(broker, received), self.findings(broker, disk, &fresh));
+        findings.extend(self.store.finding(broker, &stores));
         let own = HealthReport {
-            findings: self.findings(broker, disk, &fresh),
+            findings,
+            store: Some(stores.own.clone()),
             can_take_over: is_serving && self.symptoms.is_prompt(),
             disk_latency_ms: self.symptoms.disk.usual_ms(),
             link_latency_ms: self.symptoms.link.usual_ms(),
@@ -107,7 +114,7 @@ impl Checker {
         add_node(&mut view, broker, (broker.node(), me), &own);
         add_others(&mut view, broker, received);
         let stalls = Stalls { disk: is_stalled || reads, reads, metadata };
-        broker.health().publish(HealthView { own, ..view }, stalls);
+        broker.health().publish(HealthView { own, stores, ..view }, stalls);
     }
 
     fn sample(&mut self, broker: &Broker, others: &[&HealthReport]) {

@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use crate::broker::Broker;
 use crate::broker::leader_request::HandOverError;
+use crate::config::tiering::is_enabled;
 use crate::ops::conditions::Fitness;
 use schedule::Schedule;
 
@@ -71,13 +72,18 @@ impl LeaderReturn {
     fn fit(&self) -> Vec<(GroupId, ReplicaId)> {
         let image = self.broker.image();
         let (leaders, liveness) = (self.broker.leaders(), self.broker.liveness());
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let fit = partitions.filter_map(|partition| {
+        let stores = &self.broker.health().view().stores;
+        let has_segments =
+            |group| self.broker.partition(group).is_some_and(|it| it.segments().last().is_some());
+        let partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let fit = partitions.filter_map(|(topic, partition)| {
             let preferred = partition.replicas.first()?.replica;
             let is_fit = preferred != self.me
                 && partition.has_replica(self.me)
                 && liveness.is_alive(preferred)
                 && self.broker.health().fitness(preferred) == Fitness::Fit
+                && !(stores.is_worse(preferred)
+                    && (is_enabled(&topic.configs) || has_segments(partition.group)))
                 && leaders.keeps_up(partition.group, preferred, self.me);
             is_fit.then_some((partition.group, preferred))
         });

@@ -8,8 +8,9 @@ use helix_raft::{GroupId, Index, ReplicaId, Takeover, Term};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{GROUPS_PER_MESSAGE, Hosted, record};
+use super::{GROUPS_PER_MESSAGE, Hosted, history, record};
 use crate::broker::Broker;
+
 use crate::controller::commands::CommandError;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
 use crate::controller::takeover_rules::{Answer, Standing, TakeoverError, check_forced, next_term};
@@ -42,19 +43,31 @@ impl Request<'_> {
             return partitions.iter().map(|(group, ..)| (*group, Forced::Refused(too_low.clone()))).collect();
         }
         let standings = self.ask(partitions.iter().map(|(group, it, _)| (*group, &it.replicas[..]))).await;
-        let (mut outcomes, mut proposed, mut decided) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut outcomes, mut decided) = (Vec::new(), Vec::new());
         for (group, partition, own) in partitions {
             match self.decide(*group, &partition.replicas, own, &standings, may_be_empty) {
-                Ok(takeover) => {
-                    proposed.push(partition.propose(self.image.takeovers().of(*group), takeover));
-                    decided.push((*group, &partition.name, takeover, own.last.1 == Index::ZERO));
-                }
+                Ok(takeover) => decided.push((*group, *partition, takeover, own.last.1 == Index::ZERO)),
                 Err(refused) => outcomes.push((*group, Forced::Refused(refused.to_string()))),
             }
         }
+        for (group, reason) in history::attach(
+            self.broker,
+            decided.iter().filter_map(|it| self.without_records(it.0, it.1)).collect(),
+        )
+        .await
+        {
+            decided.retain(|it| it.0 != group);
+            outcomes.push((group, Forced::Refused(reason)));
+        }
+        let proposed = Vec::from_iter(
+            decided
+                .iter()
+                .map(|(group, it, takeover, _)| it.propose(self.image.takeovers().of(*group), *takeover)),
+        );
         let failure = record(self.broker, &proposed).await.err().map(|error| error.to_string());
         let image = self.broker.image();
-        for (group, name, takeover, is_empty) in decided {
+        for (group, Hosted { name, .. }, takeover, is_empty) in decided {
+            let is_empty = is_empty && !image.attachments().contains_key(&group);
             let outcome = if image.takeovers().of(group) == Some(takeover) {
                 warn!(
                     partition = name,
@@ -69,6 +82,12 @@ impl Request<'_> {
             outcomes.push((group, outcome));
         }
         outcomes
+    }
+
+    /// The group if its replica here has no records, and whether its topic is tiered.
+    fn without_records(&self, group: GroupId, partition: &Hosted) -> Option<(GroupId, bool)> {
+        self.broker.parts.partitions.get(group).filter(|view| view.log_end() == 0)?;
+        Some((group, history::may_have_some(&self.image.topic(partition.topic_id)?.configs)))
     }
 
     /// Takes over the metadata group. `disks` are those with which the nodes run.

@@ -162,7 +162,7 @@ impl Collector for HistoryCollector {
             ),
             (
                 "tier_errors",
-                "Replicas with a problem with the store, plus one if the sweep fails",
+                "Replicas with a problem with the store, plus one each if the sweep or the whole store fails",
                 None,
                 sample.tier.errors,
             ),

@@ -3,6 +3,7 @@
 use helix_wal::{GroupId, LogIndex, Offset, Payload, ReadError, ReadLimit, Wal};
 
 use super::head::{in_piece, with_head};
+use super::records::has_records;
 use super::{local_start, trimmed_end};
 use crate::entry::ToWal;
 use crate::partition::batch::{Lookup, TimestampedOffset};
@@ -176,7 +177,9 @@ fn search(
         if stored.record.base_offset.0 >= high_watermark as u64 {
             return Ok(Search::Uncommitted);
         }
-        if let Some(found) = find(&stored.record.payload) {
+        if has_records(&stored.record)
+            && let Some(found) = find(&stored.record.payload)
+        {
             return Ok(Search::Found(found));
         }
     }

@@ -24,7 +24,9 @@ pub(crate) fn trimmed_end(wal: &Wal, view: &PartitionView) -> i64 {
     if view.segments().last().is_none() {
         return 0;
     }
-    wal.bounds(view.group.to_wal()).map_or(0, |log| log.start_offset.0 as i64)
+    wal.bounds(view.group.to_wal())
+        .map_or(0, |log| log.start_offset.0 as i64)
+        .max(view.segments().attached_end())
 }
 
 /// The first offset that is on this node's disk.

@@ -234,3 +234,111 @@ fn check_tries_the_store() {
         assert_has(check("s3://missing", None).failure(), "create the bucket");
     }
 }
+
+#[tokio::test]
+async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
+    let (url, _folder) = store();
+    let (mut cluster, mut connection, mut data) = tiered(&url).await;
+    produce_at(&mut connection, &[10, 20]).await;
+    delete_records(&mut connection, 1).await;
+    for end in [4, 6] {
+        produce_at(&mut connection, &[10 * end - 10, 10 * end]).await;
+        until_trimmed(&mut connection, end).await;
+        let (records, id) = (
+            cluster.run("consume topic --json").ok(),
+            cluster.run("cluster --json").json()["cluster_id"].clone(),
+        );
+        cluster.node.end().await;
+        drop(std::mem::replace(&mut data, tempfile::tempdir().unwrap()));
+        // Its default retention would delete these records.
+        cluster = start_with(
+            Level::NEWEST,
+            &data,
+            &url,
+            &["log.retention.check.interval.ms=100", "log.retention.bytes=1"],
+        )
+        .await
+        .0;
+        let attach = format!("tier attach {url} --json --cluster {}", id.as_str().unwrap());
+        assert_has(cluster.run(&attach).failure(), "has a topic of this name");
+        cluster.run("topics delete topic").ok();
+        cluster.run(&format!("{attach} --dry-run")).ok();
+        let shown = &cluster.run(&attach).json()[0];
+        assert_eq!([&shown["start"], &shown["end"]], [1, end]);
+        connection = cluster.node.connect_to(TOPIC).await;
+        assert_eq!(cluster.run("consume topic --json").ok(), records);
+        for (time, offset) in [(0, 1), (21, 2), (MAX_TIMESTAMP, end - 1), (1000, -1)] {
+            assert_eq!(list_offset(&mut connection, time).await.offset, offset);
+        }
+    }
+    assert_has(cluster.run(&format!("tier attach {url}")).failure(), "--cluster");
+}
+
+#[tokio::test]
+async fn attached_history_is_deleted_only_after_a_takeover() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", folder.path().display());
+    let ((old, mut connection, _lost), data) = (tiered(&url).await, tempfile::tempdir().unwrap());
+    for end in 1..=2 {
+        produce(&mut connection, 1).await;
+        until_trimmed(&mut connection, end).await;
+    }
+    old.node.end().await;
+    let (history, (cluster, _)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
+    cluster.run("topics delete topic").ok();
+    cluster.run(&format!("tier attach {url}")).ok();
+    let mut connection = cluster.node.connect_to(TOPIC).await;
+    produce(&mut connection, 1).await;
+    until_trimmed(&mut connection, 3).await;
+    assert_has(cluster.run(&format!("tier attach {url}")).ok(), "attached before");
+    cluster.run("topics delete topic").ok();
+    until("the sweep of its own object", async || (objects(&folder) == history).then_some(())).await;
+
+    cluster.run(&format!("tier attach {url} --take-over")).ok();
+    assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 2);
+    cluster.run("topics delete-records topic --before 1").ok();
+    until("the sweep", async || (objects(&folder) == history[1..]).then_some(())).await;
+    assert!(
+        cluster
+            .run(&format!("tier list {url} --json"))
+            .json()
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|it| it["start"] == 1)
+    );
+    cluster.run("topics delete topic").ok();
+    until("the sweep", async || objects(&folder).is_empty().then_some(())).await;
+}
+
+#[tokio::test]
+async fn earlier_history_is_described_and_checked_once_its_cluster_owns_it() {
+    let (folder, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let url = format!("file://{}", folder.path().display());
+    let (old, mut connection) = start(Level::SHARE_GROUPS, &data, &url).await;
+    old.run(TIERED).ok();
+    for end in 1..=4 {
+        produce(&mut connection, 1).await;
+        until_trimmed(&mut connection, end).await;
+    }
+    old.node.end().await;
+    // With another address, it may be a copy.
+    let (history, (cluster, mut connection)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
+    delete_records(&mut connection, 1).await;
+    until("the condition", async || {
+        format!("{:?}", cluster.run("cluster health")).contains("may not delete").then_some(())
+    })
+    .await;
+    assert_eq!(objects(&folder), history);
+    assert_has(cluster.run(&format!("tier list {url}")).failure(), "describes no history");
+    cluster.run(&format!("tier take-over {url}")).ok();
+    until("the sweep", async || (objects(&folder) == history[1..]).then_some(())).await;
+    until("the description", async || {
+        cluster.run(&format!("tier list {url}")).out.contains(TOPIC).then_some(())
+    })
+    .await;
+    assert_eq!(cluster.run(&format!("tier list {url} --json")).json()[0]["end"], 4);
+    std::fs::remove_file(&history[2]).unwrap();
+    until_described(&cluster, "tiering", "lacks 1 object(s) from offset 2").await;
+    assert_eq!(cluster.node.metric("helix_tier_errors").await, Some(1.0));
+}

@@ -93,6 +93,11 @@ impl Reader {
             }
             self.position.send_replace(0);
             (self.epoch, self.connection) = (0, None);
+            if self.nodes.random(|random| random.random_ratio(1, 8)) {
+                // So slow that the node waits for the store.
+                self.round().await;
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
         }
     }
 

@@ -15,16 +15,16 @@ use crate::plan::{Extras, Plan, TOPIC};
 use crate::store::Store;
 use crate::world::World;
 
-async fn cluster() -> World {
+pub(super) async fn cluster() -> World {
     start(Plan { extras: Extras { store: Some(0), ..Extras::default() }, ..calm_plan(3, 0) }).await
 }
 
-fn stop_store(world: &World, seconds: u32) {
+pub(super) fn stop_store(world: &World, seconds: u32) {
     world.store.mood.lock().down_until = Instant::now() + seconds * SETTLED;
 }
 
 /// The error code of a batch with 20 kB.
-async fn write(world: &World, to: &Partition) -> i16 {
+pub(super) async fn write(world: &World, to: &Partition) -> i16 {
     let batch = message::batch(MessageId { lane: 0, number: 0 }, 1, 20_000, message::NOT_IDEMPOTENT, -1);
     loop {
         if let Some(node) = world.nodes.connect_to_leader(&to.topic, 0).await
@@ -37,7 +37,7 @@ async fn write(world: &World, to: &Partition) -> i16 {
 }
 
 /// The first offset that a replica returns, or its error code.
-async fn read(world: &World, place: Place, offset: i64) -> Result<Option<i64>, i16> {
+pub(super) async fn read(world: &World, place: Place, offset: i64) -> Result<Option<i64>, i16> {
     let (node, request) =
         (world.nodes.connect(place).expect("it runs"), reader::request(&partition(), offset, 1));
     loop {
@@ -168,7 +168,7 @@ fn nothing_is_swept_while_a_copy_of_the_cluster_runs() {
     });
 }
 
-async fn untiered(world: &World) -> Partition {
+pub(super) async fn untiered(world: &World) -> Partition {
     admin::create_with(
         &world.nodes,
         &Ledger::new(world.witness.clone()),

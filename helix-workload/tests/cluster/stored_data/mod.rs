@@ -9,6 +9,7 @@
 //! `HELIX_KEEP_TABLE=VERSION` makes the test of these write one instead.
 
 mod assigned;
+mod attached;
 mod contents;
 mod demoted;
 mod ledger;
@@ -89,6 +90,9 @@ fn open(stored: &str) {
     if version >= tiered::FROM {
         tiered::check(&cluster);
     }
+    if version >= attached::FROM {
+        attached::check(&cluster);
+    }
     if version >= demoted::FROM {
         demoted::check(&cluster);
     }
@@ -111,6 +115,7 @@ fn data_of_this_version_can_be_opened() {
         contents::check_table(&cluster, contents::TABLE_UPDATES);
         mirrored::write(&cluster);
         tiered::write(&cluster);
+        attached::write(&cluster);
         registered::write(&cluster);
         shared::write(&cluster);
         moved::write(&cluster);
@@ -127,6 +132,7 @@ fn data_of_this_version_can_be_opened() {
         moved::check(&cluster);
         shared::check(&cluster);
         registered::check(&cluster);
+        attached::check(&cluster);
         tiered::check(&cluster);
         demoted::check(&cluster);
         mirrored::check(&cluster);

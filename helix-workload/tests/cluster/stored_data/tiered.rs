@@ -13,33 +13,37 @@ pub(crate) const FOLDER: &str = "store";
 const TOPIC: &str = "tiered";
 
 pub(crate) fn write(cluster: &Cluster) {
-    run(cluster, &["topics", "create", TOPIC, "--partitions", &PARTITIONS.to_string()]);
+    create(cluster, TOPIC);
+}
+
+pub(crate) fn create(cluster: &Cluster, topic: &str) {
+    run(cluster, &["topics", "create", topic, "--partitions", &PARTITIONS.to_string()]);
     run(
         cluster,
         &[
             "configs",
             "set",
             "--topic",
-            TOPIC,
+            topic,
             "remote.storage.enable=true",
             "segment.ms=1",
             "local.retention.ms=0",
         ],
     );
-    write_round(cluster, 0);
+    write_round(cluster, topic, 0);
 }
 
-fn write_round(cluster: &Cluster, round: i64) {
-    contents::write(cluster, TOPIC, round);
+fn write_round(cluster: &Cluster, topic: &str, round: i64) {
+    contents::write(cluster, topic, round);
     let trimmed = format!("\"local_start\":{},", (round + 1) * MESSAGES);
     wait::until("the trim", DEADLINE, || {
-        let found = run(cluster, &["topics", "describe", TOPIC]).to_string();
+        let found = run(cluster, &["topics", "describe", topic]).to_string();
         if found.matches(&trimmed).count() == PARTITIONS as usize { Ok(()) } else { Err(found) }
     })
     .or_panic();
 }
 
 pub(crate) fn check(cluster: &Cluster) {
-    write_round(cluster, 1);
+    write_round(cluster, TOPIC, 1);
     (0..PARTITIONS).for_each(|partition| contents::read(cluster, TOPIC, partition, 0..2 * MESSAGES));
 }

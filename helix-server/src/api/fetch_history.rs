@@ -1,0 +1,31 @@
+//! Lets a fetch wait for records that only the store has, so that its local partitions can't starve them.
+
+use std::sync::Arc;
+
+use super::fetch_encode::FetchedPartition;
+use super::fetch_plan::PlannedPartition;
+use super::store_wait::StoreWait;
+use crate::broker::Broker;
+use crate::partition::view::PartitionView;
+
+fn position(one: &PlannedPartition) -> Option<(&Arc<PartitionView>, i64)> {
+    Some((one.view.as_ref().ok()?, one.requested.fetch_offset))
+}
+
+pub(super) async fn load(broker: &Broker, planned: &[PlannedPartition], wait: StoreWait) {
+    let behind = planned.iter().filter_map(position).filter(|(view, offset)| *offset < view.high_watermark());
+    let positions = Vec::from_iter(behind.take(if wait.is_for_first { 1 } else { usize::MAX }));
+    broker.tier().load(positions, wait.longest).await;
+}
+
+/// Whether local records have left no room for a partition that is read from the store.
+pub(super) fn is_crowded(
+    broker: &Broker,
+    planned: &[PlannedPartition],
+    fetched: &[FetchedPartition],
+) -> bool {
+    let is_remote = |one| position(one).is_some_and(|(view, offset)| broker.tier().is_remote(view, offset));
+    let all = || planned.iter().zip(fetched.iter().map(|it| &it.records));
+    all().any(|(one, sent)| sent.cut && sent.bytes == 0 && is_remote(one))
+        && all().any(|(one, sent)| sent.bytes > 0 && !is_remote(one))
+}

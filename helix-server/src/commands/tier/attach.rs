@@ -1,0 +1,174 @@
+//! `tier attach`.
+
+use clap::Args;
+
+use super::catalog::{self, Chosen, Found};
+use super::list::table;
+use super::take_over::{claim, identify};
+use crate::client::retry::Retry;
+use crate::commands::connection::ConnectionArgs;
+use crate::commands::failure::Failure;
+use crate::commands::mirror::own_config;
+use crate::commands::output::{Output, counted, warn};
+use crate::commands::progress::StatusLine;
+use crate::config::topic::MIRROR;
+use crate::mirror::lookups::{Bound, Lookup};
+use crate::mirror::site::Site;
+use crate::mirror::{Side, topics};
+use crate::ops::tier_report::ATTACH_TAG;
+use crate::ordered::CollectOrdered;
+use crate::store::Store;
+use crate::tier::members::{Members, Owner};
+use crate::versioned;
+
+const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
+     `helix-server recover`";
+const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \
+     has created it, delete it first";
+
+#[derive(Debug, PartialEq, Eq, Args)]
+pub(super) struct AttachArgs {
+    #[command(flatten)]
+    chosen: Chosen,
+    /// A setting for all of these topics, in place of the described one; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = own_config)]
+    config: Vec<(String, String)>,
+    /// The number of replicas [default: as before]
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Change nothing; show what would be attached
+    #[arg(long)]
+    dry_run: bool,
+    /// Let partitions without a description start empty
+    #[arg(long)]
+    allow_missing: bool,
+    /// Also take over the right to delete the history. Do that only if its cluster is gone for good
+    #[arg(long)]
+    take_over: bool,
+}
+
+impl AttachArgs {
+    pub(super) async fn run(&self, connection: &ConnectionArgs, output: &mut Output) -> Result<(), Failure> {
+        let (store, site) = (
+            Store::open(&self.chosen.url)?.patient(warn),
+            &mut Site::new(Side::Helix, connection.settings()?),
+        );
+        let (owner, listing) = (identify(site, &store).await?, site.listing().await?);
+        let found = self.chosen.read(&store, |it| it != owner.cluster).await?;
+        if found.first().ok_or(format!("{} {NOTHING}", store.url))?.cluster != found[found.len() - 1].cluster
+        {
+            return Err(Failure::new(
+                "the store has the history of several clusters: see `helix-server tier list`, and add --cluster",
+            ));
+        }
+        let (own, mut line) = (catalog::read(&store, owner.cluster).await?, StatusLine::late());
+        let (mut done, mut faults) = (Vec::new(), Vec::new());
+        for it in &found {
+            let name = &it.topic.name;
+            line.show(&format!("creating {name}"));
+            let outcome = match listing.topics.get(name) {
+                Some(here) => compare(own.get(name).filter(|own| own.topic.id == here.id), it)
+                    .map(|()| "attached before"),
+                None => self
+                    .create(site, it)
+                    .await
+                    .map(|()| if self.dry_run { "would be attached" } else { "attached" }),
+            };
+            match outcome {
+                Ok(state) => done.push((it, state)),
+                Err(fault) => faults.push(format!("topic {name}: {fault}")),
+            }
+        }
+        drop(line);
+        if !self.dry_run {
+            wait(site, &done).await?;
+            self.own(&store, &owner, &done).await?;
+        }
+        output.table(&table(done))?;
+        Failure::because("not everything can be attached", faults)
+    }
+
+    async fn create(&self, site: &mut Site, Found { topic, partitions, .. }: &Found) -> Result<(), String> {
+        if let Some(number) =
+            (0..topic.partitions).find(|it| !partitions.contains_key(it) && !self.allow_missing)
+        {
+            return Err(format!(
+                "partition {number} has no description: with --allow-missing, such partitions start empty"
+            ));
+        }
+        let history = Vec::from_iter(
+            (0..topic.partitions)
+                .map(|it| partitions.get(&it).map(|it| it.attachment.clone()).unwrap_or_default()),
+        );
+        let configs = topic.configs.clone().into_iter().chain(self.config.clone()).collect_map();
+        let mut new = topics::creatable(&topic.name, String::new(), configs, history.len())
+            .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor))
+            .with_unknown_tagged_field(ATTACH_TAG, versioned::encode(&history).into());
+        new.configs.retain(|it| it.name.as_str() != MIRROR);
+        let response = site.any(&topics::creation(self.dry_run).with_topics(vec![new]), 5..=7).await?;
+        let created = response
+            .topics
+            .iter()
+            .try_for_each(|it| site.side.check(it.error_code, it.error_message.as_ref()));
+        created.map_err(|error| format!("{error}; see --replication-factor and --config"))
+    }
+
+    async fn own(&self, store: &Store, owner: &Owner, done: &[(&Found, &str)]) -> Result<(), String> {
+        let folders =
+            done.iter().flat_map(|(it, _)| it.partitions.values()).flat_map(|it| it.attachment.folders());
+        for cluster in folders.map(|it| (*it.cluster.as_bytes(), it.cluster)).collect_map().into_values() {
+            if self.take_over {
+                claim(store, cluster, owner).await?;
+            } else if Members::read(store, cluster).await?.owner.is_none_or(|it| it.cluster != owner.cluster)
+            {
+                warn(&format!(
+                    "this cluster deletes no object of cluster {cluster}. If that is gone for good, run `helix-server tier \
+                     take-over {} --cluster {cluster}`",
+                    store.url
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Fails unless a topic of the cluster has all of this history.
+fn compare(new: Option<&Found>, old: &Found) -> Result<(), String> {
+    for (number, (folder, end)) in
+        old.partitions.iter().filter_map(|(number, it)| Some((number, it.attachment.origins.last()?)))
+    {
+        let origins = &new.and_then(|it| it.partitions.get(number)).ok_or(EXISTS)?.attachment.origins;
+        let (_, attached) = origins.iter().find(|it| it.0 == *folder).ok_or(EXISTS)?;
+        if attached != end {
+            return Err(format!(
+                "partition {number} was attached up to offset {attached}, and its history now ends at {end}. To get the \
+                 rest, delete the topic with its newer records, and run this again at once"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A partition answers once it has its history.
+async fn wait(site: &mut Site, done: &[(&Found, &str)]) -> Result<(), String> {
+    let numbered = done
+        .iter()
+        .flat_map(|(it, _)| (0..it.topic.partitions as i32).map(|number| (it.topic.name.clone(), number)));
+    let (mut left, mut retry, mut line) = (Vec::from_iter(numbered), Retry::new(), StatusLine::late());
+    loop {
+        let (listing, before) = (site.listing().await?, left.len());
+        let ends = Bound::HighWatermark.at(site, &listing, &left).await;
+        left.retain(|it| ends.of(it).is_err());
+        let Some((topic, number)) = left.first() else { return Ok(()) };
+        let count = counted(left.len(), "partition");
+        if left.len() < before {
+            retry = Retry::new();
+        } else if retry.is_over() {
+            return Err(format!(
+                "the nodes are still attaching {count}, such as {topic}-{number}: see `helix-server cluster health`"
+            ));
+        }
+        line.show(&format!("{count} left"));
+        retry.pause().await;
+    }
+}

@@ -1,0 +1,42 @@
+//! `helix-server tier`.
+
+mod attach;
+mod catalog;
+mod list;
+mod take_over;
+
+use clap::{Args, Subcommand};
+
+use super::connection::ConnectionArgs;
+use super::failure::Failure;
+use super::output::Output;
+
+/// The arguments of `tier`.
+#[derive(Debug, PartialEq, Eq, Args)]
+pub struct TierArgs {
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, PartialEq, Eq, Subcommand)]
+enum Action {
+    /// Show where the history of each partition begins and ends; it needs no cluster
+    List(catalog::Chosen),
+    /// Create the tiered topics of a lost cluster, with their history and offsets, without copying
+    Attach(attach::AttachArgs),
+    /// Make this cluster the one that may delete a history
+    TakeOver(take_over::TakeOverArgs),
+}
+
+impl TierArgs {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let output = &mut Output::new(self.connection.json);
+        match &self.action {
+            Action::List(chosen) => list::run(chosen, output).await,
+            Action::Attach(args) => args.run(&self.connection, output).await,
+            Action::TakeOver(args) => args.run(&self.connection, output).await,
+        }
+    }
+}

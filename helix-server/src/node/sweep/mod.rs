@@ -1,0 +1,142 @@
+//! Deletes the objects of deleted records and topics. Only the leader of the metadata does, and only in the
+//! folders that its cluster owns.
+//!
+//! A power failure can take a log start back. So it counts only if the same leadership reports it twice, an
+//! interval apart.
+
+mod marks;
+mod pass;
+mod users;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use helix_raft::Term;
+use tokio::time::{Instant, sleep};
+
+use self::marks::{CLONE, Marker};
+use self::pass::{Pass, UNDELETED};
+use crate::broker::Broker;
+use crate::controller::attachments::Attachment;
+use crate::controller::commands::METADATA_GROUP;
+use crate::controller::later_commands::Command;
+use crate::ids::{ClusterId, GroupId};
+use crate::tier::members::NOT_OWNED;
+use crate::tier::remote::{PATIENCE, watched};
+
+const GROUPS_PER_COMMAND: usize = 10_000;
+
+struct Sweep<'a> {
+    broker: &'a Broker,
+    interval: Duration,
+    marker: Marker,
+}
+
+pub(super) async fn run(broker: Arc<Broker>) {
+    if !broker.tier().remote.exists() {
+        return;
+    }
+    let interval = Duration::from_millis(broker.config().remote().sweep_interval_ms);
+    let sweep = Sweep { broker: &broker, interval, marker: Marker::new(broker.env().random_u64(), interval) };
+    loop {
+        let outcome = match sweep.term() {
+            Some(term) => sweep.once(term).await,
+            None => Ok(()),
+        };
+        let rest = if outcome.is_ok() { Duration::from_secs(1) } else { PATIENCE };
+        sweep.note(outcome.err().map(|why| format!("old objects are not deleted: {why}")));
+        sleep(rest.min(sweep.marker.pause)).await;
+    }
+}
+
+impl Sweep<'_> {
+    /// The term in which this node leads the metadata, with the cluster's store.
+    fn term(&self) -> Option<Term> {
+        let leads = self.broker.tier().is_proven()
+            && self.broker.live_leader(METADATA_GROUP) == Some(self.broker.node());
+        self.broker.leaders().get(METADATA_GROUP).filter(|_| leads).map(|it| it.term)
+    }
+
+    fn note(&self, error: Option<String>) {
+        let mut known = self.broker.tier().sweep_error.lock();
+        if let Some(error) = error.as_ref().filter(|_| known.is_none()) {
+            tracing::warn!("{error}");
+        }
+        *known = error;
+    }
+
+    async fn once(&self, term: Term) -> Result<(), String> {
+        let (own, mut passes) = (self.broker.tier().remote.cluster, Vec::new());
+        let (clusters, deleted) =
+            (users::clusters(&self.broker.image(), own), users::deleted_attachments(&self.broker.image()));
+        for cluster in clusters {
+            passes.push(watched(Pass::begin(self.broker, cluster), |slow| self.note(Some(slow))).await?);
+        }
+        let wait =
+            passes.iter().map(|it| self.marker.least_wait(&it.marks)).fold(self.interval, Duration::max);
+        if !self.wait(term, Instant::now() + wait).await? {
+            return Ok(());
+        }
+        for pass in passes {
+            let is_owned = self.owns(pass.cluster).await?;
+            if is_owned || pass.cluster == own {
+                pass.check_marks(&self.marker).await?;
+            }
+            if is_owned {
+                pass.delete().await?;
+            } else if pass.cluster == own {
+                return Err(NOT_OWNED.to_owned());
+            }
+        }
+        self.detach(&deleted).await
+    }
+
+    /// Returns whether this node still leads.
+    async fn wait(&self, term: Term, until: Instant) -> Result<bool, String> {
+        let tier = self.broker.tier();
+        while Instant::now() < until && self.term() == Some(term) {
+            let mark = self.marker.name(tier.remote.cluster, self.broker.env().random_u64());
+            // The probe reports an outage, which must not begin the wait anew.
+            if tier.remote.put(mark, vec!["helix".into()]).await.is_ok() {
+                tier.sweep_error
+                    .lock()
+                    .take_if(|it| ![CLONE, UNDELETED].iter().any(|lasting| it.contains(lasting)));
+                self.detach_foreign().await?;
+            }
+            sleep(self.marker.pause).await;
+        }
+        Ok(self.term() == Some(term))
+    }
+
+    async fn owns(&self, cluster: ClusterId) -> Result<bool, String> {
+        let (remote, stores) = (&self.broker.tier().remote, &self.broker.health().view().stores);
+        // The addresses count only in the cluster's own folder, whose pass comes first.
+        Ok(remote.members(cluster).await?.owner.is_some_and(|it| {
+            if cluster == remote.cluster { it.is(cluster, stores) } else { it.cluster == remote.cluster }
+        }))
+    }
+
+    /// A topic that is deleted without the right to delete its history keeps that, also after a later takeover.
+    async fn detach_foreign(&self) -> Result<(), String> {
+        let (image, own) = (self.broker.image(), self.broker.tier().remote.cluster);
+        let mut deleted = users::deleted_attachments(&image);
+        for cluster in users::clusters(&image, own).into_iter().skip(1) {
+            if !deleted.is_empty() && self.owns(cluster).await? {
+                deleted.retain(|group| image.attachments()[group].folders().all(|it| it.cluster != cluster));
+            }
+        }
+        self.detach(&deleted).await
+    }
+
+    async fn detach(&self, groups: &[GroupId]) -> Result<(), String> {
+        for part in groups.chunks(GROUPS_PER_COMMAND) {
+            let command = Command::Attach(part.iter().map(|group| (*group, Attachment::default())).collect());
+            self.broker
+                .controller()
+                .submit_any(command, Instant::now() + PATIENCE)
+                .await
+                .map_err(|it| it.to_string())?;
+        }
+        Ok(())
+    }
+}

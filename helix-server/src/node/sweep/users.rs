@@ -1,0 +1,79 @@
+//! Which partitions need which folders of the store, and from which offset on. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use helix_raft::planted;
+
+use crate::broker::tiering::LogStarts;
+use crate::controller::attachments::Attachment;
+use crate::controller::image::ClusterImage;
+use crate::ids::{ClusterId, GroupId};
+use crate::ordered::CollectOrdered;
+
+/// By folder, the partitions that read it. None means that all are deleted. Unknown folders are missing.
+pub(super) type Users = BTreeMap<GroupId, Vec<GroupId>>;
+
+fn live_groups(image: &ClusterImage) -> BTreeSet<GroupId> {
+    image.topics().flat_map(|topic| &topic.partitions).map(|it| it.group).collect_set()
+}
+
+/// This cluster, and then those whose history it has.
+pub(super) fn clusters(image: &ClusterImage, own: ClusterId) -> Vec<ClusterId> {
+    let mut all = vec![own];
+    for folder in image.attachments().values().flat_map(Attachment::folders) {
+        if !all.contains(&folder.cluster) {
+            all.push(folder.cluster);
+        }
+    }
+    all
+}
+
+pub(super) fn deleted_attachments(image: &ClusterImage) -> Vec<GroupId> {
+    let live = std::cell::LazyCell::new(|| live_groups(image));
+    image.attachments().keys().copied().filter(|it| !live.contains(it)).collect()
+}
+
+/// Outdated metadata never shows a partition as deleted that exists.
+pub(super) fn of_own(image: &ClusterImage, folders: impl Iterator<Item = GroupId>) -> Users {
+    let live = live_groups(image);
+    folders
+        .filter(|it| image.was_allocated(*it))
+        .map(|it| (it, Vec::from_iter(live.get(&it).copied())))
+        .collect_map()
+}
+
+pub(super) fn of_attached(image: &ClusterImage, cluster: ClusterId) -> Users {
+    let (live, mut users) = (live_groups(image), Users::new());
+    for (group, attachment) in image.attachments() {
+        for folder in attachment.folders().filter(|it| it.cluster == cluster) {
+            users.entry(folder.group).or_default().extend(live.get(group));
+        }
+    }
+    users
+}
+
+/// By folder, the lowest log start of its users, if all have one.
+pub(super) fn starts(users: &Users, starts: &LogStarts) -> BTreeMap<GroupId, i64> {
+    let lowest = |users: &Vec<GroupId>| users.iter().map(|it| Some(starts.get(it)?.1)).min().flatten();
+    users.iter().filter_map(|(folder, users)| Some((*folder, lowest(users)?))).collect_map()
+}
+
+/// The first answers that the second ones confirm.
+pub(super) fn lasting(mut first: LogStarts, second: &LogStarts) -> LogStarts {
+    first.retain(|group, (epoch, start)| {
+        second
+            .get(group)
+            .is_some_and(|now| (now.0 == *epoch || planted("swept-across-terms")) && now.1 >= *start)
+    });
+    first
+}
+
+#[test]
+fn only_a_log_start_that_one_leadership_repeats_deletes_objects() {
+    let first = LogStarts::from_iter((1..=4).map(|group| (GroupId(group), (7, 100))));
+    let second =
+        [(1, (7, 500)), (2, (8, 100)), (3, (7, 50)), (5, (7, 100))].map(|(group, it)| (GroupId(group), it));
+    let mut users = Users::from_iter((1..=5).map(|it| (GroupId(it), vec![GroupId(it)])));
+    users.insert(GroupId(6), vec![GroupId(1), GroupId(2)]);
+    assert_eq!(starts(&users, &lasting(first, &second.into())), [(GroupId(1), 100)].into());
+}

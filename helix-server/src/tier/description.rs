@@ -1,0 +1,140 @@
+//! What the store says about a partition: its topic, its log start, and the segments that were committed.
+//!
+//! No description is overwritten, and the highest name counts. Most list only the segments since a *base*.
+
+use std::collections::BTreeMap;
+
+use object_store::PutMode;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::controller::attachments::{Attachment, Folder};
+use crate::ids::{ClusterId, GroupId};
+use crate::partition::history::History;
+use crate::partition::segments::Segment;
+use crate::store::object::{frame, unframe};
+use crate::store::{Store, StoreError};
+
+pub(crate) const DESCRIPTIONS: &str = "descriptions";
+
+/// The name of a description.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Version {
+    /// One above those that its leader has found, because epochs can go back with old disks.
+    pub(super) generation: u64,
+    pub(super) epoch: u64,
+    pub(super) number: u64,
+    /// The number of the one with the earlier segments, or its own.
+    pub(super) base: u64,
+    pub(crate) log_start: i64,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) id: Uuid,
+    pub(crate) partitions: u32,
+    pub(crate) replication_factor: i16,
+    pub(crate) configs: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Description {
+    pub(crate) topic: Topic,
+    pub(crate) partition: u32,
+    pub(crate) written_ms: i64,
+    /// What a successor needs. Its last origin is the partition's own folder.
+    pub(crate) attachment: Attachment,
+
+    pub(crate) segments: Vec<Segment>,
+}
+
+impl Version {
+    pub(crate) fn name(self, folder: Folder) -> String {
+        let Self { generation, epoch, number, base, log_start } = self;
+        format!("{}/{generation}-{epoch}-{number}-{base}-{log_start}", folder.path(DESCRIPTIONS))
+    }
+
+    pub(super) fn parse(name: &str) -> Option<(GroupId, Self)> {
+        let mut parts = name.rsplit('/');
+        let numbers = Option::<Vec<u64>>::from_iter(parts.next()?.split('-').map(|it| it.parse().ok()))?;
+        let [generation, epoch, number, base, log_start] = numbers.try_into().ok()?;
+        Some((
+            GroupId(parts.next()?.parse().ok()?),
+            Self { generation, epoch, number, base, log_start: log_start.try_into().ok()? },
+        ))
+    }
+
+    pub(crate) fn builds_on(self, other: Self) -> bool {
+        (self.generation, self.epoch, self.base) == (other.generation, other.epoch, other.number)
+            && self.base != self.number
+    }
+}
+
+pub(crate) async fn versions(store: &Store, folder: Folder) -> Result<Vec<Version>, StoreError> {
+    Ok(store
+        .names(&folder.path(DESCRIPTIONS))
+        .await?
+        .iter()
+        .filter_map(|it| Some(Version::parse(it)?.1))
+        .collect())
+}
+
+pub(crate) async fn of_cluster(
+    store: &Store,
+    cluster: ClusterId,
+) -> Result<BTreeMap<GroupId, Vec<Version>>, StoreError> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (group, version) in
+        store.names(&format!("{cluster}/{DESCRIPTIONS}")).await?.iter().filter_map(|it| Version::parse(it))
+    {
+        all.entry(group).or_default().push(version);
+    }
+    Ok(all)
+}
+
+impl Description {
+    pub(crate) async fn read(store: &Store, folder: Folder, version: Version) -> Result<Self, StoreError> {
+        let name = version.name(folder);
+        let (it, _) = unframe::<Self>(&name, &store.get(&name, None).await?)?;
+        (it.attachment.is_valid() && it.partition < it.topic.partitions)
+            .then_some(it)
+            .ok_or_else(|| StoreError::damaged(&name))
+    }
+
+    pub(crate) async fn write(
+        &self,
+        store: &Store,
+        folder: Folder,
+        version: Version,
+    ) -> Result<(), StoreError> {
+        let name = version.name(folder);
+        store.put(&name, vec![frame(&name, self)], PutMode::Overwrite).await
+    }
+
+    /// The newest of these versions, whose segments are moved to the history. It fails if that has a hole.
+    pub(crate) async fn read_whole(
+        store: &Store,
+        folder: Folder,
+        versions: &[Version],
+    ) -> Result<Option<(Self, History)>, StoreError> {
+        let Some(&newest) = versions.iter().max() else { return Ok(None) };
+        let mut description = Self::read(store, folder, newest).await?;
+        let mut segments = match versions.iter().find(|it| newest.builds_on(**it)) {
+            Some(base) => Self::read(store, folder, *base).await?.segments,
+            None => Vec::new(),
+        };
+        segments.extend(std::mem::take(&mut description.segments));
+        let end = description.attachment.end();
+        segments.retain(|it| it.end > newest.log_start);
+        let history = History { log_start: newest.log_start.min(end), segments };
+        if !history.is_whole() || history.end() != end {
+            return Err(StoreError::Lost { name: newest.name(folder), how: "incomplete" });
+        }
+        Ok(Some((description, history)))
+    }
+
+    pub(crate) async fn find(store: &Store, folder: Folder) -> Result<Option<(Self, History)>, StoreError> {
+        Self::read_whole(store, folder, &versions(store, folder).await?).await
+    }
+}

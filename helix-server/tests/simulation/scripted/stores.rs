@@ -1,0 +1,172 @@
+//! Stores that are slow or differ between nodes, and history that outlives its only disk.
+//!
+//! Sleeps pass in simulated time, which advances only while all tasks wait.
+
+use kafka_protocol::messages::{ApiKey, FetchResponse};
+use object_store::ObjectStoreExt;
+use tokio::time::sleep;
+
+use super::moves::{move_to, settle};
+use super::tiering::{cluster, read, stop_store, untiered, write};
+use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
+use crate::clients::{admin, reader};
+use crate::network::Place;
+use crate::plan::{Extras, FewReplicas, Plan, TOPIC};
+use crate::world::World;
+
+fn plan(nodes: usize) -> Plan {
+    Plan {
+        extras: Extras { store: Some(0), ..Extras::default() },
+        leader_return_delay_ms: Some(0),
+        ..calm_plan(nodes, 0)
+    }
+}
+
+async fn restart(world: &mut World, place: Place) {
+    world.machines[place].kill_process();
+    sleep(SETTLED).await;
+    world.machines[place].start();
+    settle().await;
+}
+
+async fn unmount(world: &mut World, place: Place) {
+    world.machines[place].set_store(&world.store.unmounted());
+    restart(world, place).await;
+}
+
+async fn end(world: &World, place: Place) -> i64 {
+    loop {
+        if let Some(end) = reader::list_offset(&world.nodes.connect(place).unwrap(), &partition(), -1).await {
+            return end;
+        }
+    }
+}
+
+#[test]
+fn a_slow_consumer_gets_history_beside_local_records() {
+    block_on(async {
+        let world = cluster().await;
+        let twin = untiered(&world).await;
+        assert_eq!([write(&world, &twin).await, write(&world, &partition()).await], [0, 0]);
+        settle().await;
+        let (node, mut request) = (world.nodes.connect(0).unwrap(), reader::request(&twin, 0, 1 << 20));
+        request.topics.extend(reader::request(&partition(), 0, 1 << 20).topics);
+        for latency in [SETTLED / 20, SETTLED * 4 / 5] {
+            world.store.mood.lock().latency = latency;
+            let response: FetchResponse = loop {
+                sleep(60 * SETTLED).await;
+                if let Some(response) = node.ask(ApiKey::Fetch, reader::FETCH_VERSION, &request).await {
+                    break response;
+                }
+            };
+            let has_records =
+                response.responses.iter().map(|it| !it.partitions[0].records.as_ref().unwrap().is_empty());
+            assert_eq!(Vec::from_iter(has_records), [true, true], "{latency:?}");
+        }
+    });
+}
+
+#[test]
+fn no_replica_is_given_up_for_one_with_another_store() {
+    block_on(async {
+        let mut world = start(plan(5)).await;
+        move_to(&world, [1, 2, 3]).await;
+        leader(&world).await;
+        unmount(&mut world, 3).await;
+        move_to(&world, [4]).await;
+        assert!(world.is_still().is_err());
+        assert_eq!(read(&world, 0, 0).await, Ok(Some(0)));
+        world.store.mood.lock().is_mounted = true;
+        settle().await;
+        assert_eq!((world.is_still(), read(&world, 3, 0).await), (Ok(()), Ok(Some(0))));
+    });
+}
+
+#[test]
+fn only_a_store_that_is_worse_than_the_others_costs_a_leadership() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        settle().await;
+        let (preferred, node) = leader(&world).await;
+        stop_store(&world, 60);
+        for _ in 0..100 {
+            assert!(takes_records(&node).await);
+            sleep(SETTLED).await;
+        }
+        world.machines[preferred].set_store(&world.store.unmounted());
+        world.store.mood.lock().is_mounted = true;
+        restart(&mut world, preferred).await;
+        for is_mounted in [true, false, true] {
+            world.store.mood.lock().is_mounted = is_mounted;
+            leader(&world).await;
+            sleep(90 * SETTLED).await;
+            assert_eq!(leader(&world).await.0 == preferred, is_mounted);
+        }
+        for offset in 0..end(&world, preferred).await {
+            assert!(matches!(read(&world, preferred, offset).await, Ok(Some(_))), "{offset}");
+        }
+    });
+}
+
+#[test]
+fn a_replica_keeps_the_records_of_an_object_that_it_does_not_find() {
+    block_on(async {
+        let world = cluster().await;
+        admin::configure(
+            &world.nodes,
+            Some(TOPIC),
+            &[("local.retention.ms", "20000"), ("local.retention.bytes", "-1")],
+        )
+        .await;
+        sleep(SETTLED).await;
+        assert_eq!(write(&world, &partition()).await, 0);
+        settle().await;
+        world.store.mood.lock().delay = Some(1000 * SETTLED);
+        world.store.objects.delete(world.store.segments().await.first().unwrap()).await.unwrap();
+        sleep(30 * SETTLED).await;
+        for place in 0..3 {
+            assert_eq!(read(&world, place, 0).await, Ok(Some(0)));
+        }
+    });
+}
+
+#[test]
+fn a_partition_continues_after_its_history_when_its_only_disk_is_lost() {
+    block_on(async {
+        let mut world =
+            start(Plan { few_replicas: Some(FewReplicas { of_groups: 3, forced_up_to: 2 }), ..plan(3) })
+                .await;
+        move_to(&world, [3]).await;
+        for log_start in [1, 2] {
+            restart(&mut world, 2).await;
+            for _ in 0..12 {
+                assert_eq!(write(&world, &partition()).await, 0);
+                sleep(SETTLED).await;
+            }
+            while !admin::delete_below(&world.nodes, &partition(), log_start).await {}
+            settle().await;
+            // This one reaches the store, but is never committed.
+            let committed_end = end(&world, 2).await;
+            world.store.mood.lock().delay = Some(5 * SETTLED);
+            assert_eq!(write(&world, &partition()).await, 0);
+            sleep(SETTLED).await;
+            world.machines[2].lose_disk(false);
+            world.machines[2].start();
+            sleep(30 * SETTLED).await;
+            for (outage_s, expected) in [(1000, Err(6)), (0, Ok(Some(log_start)))] {
+                stop_store(&world, outage_s);
+                world.machines[2].force(TOPIC);
+                settle().await;
+                assert_eq!(read(&world, 2, log_start).await, expected);
+            }
+            assert_eq!((end(&world, 2).await, read(&world, 2, log_start - 1).await), (committed_end, Err(1)));
+        }
+        assert_eq!(write(&world, &partition()).await, 0);
+        move_to(&world, [1]).await;
+        restart(&mut world, 0).await;
+        for offset in 2..end(&world, 0).await {
+            assert_eq!(read(&world, 0, offset).await, Ok(Some(offset)));
+        }
+        assert_eq!(world.witness.verdict(), None);
+    });
+}
