@@ -535,6 +535,10 @@ impl Machine {
         self.hardware.clock_off_ms.store(off_ms.max(-MAX_CLOCK_LAG_MS), Ordering::Relaxed);
     }
 
+    pub(crate) fn clock_off_ms(&self) -> i64 {
+        self.hardware.clock_off_ms.load(Ordering::Relaxed)
+    }
+
     /// Whether an earlier release is installed.
     pub(crate) fn is_old_release(&self) -> bool {
         self.config.levels.newest() < Level::NEWEST

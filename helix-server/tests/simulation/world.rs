@@ -161,6 +161,14 @@ impl World {
         }
     }
 
+    /// With several wrong clocks, nodes may disagree on the time by this much, and records age that much later.
+    fn clock_doubt(&self) -> Duration {
+        let off_ms = Vec::from_iter(
+            self.machines.iter().map(|it| it.clock_off_ms().unsigned_abs()).filter(|ms| *ms > 0),
+        );
+        Duration::from_millis(if off_ms.len() > 1 { off_ms.iter().sum() } else { 0 })
+    }
+
     fn note_deleted_groups(&self) {
         let Some(services) = self.nodes.services().into_iter().next() else { return };
         let image = services.broker.image();
@@ -387,6 +395,7 @@ async fn settle(
     clients: &mut Clients,
 ) -> Result<(), String> {
     let mut deadline = Instant::now() + RECOVERY_TIMEOUT;
+    let mut doubt = world.clock_doubt();
     let mut force_at = Instant::now() + FORCE_INTERVAL;
     loop {
         if Instant::now() >= force_at {
@@ -416,6 +425,9 @@ async fn settle(
             // A node keeps the pieces that a damaged snapshot may have named until its next start.
             Err(_) if Instant::now() >= deadline && is_whole.is_ok() && faults.kill_damaged(world) => {
                 deadline += RECOVERY_TIMEOUT;
+            }
+            Err(_) if Instant::now() >= deadline && !doubt.is_zero() => {
+                deadline += std::mem::take(&mut doubt)
             }
             Err(reason) if Instant::now() >= deadline => {
                 return Err(format!("{RECOVERY_TIMEOUT:?} after all faults were healed: {reason}"));
