@@ -1,7 +1,7 @@
 //! The rules for descriptions, for attaching a history, and for the right to delete it.
 //!
-//! A segment is one offset, and its name stands for its records. The partition loses all disks once. A copy of
-//! the cluster may run beside it. Left out: descriptions that build on a base, and unsynced entries.
+//! A segment is one offset, and its name stands for its records. The partition loses all disks once. A copy
+//! of the cluster may run beside it. Left out: descriptions that build on a base, and unsynced entries.
 
 use std::collections::BTreeSet;
 

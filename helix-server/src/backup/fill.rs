@@ -47,7 +47,8 @@ pub(crate) async fn is_restored(site: &mut Site, listing: &Listing, choice: &Cho
     is_whole(site, listing, choice, true).await
 }
 
-/// Whether a writable topic came from any round of this backup. Rounds differ in the lower half of the source's id.
+/// Whether a writable topic came from any round of this backup. Rounds differ in the lower half of the
+/// source's id.
 pub(crate) async fn has_restored_any(site: &mut Site, listing: &Listing, manifest: &Manifest) -> bool {
     let partitions = Vec::from_iter(manifest.topics.keys().map(|name| (name.clone(), 0)));
     let reports = Reports.at(site, listing, &partitions).await;
@@ -146,7 +147,7 @@ impl<'a> Fill<'a> {
                 Ok(false) => {}
                 // A tiered topic refuses records while its disks wait for the store.
                 Err(_) if retry.is_over() && self.is_held_up && since.elapsed() < OUTAGE_PATIENCE => {
-                    retry = Retry::new()
+                    retry = Retry::new();
                 }
                 Err(error) if retry.is_over() => return Err(error),
                 Err(_) => {

@@ -203,7 +203,7 @@ async fn a_source_that_withholds_its_records_stops_the_partition() {
     for (end, had_room, stops) in [(9, true, true), (9, false, false), (2, true, false)] {
         let mut cursor = cursor(fetched(0..end, &[]));
         cursor.check_starved(had_room);
-        tokio::time::advance(std::time::Duration::from_secs(11)).await;
+        tokio::time::advance(std::time::Duration::from_secs(31)).await;
         cursor.check_starved(had_room);
         assert_eq!(cursor.position.unwrap().trouble.is_some(), stops);
     }

@@ -90,8 +90,10 @@ impl Recovery {
                     .get(&group)
                     .filter(|_| outcome == Forced::TookOver && report.last_index == 0)
                 {
-                    report.name +=
-                        &format!(" (continues at offset {}, after its history in the store)", history.end());
+                    report.name += &format!(
+                        " (continues at offset {}, after its history in the store; reset groups that are further)",
+                        history.end()
+                    );
                 }
                 report.forced = Some(outcome);
             }

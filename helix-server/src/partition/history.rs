@@ -1,6 +1,7 @@
 //! The entries with which a partition continues after history that only the store has. Pure.
 //!
-//! Each takes the offsets of its segments, so no crash or snapshot leaves offsets that seem to have no records.
+//! Each takes the offsets of its segments, so no crash or snapshot leaves offsets that seem to have no
+//! records.
 
 use helix_wal::{Offset, Payload};
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! A shard's part in tiering: it proposes segments, trims logs, and keeps replicas whose records the store may
-//! lack.
+//! A shard's part in tiering: it proposes segments, trims logs, and keeps replicas whose records the store
+//! may lack.
 
 use helix_raft::{GroupId, Membership, ReplicaId, planted};
 use std::collections::BTreeSet;
@@ -62,7 +62,8 @@ impl Shard {
         groups
     }
 
-    /// New replicas copy only the local log. So a voter may leave only if the others find the rest in the store.
+    /// New replicas copy only the local log. So a voter may leave only if the others find the rest in the
+    /// store.
     pub(super) fn keeps_history(
         &self,
         group: GroupId,

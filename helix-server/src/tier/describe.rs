@@ -1,4 +1,5 @@
-//! Leaders keep the descriptions of their partitions up to date, also for history that earlier releases uploaded.
+//! Leaders keep the descriptions of their partitions up to date, also for history that earlier releases
+//! uploaded.
 
 use std::sync::Arc;
 

@@ -16,7 +16,8 @@ pub(crate) const NOT_OWNED: &str = "nodes with other addresses own this cluster'
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owner {
     pub(crate) cluster: ClusterId,
-    /// Hashes of the addresses of its nodes. A copy of its data directories has the same id, but none of these.
+    /// Hashes of the addresses of its nodes. A copy of its data directories has the same id, but none of
+    /// these.
     pub(crate) addresses: BTreeSet<u32>,
 }
 

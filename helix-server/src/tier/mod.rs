@@ -1,6 +1,6 @@
-//! Tiered topics: leaders `upload` segments to the store and `describe` them there, each replica `trim`s its own
-//! log, and clients `read` the rest. A partition that has lost its disks can `attach` its history again. Only
-//! `node::sweep` deletes objects.
+//! Tiered topics: leaders `upload` segments to the store and `describe` them there, each replica `trim`s its
+//! own log, and clients `read` the rest. A partition that has lost its disks can `attach` its history again.
+//! Only `node::sweep` deletes objects.
 
 mod attach;
 mod audit;

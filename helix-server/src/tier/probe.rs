@@ -1,4 +1,5 @@
-//! Tries the store of this node, and looks for the other nodes there. `cluster::stores` draws the conclusions.
+//! Tries the store of this node, and looks for the other nodes there. `cluster::stores` draws the
+//! conclusions.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,6 +23,8 @@ pub(crate) struct Probe {
     pub(super) token: Option<u64>,
     pub(crate) members: Members,
     pub(crate) error: Option<String>,
+    /// It doesn't stop uploads: it may concern old objects alone.
+    pub(crate) read_error: Option<String>,
     /// Of the one that runs.
     begun: Option<Instant>,
 }
@@ -38,7 +41,9 @@ impl Probe {
             seen: Vec::new(),
             address: crc32fast::hash(address.unwrap_or_default().as_bytes()),
             has_error: self.error.is_some(),
-            is_sound: self.error.is_none() && self.begun.is_none_or(|it| it.elapsed() < PROMPT),
+            is_sound: self.error.is_none()
+                && self.read_error.is_none()
+                && self.begun.is_none_or(|it| it.elapsed() < PROMPT),
             is_disk_full: tier.is_disk_full(),
         }
     }
@@ -101,7 +106,18 @@ async fn once(tier: &Tier, stores: &Stores, tries_write: bool) -> Result<(), Str
             "cluster {other} has taken its history over: retire this cluster, or run `helix-server tier take-over URL`"
         ));
     }
-    confirm(tier).await
+    confirm(tier).await?;
+    let read_error = read_again(tier).await;
+    tier.probe.lock().read_error = read_error;
+    Ok(())
+}
+
+async fn read_again(Tier { remote, .. }: &Tier) -> Option<String> {
+    let name = remote.unread.lock().clone()?;
+    match remote.call(|store| async move { store.get(&name, Some(0..1)).await }).await {
+        Err(StoreError::Failed(reason)) => Some(reason),
+        _ => remote.unread.lock().take().and(None),
+    }
 }
 
 /// Fails unless the store is still the one that was proven. A mount can vanish at any time.

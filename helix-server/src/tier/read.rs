@@ -139,6 +139,10 @@ impl Reader {
     fn noted(&self, view: &PartitionView, offset: i64, error: StoreError) -> StoreError {
         let why = match (&error, view.segments().at(offset)) {
             (StoreError::Lost { .. }, Some(it)) => advice(&error, &it),
+            (StoreError::Failed(_), Some(it)) => {
+                *self.remote.unread.lock() = Some(self.remote.name(view.group, &it));
+                error.to_string()
+            }
             _ => error.to_string(),
         };
         if offset >= view.log_start()

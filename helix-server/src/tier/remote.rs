@@ -10,6 +10,7 @@ use bytes::Bytes;
 use helix_raft::GroupId;
 use helix_wal::Payload;
 use object_store::PutMode;
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::members::Members;
@@ -56,6 +57,8 @@ pub(crate) struct Remote {
     pub(super) requests: AtomicU64,
     /// A request has failed since the last probe.
     pub(super) has_failed: AtomicBool,
+    /// A segment that a client could not get. Rights or keys may differ from those of the token.
+    pub(super) unread: Mutex<Option<String>>,
 }
 
 /// What to do about a missing or damaged object.
@@ -92,6 +95,7 @@ impl Remote {
             turns: Budget::new(MAX_REQUESTS),
             requests: 0.into(),
             has_failed: false.into(),
+            unread: Mutex::default(),
             image,
         })
     }

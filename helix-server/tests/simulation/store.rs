@@ -37,6 +37,8 @@ pub(crate) struct Store {
     pub(crate) objects: Arc<InMemory>,
     /// What this node sees unless the store `is_mounted`.
     mount_point: Option<Arc<InMemory>>,
+    /// The key of this node may read everything else.
+    pub(crate) denies_segments: bool,
     pub(crate) mood: Arc<Mutex<Mood>>,
     witness: Arc<Witness>,
 }
@@ -72,7 +74,13 @@ impl Store {
             is_mounted: true,
             delay: None,
         };
-        Self { objects: Arc::default(), mount_point: None, mood: Arc::new(Mutex::new(mood)), witness }
+        Self {
+            objects: Arc::default(),
+            mount_point: None,
+            denies_segments: false,
+            mood: Arc::new(Mutex::new(mood)),
+            witness,
+        }
     }
 
     pub(crate) async fn segments(&self) -> BTreeSet<Name> {
@@ -143,6 +151,9 @@ impl ObjectStore for Store {
 
     async fn get_opts(&self, name: &Name, options: GetOptions) -> Result<GetResult> {
         self.travel().await?;
+        if self.denies_segments && is_segment(name) {
+            return Err(failure("403 AccessDenied"));
+        }
         if matches!(&options.range, Some(GetRange::Bounded(range)) if range.start == 0) {
             self.witness.reach(Path::ReadFromStore);
         }

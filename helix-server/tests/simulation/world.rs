@@ -161,7 +161,8 @@ impl World {
         }
     }
 
-    /// With several wrong clocks, nodes may disagree on the time by this much, and records age that much later.
+    /// With several wrong clocks, nodes may disagree on the time by this much, and records age that much
+    /// later.
     fn clock_doubt(&self) -> Duration {
         let off_ms = Vec::from_iter(
             self.machines.iter().map(|it| it.clock_off_ms().unsigned_abs()).filter(|ms| *ms > 0),
@@ -427,7 +428,7 @@ async fn settle(
                 deadline += RECOVERY_TIMEOUT;
             }
             Err(_) if Instant::now() >= deadline && !doubt.is_zero() => {
-                deadline += std::mem::take(&mut doubt)
+                deadline += std::mem::take(&mut doubt);
             }
             Err(reason) if Instant::now() >= deadline => {
                 return Err(format!("{RECOVERY_TIMEOUT:?} after all faults were healed: {reason}"));

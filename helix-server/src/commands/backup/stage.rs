@@ -35,7 +35,9 @@ impl Stage {
         let mut words = words(site).await?;
         words.retain(|it| !it.starts_with(cluster_id));
         words.push(self.word(cluster_id));
-        if let Some(reason) = set(site, &Resource::AllBrokers, RESTORED_FROM, &words.join(",")).await? {
+        if let Some(reason) = set(site, &Resource::AllBrokers, RESTORED_FROM, &words.join(",")).await?
+            && self == Self::Rights
+        {
             warn(&format!(
                 "can't note this restore in the cluster, so only its topics will tell of it: {reason}"
             ));

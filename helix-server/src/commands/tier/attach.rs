@@ -1,6 +1,7 @@
 //! `tier attach`.
 
 use clap::Args;
+use kafka_protocol::ResponseError;
 
 use super::catalog::{self, Chosen, Found};
 use super::list::table;
@@ -11,8 +12,10 @@ use crate::commands::failure::Failure;
 use crate::commands::mirror::own_config;
 use crate::commands::output::{Output, counted, warn};
 use crate::commands::progress::StatusLine;
+use crate::commands::time;
 use crate::config::topic::MIRROR;
 use crate::mirror::lookups::{Bound, Lookup};
+use crate::mirror::settings::Values;
 use crate::mirror::site::Site;
 use crate::mirror::{Side, topics};
 use crate::ops::tier_report::ATTACH_TAG;
@@ -23,10 +26,13 @@ use crate::versioned;
 
 const NOTHING: &str = "describes no history of another cluster: see `helix-server tier list`. After lost disks of this one, run \
      `helix-server recover`";
+const EXPIRED: &str =
+    "retention would delete all its records at once: add --config retention.ms=-1, or --allow-expiry";
 const EXISTS: &str = "the cluster has a topic of this name. If you have just attached it, run this again in a minute. If a client \
      has created it, delete it first";
 
 #[derive(Debug, PartialEq, Eq, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct AttachArgs {
     #[command(flatten)]
     chosen: Chosen,
@@ -42,7 +48,11 @@ pub(super) struct AttachArgs {
     /// Let partitions without a description start empty
     #[arg(long)]
     allow_missing: bool,
-    /// Also take over the right to delete the history. Do that only if its cluster is gone for good
+    /// Attach topics although their retention then deletes all their records
+    #[arg(long)]
+    allow_expiry: bool,
+    /// Also take over the right to delete all history of its cluster. Do that only if that cluster is gone
+    /// for good
     #[arg(long)]
     take_over: bool,
 }
@@ -54,7 +64,8 @@ impl AttachArgs {
             &mut Site::new(Side::Helix, connection.settings()?),
         );
         let (owner, listing) = (identify(site, &store).await?, site.listing().await?);
-        let found = self.chosen.read(&store, |it| it != owner.cluster).await?;
+        let mut found = self.chosen.read(&store, |it| it != owner.cluster).await?;
+        found.retain(|it| it.successor.is_none() || self.chosen.cluster.is_some());
         if found.first().ok_or(format!("{} {NOTHING}", store.url))?.cluster != found[found.len() - 1].cluster
         {
             return Err(Failure::new(
@@ -80,6 +91,9 @@ impl AttachArgs {
             }
         }
         drop(line);
+        if !self.config.is_empty() && done.iter().any(|(it, _)| listing.topics.contains_key(&it.topic.name)) {
+            warn("--config changes no topic that was attached before: use `helix-server configs set`");
+        }
         if !self.dry_run {
             wait(site, &done).await?;
             self.own(&store, &owner, &done).await?;
@@ -88,7 +102,13 @@ impl AttachArgs {
         Failure::because("not everything can be attached", faults)
     }
 
-    async fn create(&self, site: &mut Site, Found { topic, partitions, .. }: &Found) -> Result<(), String> {
+    async fn create(&self, site: &mut Site, found: &Found) -> Result<(), String> {
+        let Found { topic, partitions, .. } = found;
+        if let Some(successor) = found.successor {
+            return Err(format!(
+                "another cluster has continued it, and may have deleted records: use --cluster {successor}"
+            ));
+        }
         if let Some(number) =
             (0..topic.partitions).find(|it| !partitions.contains_key(it) && !self.allow_missing)
         {
@@ -101,11 +121,17 @@ impl AttachArgs {
                 .map(|it| partitions.get(&it).map(|it| it.attachment.clone()).unwrap_or_default()),
         );
         let configs = topic.configs.clone().into_iter().chain(self.config.clone()).collect_map();
+        if has_expired(found, &configs) && !self.allow_expiry {
+            return Err(EXPIRED.to_owned());
+        }
         let mut new = topics::creatable(&topic.name, String::new(), configs, history.len())
             .with_replication_factor(self.replication_factor.unwrap_or(topic.replication_factor))
             .with_unknown_tagged_field(ATTACH_TAG, versioned::encode(&history).into());
         new.configs.retain(|it| it.name.as_str() != MIRROR);
         let response = site.any(&topics::creation(self.dry_run).with_topics(vec![new]), 5..=7).await?;
+        if response.topics.iter().any(|it| it.error_code == ResponseError::TopicAlreadyExists.code()) {
+            return Err(EXISTS.to_owned());
+        }
         let created = response
             .topics
             .iter()
@@ -117,19 +143,28 @@ impl AttachArgs {
         let folders =
             done.iter().flat_map(|(it, _)| it.partitions.values()).flat_map(|it| it.attachment.folders());
         for cluster in folders.map(|it| (*it.cluster.as_bytes(), it.cluster)).collect_map().into_values() {
-            if self.take_over {
+            // The chosen cluster can pass on only the rights that it has had.
+            let current = Members::read(store, cluster).await?.owner.map_or(cluster, |it| it.cluster);
+            if self.take_over && done.iter().any(|(it, _)| it.cluster == current) {
                 claim(store, cluster, owner).await?;
-            } else if Members::read(store, cluster).await?.owner.is_none_or(|it| it.cluster != owner.cluster)
-            {
+            } else if current != owner.cluster {
                 warn(&format!(
-                    "this cluster deletes no object of cluster {cluster}. If that is gone for good, run `helix-server tier \
-                     take-over {} --cluster {cluster}`",
+                    "this cluster deletes no object of cluster {cluster}. If its owner, {current}, is gone for good, \
+                     run `helix-server tier take-over {} --cluster {cluster}`",
                     store.url
                 ));
             }
         }
         Ok(())
     }
+}
+
+fn has_expired(found: &Found, configs: &Values) -> bool {
+    let kept_ms = configs.get("retention.ms").and_then(|it| it.parse::<u64>().ok());
+    let newest_ms = found.partitions.values().filter_map(|it| it.newest_ms).max();
+    newest_ms
+        .zip(kept_ms)
+        .is_some_and(|(newest_ms, kept_ms)| newest_ms.saturating_add_unsigned(kept_ms) < time::now_ms())
 }
 
 /// Fails unless a topic of the cluster has all of this history.

@@ -11,6 +11,7 @@ use crate::controller::attachments::{Attachment, Folder};
 use crate::ids::{ClusterId, GroupId};
 use crate::store::{Store, StoreError};
 use crate::tier::description::{self, Description, Topic};
+use crate::tier::members::Members;
 
 const AT_ONCE: usize = 48;
 
@@ -31,6 +32,8 @@ pub(super) struct Found {
     /// As its newest description has it.
     pub(super) topic: Topic,
     written_ms: i64,
+    /// The cluster that has taken the history over, and continues this topic.
+    pub(super) successor: Option<ClusterId>,
     pub(super) partitions: BTreeMap<u32, Part>,
 }
 
@@ -50,7 +53,14 @@ impl Chosen {
         let mut all = Vec::new();
         for cluster in store.folders("").await?.iter().filter_map(|it| it.parse().ok()) {
             if self.cluster.is_none_or(|it| it == cluster) && is_wanted(cluster) {
-                all.extend(read(store, cluster).await?.into_values());
+                let mut topics = read(store, cluster).await?;
+                let owner = Members::read(store, cluster).await?.owner.map(|it| it.cluster);
+                if let Some(owner) = owner.filter(|it| *it != cluster && is_wanted(*it)) {
+                    for name in read(store, owner).await?.into_keys() {
+                        topics.entry(name).and_modify(|it| it.successor = Some(owner));
+                    }
+                }
+                all.extend(topics.into_values());
             }
         }
         all.retain(|it| self.topic.is_empty() || self.topic.contains(&it.topic.name));
@@ -83,6 +93,7 @@ pub(super) async fn read(store: &Store, cluster: ClusterId) -> Result<BTreeMap<S
         let found = topics.entry(topic.name.clone()).or_insert_with(|| Found {
             cluster,
             topic: topic.clone(),
+            successor: None,
             written_ms,
             partitions: BTreeMap::new(),
         });

@@ -16,7 +16,8 @@ pub(super) async fn run(chosen: &Chosen, output: &mut Output) -> Result<(), Fail
         )
         .into());
     }
-    Ok(output.table(&table(found.iter().map(|it| (it, "described"))))?)
+    Ok(output
+        .table(&table(found.iter().map(|it| (it, it.successor.map_or("described", |_| "taken over")))))?)
 }
 
 pub(super) fn table<'a>(topics: impl IntoIterator<Item = (&'a Found, &'a str)>) -> Table {

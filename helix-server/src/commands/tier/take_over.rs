@@ -59,7 +59,8 @@ pub(super) async fn claim(store: &Store, cluster: ClusterId, owner: &Owner) -> R
         .ok_or(format!("another cluster has just taken over the history of {cluster}: choose one"))
 }
 
-/// The cluster as an owner. It fails unless all running nodes have this store, which takes a moment after a start.
+/// The cluster as an owner. It fails unless all running nodes have this store, which takes a moment after a
+/// start.
 pub(super) async fn identify(site: &mut Site, store: &Store) -> Result<Owner, String> {
     let listing = site.listing().await?;
     let cluster =

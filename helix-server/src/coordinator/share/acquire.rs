@@ -80,7 +80,8 @@ impl Fetch {
         permit
     }
 
-    /// Waits for the first source with records, if only the store has those. Otherwise it would lose its turn.
+    /// Waits for the first source with records, if only the store has those. Otherwise it would lose its
+    /// turn.
     pub(crate) async fn load_history(&self, longest: Duration) {
         let first = self.sources.iter().find_map(|it| Some((&it.reader.queue, it.reader.offer().ok()??)));
         if let Some((queue, offsets)) = first {

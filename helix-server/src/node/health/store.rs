@@ -61,7 +61,11 @@ impl StoreCheck {
         let (may_pass, cause) = if stores.own.has_store { (1, APART) } else { (0, NO_STORE) };
         stores.hands_over = self.worse.has_lasted(is_worse, may_pass * HAND_OVER_AFTER);
         if self.unsound.has_lasted(is_unsound, may_pass * FAULT_AFTER) {
-            stores.fault = probe.error.clone().or_else(|| (!stores.is_shared).then(|| cause.to_owned()));
+            stores.fault = probe
+                .error
+                .clone()
+                .or(probe.read_error.clone())
+                .or_else(|| (!stores.is_shared).then(|| cause.to_owned()));
         }
         stores
     }

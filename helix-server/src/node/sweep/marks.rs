@@ -7,6 +7,7 @@ use crate::ids::ClusterId;
 pub(super) const MARKS: &str = "sweepers";
 pub(super) const CLONE: &str =
     "another cluster with this id uses the store: stop the one that runs on copied data directories";
+pub(super) const STILL_RUNS: &str = "still runs, although this one has taken its history over: retire it";
 const MARKS_PER_INTERVAL: u32 = 6;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
@@ -28,7 +29,8 @@ impl Marker {
         !mark.contains(&self.process)
     }
 
-    /// Within this time, the writers of these marks write again if they still run, whatever their interval is.
+    /// Within this time, the writers of these marks write again if they still run, whatever their interval
+    /// is.
     pub(super) fn least_wait(&self, marks: &[String]) -> Duration {
         let pause_ms = |mark: &String| mark.strip_suffix("ms")?.rsplit('-').next()?.parse().ok();
         let longest_ms = marks.iter().filter(|it| self.is_foreign(it)).filter_map(pause_ms).max();

@@ -14,7 +14,7 @@ use std::time::Duration;
 use helix_raft::Term;
 use tokio::time::{Instant, sleep};
 
-use self::marks::{CLONE, Marker};
+use self::marks::{CLONE, Marker, STILL_RUNS};
 use self::pass::{Pass, UNDELETED};
 use crate::broker::Broker;
 use crate::controller::attachments::Attachment;
@@ -50,9 +50,10 @@ pub(super) async fn run(broker: Arc<Broker>) {
 }
 
 impl Sweep<'_> {
-    /// The term in which this node leads the metadata, with the cluster's store.
+    /// The term in which this node leads the metadata, with the cluster's store. After a takeover it still
+    /// leaves marks, so that its successor deletes nothing while it runs.
     fn term(&self) -> Option<Term> {
-        let leads = self.broker.tier().is_proven()
+        let leads = self.broker.health().view().stores.is_shared
             && self.broker.live_leader(METADATA_GROUP) == Some(self.broker.node());
         self.broker.leaders().get(METADATA_GROUP).filter(|_| leads).map(|it| it.term)
     }
@@ -77,18 +78,29 @@ impl Sweep<'_> {
         if !self.wait(term, Instant::now() + wait).await? {
             return Ok(());
         }
+        let attached = passes.split_off(1);
         for pass in passes {
-            let is_owned = self.owns(pass.cluster).await?;
-            if is_owned || pass.cluster == own {
+            pass.check_marks(&self.marker).await?;
+            self.owns(own).await?.then_some(()).ok_or(NOT_OWNED)?;
+            pass.delete().await?;
+        }
+        self.delete_attached(attached).await?;
+        self.detach(&deleted).await
+    }
+
+    /// If one of their clusters still runs, it may read the folders of the others too.
+    async fn delete_attached(&self, passes: Vec<Pass<'_>>) -> Result<(), String> {
+        let mut owned = Vec::new();
+        for pass in passes {
+            if self.owns(pass.cluster).await? {
                 pass.check_marks(&self.marker).await?;
-            }
-            if is_owned {
-                pass.delete().await?;
-            } else if pass.cluster == own {
-                return Err(NOT_OWNED.to_owned());
+                owned.push(pass);
             }
         }
-        self.detach(&deleted).await
+        for pass in owned {
+            pass.delete().await?;
+        }
+        Ok(())
     }
 
     /// Returns whether this node still leads.
@@ -100,7 +112,7 @@ impl Sweep<'_> {
             if tier.remote.put(mark, vec!["helix".into()]).await.is_ok() {
                 tier.sweep_error
                     .lock()
-                    .take_if(|it| ![CLONE, UNDELETED].iter().any(|lasting| it.contains(lasting)));
+                    .take_if(|it| ![CLONE, STILL_RUNS, UNDELETED].iter().any(|lasting| it.contains(lasting)));
                 self.detach_foreign().await?;
             }
             sleep(self.marker.pause).await;
@@ -116,7 +128,8 @@ impl Sweep<'_> {
         }))
     }
 
-    /// A topic that is deleted without the right to delete its history keeps that, also after a later takeover.
+    /// A topic that is deleted without the right to delete its history keeps that, also after a later
+    /// takeover.
     async fn detach_foreign(&self) -> Result<(), String> {
         let (image, own) = (self.broker.image(), self.broker.tier().remote.cluster);
         let mut deleted = users::deleted_attachments(&image);

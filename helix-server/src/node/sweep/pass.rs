@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use helix_raft::planted;
 
-use super::marks::{CLONE, MARKS, Marker};
+use super::marks::{CLONE, MARKS, Marker, STILL_RUNS};
 use super::users::{self, Users};
 use crate::broker::Broker;
 use crate::broker::tiering::LogStarts;
@@ -117,7 +117,11 @@ impl<'a> Pass<'a> {
         let marks = self.remote.names(format!("{}/{MARKS}", self.cluster)).await?;
         let has_clone = marks.iter().any(|it| marker.is_foreign(it) && self.marks.binary_search(it).is_err());
         self.delete_all(self.marks.clone()).await.map_err(|error| format!("{UNDELETED} {error}"))?;
-        if has_clone && !planted("clone-sweeps") { Err(CLONE.to_owned()) } else { Ok(()) }
+        match has_clone && !planted("clone-sweeps") {
+            true if self.cluster == self.remote.cluster => Err(CLONE.to_owned()),
+            true => Err(format!("cluster {} {STILL_RUNS}", self.cluster)),
+            false => Ok(()),
+        }
     }
 
     pub(super) async fn delete(self) -> Result<(), String> {

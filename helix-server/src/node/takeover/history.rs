@@ -28,8 +28,8 @@ pub(super) fn may_have_some(configs: &BTreeMap<String, String>) -> bool {
         || (configs.contains_key(ENABLE) && !configs.get(DELETE_ON_DISABLE).is_some_and(|it| is_true(it)))
 }
 
-/// Records the history of these groups in the metadata. Each says whether its topic is tiered. Returns those that
-/// must not start, with the reason.
+/// Records the history of these groups in the metadata. Each says whether its topic is tiered. Returns those
+/// that must not start, with the reason.
 pub(super) async fn attach(broker: &Broker, groups: Vec<(GroupId, bool)>) -> Vec<(GroupId, String)> {
     let (deadline, mut found, mut refused) = (Instant::now() + TIMEOUT, Vec::new(), Vec::new());
     let search = |(group, is_tiered)| async move {

@@ -211,7 +211,7 @@ mod tests {
             .build();
         Record {
             group: GROUP,
-            kind: RecordKind::Entry { tag: 0 },
+            kind: RecordKind::Entry { tag: crate::entry::EntryTag::Data.as_u8() },
             index: LogIndex(number + 1),
             term: Term(1),
             prev_term: Term(u64::from(number > 0)),

@@ -263,6 +263,7 @@ async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
         assert_has(cluster.run(&attach).failure(), "has a topic of this name");
         cluster.run("topics delete topic").ok();
         cluster.run(&format!("{attach} --dry-run")).ok();
+        assert_has(cluster.run(&format!("{attach} --config retention.ms=1d")).failure(), "--allow-expiry");
         let shown = &cluster.run(&attach).json()[0];
         assert_eq!([&shown["start"], &shown["end"]], [1, end]);
         connection = cluster.node.connect_to(TOPIC).await;
@@ -275,7 +276,7 @@ async fn a_new_cluster_reads_the_history_of_a_destroyed_one() {
 }
 
 #[tokio::test]
-async fn attached_history_is_deleted_only_after_a_takeover() {
+async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let url = format!("file://{}", folder.path().display());
     let ((old, mut connection, _lost), data) = (tiered(&url).await, tempfile::tempdir().unwrap());
@@ -283,7 +284,6 @@ async fn attached_history_is_deleted_only_after_a_takeover() {
         produce(&mut connection, 1).await;
         until_trimmed(&mut connection, end).await;
     }
-    old.node.end().await;
     let (history, (cluster, _)) = (objects(&folder), start(Level::NEWEST, &data, &url).await);
     cluster.run("topics delete topic").ok();
     cluster.run(&format!("tier attach {url}")).ok();
@@ -297,6 +297,12 @@ async fn attached_history_is_deleted_only_after_a_takeover() {
     cluster.run(&format!("tier attach {url} --take-over")).ok();
     assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 2);
     cluster.run("topics delete-records topic --before 1").ok();
+    until("the warning", async || {
+        format!("{:?}", cluster.run("cluster health")).contains("still runs").then_some(())
+    })
+    .await;
+    assert_eq!(objects(&folder), history);
+    old.node.end().await;
     until("the sweep", async || (objects(&folder) == history[1..]).then_some(())).await;
     assert!(
         cluster

@@ -36,7 +36,9 @@ async fn unmount(world: &mut World, place: Place) {
 
 async fn end(world: &World, place: Place) -> i64 {
     loop {
-        if let Some(end) = reader::list_offset(&world.nodes.connect(place).unwrap(), &partition(), -1).await {
+        if let Some(end) =
+            reader::list_offset(&world.nodes.connect(place).expect("it runs"), &partition(), -1).await
+        {
             return end;
         }
     }
@@ -168,5 +170,21 @@ fn a_partition_continues_after_its_history_when_its_only_disk_is_lost() {
             assert_eq!(read(&world, 0, offset).await, Ok(Some(offset)));
         }
         assert_eq!(world.witness.verdict(), None);
+    });
+}
+
+#[test]
+fn a_leader_that_may_not_read_its_segments_hands_over() {
+    block_on(async {
+        let mut world = start(plan(3)).await;
+        settle().await;
+        let ((preferred, _), mut store) = (leader(&world).await, world.store.clone());
+        settle().await;
+        store.denies_segments = true;
+        world.machines[preferred].set_store(&store);
+        restart(&mut world, preferred).await;
+        assert_eq!((leader(&world).await.0, read(&world, preferred, 0).await), (preferred, Err(56)));
+        sleep(30 * SETTLED).await;
+        assert_eq!(read(&world, leader(&world).await.0, 0).await, Ok(Some(0)));
     });
 }
