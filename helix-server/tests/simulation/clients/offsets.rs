@@ -4,12 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::ledger::{Ledger, Partition};
 use super::member::GROUPS_TOPIC;
 use crate::witness::Path;
+
+/// `group.initial.rebalance.delay.ms`.
+const FIRST_REBALANCE: Duration = Duration::from_millis(300);
 
 /// The knowledge of all members of all groups.
 pub(crate) struct Offsets {
@@ -23,8 +28,8 @@ pub(crate) struct Offsets {
 /// The knowledge of the members of one group.
 #[derive(Default)]
 struct GroupHistory {
-    /// Owners by generation and partition.
-    owners: BTreeMap<(i32, i32), BTreeSet<String>>,
+    /// Owners by generation and partition, and from when on that generation may come again.
+    owners: BTreeMap<(i32, i32), (BTreeSet<String>, Option<Instant>)>,
     /// The highest offset by partition that any member knows to be committed, from its own commit or from a
     /// response.
     committed: BTreeMap<i32, i64>,
@@ -63,8 +68,13 @@ impl Offsets {
         self.ledger.witness().reach(Path::Generation);
         let mut groups = self.groups.lock();
         let history = groups.entry(group.to_owned()).or_default();
+        // As in Kafka, an empty group without offsets is deleted, and then begins at generation 1.
+        let repeats_from =
+            history.committed.values().all(|it| *it < 0).then(|| Instant::now() + FIRST_REBALANCE);
+        history.owners.retain(|_, (_, from)| from.is_none_or(|from| Instant::now() < from));
         for partition in partitions {
-            let owners = history.owners.entry((generation, *partition)).or_default();
+            let (owners, _) =
+                history.owners.entry((generation, *partition)).or_insert((BTreeSet::new(), repeats_from));
             owners.insert(member.to_owned());
             if owners.len() > 1 && !self.has_lost() {
                 self.ledger.report_violation(format!(
