@@ -367,6 +367,14 @@ impl Faults {
         }
     }
 
+    pub(crate) async fn begin_healing(&mut self, world: &mut World, place: Place) {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        world.machines[place].kill_process();
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        world.note_healing();
+        self.in_ms(6000, Later::Start(place));
+    }
+
     fn let_die(&mut self, world: &mut World, place: Place) {
         if world.members().all(|place| world.machines[place].runs()) {
             world.machines[place].kill_process();

@@ -10,6 +10,8 @@ pub(crate) struct Fleet {
     /// A letter for each machine; empty without racks.
     pub(crate) racks: &'static str,
     pub(crate) heal_after_ms: Option<u64>,
+    /// This machine is down from before the other faults, which would often keep healing from beginning.
+    pub(crate) first_death: Option<Place>,
     /// The spare machines have defaults that would delete nearly everything.
     pub(crate) has_careless_spares: bool,
     /// The size of the last machine's disk, until the faults end.
@@ -28,6 +30,7 @@ impl Fleet {
         Self {
             racks: ["", "", "abcab", "aaabc", "abcac"][random.random_range(0..5)],
             heal_after_ms: (has_deaths || random.random_bool(0.4)).then(|| random.random_range(0..2000)),
+            first_death: has_deaths.then_some((seed % 3) as Place),
             has_careless_spares: !mixes_releases && random.random(),
             small_disk_bytes: random.random_bool(0.2).then(|| random.random_range(3 << 20..10 << 20)),
             has_stranger: random.random_bool(0.2),

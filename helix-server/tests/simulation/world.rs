@@ -13,8 +13,8 @@ use rand::RngCore;
 use tokio::time::Instant;
 
 use crate::clients::call::Nodes;
-use crate::clients::ledger::Ledger;
-use crate::clients::{access, admin, keyed, outputs};
+use crate::clients::ledger::{Ledger, Partition, TEMPORARY};
+use crate::clients::{access, admin, keyed, outputs, producer};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
@@ -295,6 +295,9 @@ async fn run_phases(
     found(world, plan, ledger).await?;
     let steps_before = world.steps();
     let visitors = sicken(world, plan, ledger).await?;
+    if plan.extras.store.is_some_and(|seed| seed % 2 == 0) {
+        prepare_sweep(world, ledger).await;
+    }
     let steps = plan.steps + world.steps() - steps_before;
     if plan.fleet.has_stranger {
         world.start_stranger(plan).await;
@@ -304,6 +307,9 @@ async fn run_phases(
     }
     // Moves need a node more than there are replicas.
     world.join();
+    if let Some(place) = plan.fleet.first_death {
+        faults.begin_healing(world, place).await;
+    }
     world.store.mood.lock().is_faulty = true;
     let mut clients = Clients::start(&world.nodes, plan, ledger);
     while world.steps() < steps && world.witness.verdict().is_none() {
@@ -336,6 +342,24 @@ async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Optio
     visitors.endure(world, ledger, (place, sickness), sickness.limit() + Duration::from_secs(10)).await?;
     world.network.set_conditions(plan.conditions);
     Ok(Some(visitors))
+}
+
+/// Nodes need seconds to prove their store, and many schedules are shorter. This one begins with a sweep under
+/// way.
+async fn prepare_sweep(world: &World, ledger: &Ledger) {
+    let partition = Partition { topic: format!("{TEMPORARY}-swept"), number: 0 };
+    let preparing = async {
+        admin::create(&world.nodes, ledger, &partition.topic, 1, 3).await;
+        while world.store.segments().await.is_empty() {
+            if let Some(leader) = world.nodes.connect_to_leader(&partition.topic, 0).await {
+                producer::write_plain(&leader, &partition).await;
+            }
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+        admin::delete(&world.nodes, &partition.topic).await;
+    };
+    // The feature level may be too low.
+    let _is_late = tokio::time::timeout(FORCE_INTERVAL, preparing).await;
 }
 
 /// A forced recovery refuses a partition whose objects have no description yet.
