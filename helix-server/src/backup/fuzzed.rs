@@ -18,6 +18,7 @@ pub fn read_backup(bytes: &[u8]) {
         drop(object::pages("", &[&object::frame("", &pages), rest].concat().into()));
     }
     if let Ok((mut manifest, rest)) = postcard::take_from_bytes::<Manifest>(&bytes) {
+        // A manifest without settings is valid too.
         manifest.settings = postcard::from_bytes(rest).ok();
         assert!(Manifest::decode(manifest.round, &manifest.encode()).is_ok());
     }

@@ -17,7 +17,7 @@ pub(crate) type Tokens = BTreeSet<(NodeId, u64)>;
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) is_alive: bool,
-    /// Its release proves nothing, and nobody waits for it.
+    /// It runs a release without tokens, so this node doesn't wait for its proof.
     pub(crate) is_older: bool,
     /// The last one, if there was any.
     pub(crate) report: Option<StoreReport>,

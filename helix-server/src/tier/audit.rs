@@ -72,7 +72,7 @@ async fn check(tier: &Tier, view: &PartitionView) -> Result<Option<String>, Stor
     )))
 }
 
-/// Has it written anew if it is missing, or if a copy of the cluster has written a later one.
+/// Makes the leader write its description again if that is missing, or is not the newest.
 async fn check_description(tier: &Tier, view: &PartitionView) -> Result<(), StoreError> {
     let (own, folder) = (view.tier_status().described, tier.remote.own_folder(view.group));
     if own.base.is_some() {

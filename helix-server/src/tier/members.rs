@@ -63,7 +63,7 @@ impl Members {
         if let Some(((number, _), name)) =
             names.iter().filter_map(|it| Some((parse_name(it, "owner-")?, it))).max()
         {
-            // After damage, nobody may delete until an operator decides.
+            // A damaged owner stops all deletion until an operator takes over.
             let nobody = Owner { cluster, addresses: BTreeSet::new() };
             (members.number, members.owner) =
                 (number, Some(unframe(name, &store.get(name, None).await?).map_or(nobody, |it| it.0)));

@@ -367,6 +367,7 @@ impl Faults {
         }
     }
 
+    /// The pauses are part of the fault, in simulated time: a spare joins, and then a node stays down.
     pub(crate) async fn begin_healing(&mut self, world: &mut World, place: Place) {
         tokio::time::sleep(Duration::from_secs(2)).await;
         world.machines[place].kill_process();

@@ -354,6 +354,7 @@ async fn prepare_sweep(world: &World, ledger: &Ledger) {
             if let Some(leader) = world.nodes.connect_to_leader(&partition.topic, 0).await {
                 producer::write_plain(&leader, &partition).await;
             }
+            // The pause until the next record.
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
         admin::delete(&world.nodes, &partition.topic).await;

@@ -108,7 +108,7 @@ impl Sweep<'_> {
         let tier = self.broker.tier();
         while Instant::now() < until && self.term() == Some(term) {
             let mark = self.marker.name(tier.remote.cluster, self.broker.env().random_u64());
-            // The probe reports an outage, which must not begin the wait anew.
+            // The probe reports outages. A failed mark must not restart the wait.
             if tier.remote.put(mark, vec!["helix".into()]).await.is_ok() {
                 tier.sweep_error
                     .lock()
