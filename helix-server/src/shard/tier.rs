@@ -1,9 +1,10 @@
 //! A shard's part in tiering: it proposes segments, trims logs, and keeps replicas whose records the store
 //! may lack.
 
-use helix_raft::{GroupId, Membership, ReplicaId, planted};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use helix_raft::{GroupId, Membership, ReplicaId, planted};
 
 use crate::config::tiering::is_enabled;
 use crate::controller::moves::Move;

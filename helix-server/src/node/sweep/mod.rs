@@ -104,16 +104,19 @@ impl Sweep<'_> {
     }
 
     /// Returns whether this node still leads.
-    async fn wait(&self, term: Term, until: Instant) -> Result<bool, String> {
+    async fn wait(&self, term: Term, mut until: Instant) -> Result<bool, String> {
         let tier = self.broker.tier();
         while Instant::now() < until && self.term() == Some(term) {
             let mark = self.marker.name(tier.remote.cluster, self.broker.env().random_u64());
-            // The probe reports outages. A failed mark must not restart the wait.
+            let begun = Instant::now();
             if tier.remote.put(mark, vec!["helix".into()]).await.is_ok() {
                 tier.sweep_error
                     .lock()
                     .take_if(|it| ![CLONE, STILL_RUNS, UNDELETED].iter().any(|lasting| it.contains(lasting)));
                 self.detach_foreign().await?;
+            } else {
+                // An outage doesn't count: other clusters can't leave marks either. The probe reports it.
+                until += begun.elapsed() + self.marker.pause;
             }
             sleep(self.marker.pause).await;
         }
