@@ -186,11 +186,23 @@ impl ClusterClient {
         Ok(view)
     }
 
-    /// The first offset of a partition and the one after its last, from its leader.
+    /// The first offset of a partition and the one after its last, from its leader. Follows a change of leader.
     pub fn watermarks(&self, topic: &str, partition: i32) -> Result<(u64, u64), ClientError> {
-        let (low, high) = self
-            .metadata
-            .fetch_watermarks(topic, partition, REQUEST_TIMEOUT)
+        use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, OffsetNotAvailable};
+        let response =
+            wait::until(format!("a leader of {topic}-{partition}"), FIRST_RESPONSE_TIMEOUT, || {
+                match self.metadata.fetch_watermarks(topic, partition, REQUEST_TIMEOUT) {
+                    Err(KafkaError::MetadataFetch(
+                        code @ (LeaderNotAvailable | NotLeaderForPartition | OffsetNotAvailable),
+                    )) => {
+                        // librdkafka would ask the same node again.
+                        self.view(topic).map_err(|error| error.to_string())?;
+                        Err(code.to_string())
+                    }
+                    response => Ok(response),
+                }
+            })?;
+        let (low, high) = response
             .map_err(|source| self.failed(format!("listing the offsets of {topic}-{partition}"), source))?;
         Ok((u64::try_from(low).unwrap_or(0), u64::try_from(high).unwrap_or(0)))
     }
