@@ -184,6 +184,17 @@ async fn a_backup_of_the_first_format_is_restored() {
     assert_has(new.run("quotas list").ok(), "producer_byte_rate");
 }
 
+/// Every later release must read this archive too.
+#[tokio::test]
+async fn a_stored_backup_with_settings_is_restored() {
+    let new = Server::started("").await;
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/mirrors/backup-with-settings.tar.gz");
+    assert!(Command::new("tar").args(["-xf", archive, "-C"]).arg(new.path()).status().unwrap().success());
+    new.run(&format!("backup restore file://{}/backup", new.path().display())).ok();
+    assert_has(new.run("configs describe --group jobs").ok(), "read_committed");
+    assert_has(new.run("configs describe --broker 1").ok(), "54321");
+}
+
 #[tokio::test]
 async fn settings_return_unless_they_depend_on_the_machines() {
     let (pair, (url, _folder)) = (Pair::start().await, store());
