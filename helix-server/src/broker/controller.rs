@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use helix_raft::{Index, ReplicaId};
+use helix_raft::{Index, ReplicaId, planted};
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -176,7 +176,8 @@ impl Controller {
         let seen = tokio::time::timeout_at(deadline, applied.wait_for(|seen| *seen >= index));
         tokio::select! {
             biased;
-            _ = seen => false,
+            // The shard has ended, as after a failure of the disk.
+            seen = seen => matches!(seen, Ok(Err(_))) && !planted("ended-shard-is-current"),
             () = self.shared.cluster.health().stalled(|it| it.metadata) => {
                 // Callers try again, and each attempt is another entry.
                 tokio::time::sleep_until(deadline.min(Instant::now() + ATTEMPT_TIMEOUT)).await;

@@ -11,7 +11,7 @@ mod users;
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::Term;
+use helix_raft::{Term, planted};
 use tokio::time::{Instant, sleep};
 
 use self::marks::{CLONE, Marker, STILL_RUNS};
@@ -114,7 +114,7 @@ impl Sweep<'_> {
                     .lock()
                     .take_if(|it| ![CLONE, STILL_RUNS, UNDELETED].iter().any(|lasting| it.contains(lasting)));
                 self.detach_foreign().await?;
-            } else {
+            } else if !planted("sweep-counts-outage") {
                 // An outage doesn't count: other clusters can't leave marks either. The probe reports it.
                 until += begun.elapsed() + self.marker.pause;
             }

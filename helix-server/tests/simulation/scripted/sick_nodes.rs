@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use helix_server::ids::NodeId;
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, FetchResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
+    ApiKey, BrokerId, DeleteTopicsRequest, DeleteTopicsResponse, FetchResponse, UnregisterBrokerRequest,
+    UnregisterBrokerResponse,
 };
 use tokio::time::{sleep, timeout};
 
 use super::disks::{soon, starts};
 use super::moves::{move_to, settle, stop};
 use super::{SETTLED, block_on, calm_cluster, calm_plan, leader, partition, start, takes_records};
-use crate::clients::call::Connection;
+use crate::clients::call::{Connection, topic_name};
 use crate::clients::ledger::Ledger;
 use crate::clients::reader;
 use crate::machine::Ended;
@@ -274,4 +275,24 @@ fn a_jump_of_all_clocks_deletes_records_only_once_it_is_accepted() {
         }
         assert_eq!(fetch_first(&node).await, kafka_protocol::ResponseError::OffsetOutOfRange.code());
     });
+}
+
+/// The schema registry relies on this to know that its topic doesn't exist.
+#[test]
+fn a_node_whose_disk_has_failed_confirms_no_change_that_it_lacks() {
+    let is_refused = async |seed| {
+        let mut world = calm_cluster(seed).await;
+        let place = seed as usize % 3;
+        let (node, services) = (world.nodes.connect(place).unwrap(), world.nodes.services().remove(place));
+        // The node then takes a while to end.
+        world.machines[place].set_slow_disk(300);
+        world.machines[place].fail_syncs(false);
+        let request =
+            DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(5000);
+        let response: Option<DeleteTopicsResponse> = node.ask(ApiKey::DeleteTopics, 5, &request).await;
+        let error = response.map(|it| it.responses[0].error_code);
+        assert!(error != Some(0) || services.broker.image().topic_named(TOPIC).is_none(), "seed {seed}");
+        error.is_some_and(|it| it != 0)
+    };
+    assert!((0..6).filter(|seed| block_on(is_refused(*seed))).count() > 0);
 }

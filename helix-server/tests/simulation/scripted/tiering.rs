@@ -4,6 +4,7 @@
 
 use kafka_protocol::messages::{ApiKey, FetchResponse};
 use object_store::ObjectStoreExt;
+use rand::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
@@ -281,5 +282,26 @@ fn an_empty_mount_point_gets_no_last_copy() {
             sleep(20 * SETTLED).await;
         }
         assert_only_in_store(&world, end.unwrap()).await;
+    });
+}
+
+#[test]
+fn an_outage_does_not_hide_a_copy_of_the_cluster() {
+    block_on(async {
+        let world = cluster().await;
+        leader(&world).await;
+        sleep(5 * SETTLED).await;
+        let before = world.store.segments().await;
+        let cluster = before.first().unwrap().as_ref().split_once('/').unwrap().0;
+        admin::delete(&world.nodes, TOPIC).await;
+        // Some outage covers nearly all the wait of a sweep.
+        for mark in 0..200 {
+            let name = format!("{cluster}/sweepers/other-{mark}").into();
+            world.store.objects.put(&name, "".into()).await.unwrap();
+            sleep(SETTLED * world.nodes.random(|it| it.random_range(1..20)) / 100).await;
+            stop_store(&world, 1);
+            sleep(SETTLED * 12 / 10).await;
+        }
+        assert_eq!(world.store.segments().await, before);
     });
 }
