@@ -187,7 +187,7 @@ async fn a_backup_of_the_first_format_is_restored() {
 /// Every later release must read this archive too.
 #[tokio::test]
 async fn a_stored_backup_with_settings_is_restored() {
-    let new = Server::started("").await;
+    let new = Server::started(LOGINS).await;
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/mirrors/backup-with-settings.tar.gz");
     assert!(Command::new("tar").args(["-xf", archive, "-C"]).arg(new.path()).status().unwrap().success());
     new.run(&format!("backup restore file://{}/backup", new.path().display())).ok();
