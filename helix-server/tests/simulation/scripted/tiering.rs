@@ -299,8 +299,9 @@ fn an_outage_does_not_hide_a_copy_of_the_cluster() {
             let name = format!("{cluster}/sweepers/other-{mark}").into();
             world.store.objects.put(&name, "".into()).await.unwrap();
             sleep(SETTLED * world.nodes.random(|it| it.random_range(1..20)) / 100).await;
-            stop_store(&world, 1);
-            sleep(SETTLED * 12 / 10).await;
+            let outage = SETTLED * world.nodes.random(|it| it.random_range(50..110)) / 100;
+            world.store.mood.lock().down_until = Instant::now() + outage;
+            sleep(outage + SETTLED / 5).await;
         }
         assert_eq!(world.store.segments().await, before);
     });
