@@ -50,6 +50,16 @@ pub fn usage_of_all(pids: &[u32]) -> Result<Usage, ProcessError> {
     Ok(sum)
 }
 
+/// The bytes that processes have written for the disk, counted when they enter the page cache. `None` if the
+/// kernel does not tell.
+pub(crate) fn disk_written_bytes(pids: &[u32]) -> Option<u64> {
+    let of_one = |pid: &u32| {
+        let text = std::fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+        text.lines().find_map(|line| line.strip_prefix("write_bytes: "))?.parse::<u64>().ok()
+    };
+    pids.iter().map(of_one).sum()
+}
+
 /// Raises this process's limit of open files and sockets to the system's maximum. Nodes still start with the
 /// usual limit.
 pub fn raise_open_file_limit() -> std::io::Result<()> {

@@ -1,7 +1,7 @@
 //! The clusters to measure. They start when the first row needs them and then keep running, so that both
 //! systems are warm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,6 +54,8 @@ pub(super) struct Clusters {
     consumer_warmup: Costs,
     /// What the Java client added to it.
     java_warmup_gb: Option<f64>,
+    /// The names of the loads that did so.
+    java_loads: BTreeSet<&'static str>,
     /// The transactions that Apache Kafka got before their row.
     transactions_warmup: Option<usize>,
     /// The rounds of the row `large-group` that have begun. Its topics stay for the next.
@@ -84,6 +86,7 @@ impl Clusters {
             kafka_cpu_s_per_gb: Costs::default(),
             consumer_warmup: Costs::default(),
             java_warmup_gb: None,
+            java_loads: BTreeSet::new(),
             transactions_warmup: None,
             large_group_rounds: BTreeMap::new(),
             failed_writes: 0.0,
@@ -158,17 +161,20 @@ impl Clusters {
     }
 
     /// The requests of the Java client run other code of Apache Kafka than those of librdkafka. So the first
-    /// call runs `load`, which writes to a topic for a time and returns the GB.
+    /// call with each `name` runs `load`, which writes to a topic for a time and returns the GB.
     pub(super) fn warm_kafka_for_java(
         &mut self,
+        name: &'static str,
         load: impl FnOnce(&Self, &TopicSpec, Duration) -> Result<f64, CompareError>,
     ) -> Result<(), CompareError> {
-        if self.java_warmup_gb.is_some() {
+        if self.java_loads.contains(name) {
             return Ok(());
         }
         self.progress.note("warming Apache Kafka up with the Java client");
         let topic = self.topic(PARTITIONS, &SHORT_LIVED);
-        self.java_warmup_gb = Some(load(self, &topic, self.options.kafka_warmup / 2)?);
+        let gb = load(self, &topic, self.options.kafka_warmup / 2)?;
+        *self.java_warmup_gb.get_or_insert(0.0) += gb;
+        self.java_loads.insert(name);
         self.settle()
     }
 
@@ -370,7 +376,7 @@ impl Clusters {
             let profile = profile("throughput", self.scale(), self.options.kafka_warmup / warm_up::PARTS);
             let mut load = self.producer_load(System::Kafka, profile);
             load.topic.settings = SHORT_LIVED.map(|(name, value)| (name.into(), value.into())).into();
-            let report = load.run_on(info)?;
+            let (report, _) = load.run_on(info)?;
             *self.kafka_warmup_gb.get_or_insert(0.0) += report.mb_per_s * report.seconds / 1000.0;
             let cost = report
                 .brokers

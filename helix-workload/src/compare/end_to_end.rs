@@ -12,6 +12,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 
+use super::disk_writes::DiskWrites;
 use super::error::CompareError;
 use super::system::ClusterInfo;
 use crate::client::{TopicSpec, reader_config};
@@ -48,6 +49,7 @@ pub(super) struct Measured {
     pub(super) latency_us: Histogram<u64>,
     pub(super) broker_cpu: Duration,
     pub(super) peak_bytes: u64,
+    pub(super) disk_per_byte: Option<f64>,
 }
 
 #[derive(Default)]
@@ -131,6 +133,7 @@ impl Run<'_> {
         let counts = || [&self.producer.context().acknowledged, &self.read].map(|count| count.load(Relaxed));
         self.info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
         let (cpu, [written, read], started) = (usage_of_all(&self.info.pids)?.cpu, counts(), Instant::now());
+        let disk = DiskWrites::begin(&self.info.pids);
         self.is_measured.store(true, Relaxed);
         thread::sleep(time);
         self.is_measured.store(false, Relaxed);
@@ -143,6 +146,7 @@ impl Run<'_> {
             latency_us: histogram()?,
             broker_cpu: cpu_after - cpu,
             peak_bytes,
+            disk_per_byte: disk.per_byte(bytes(after[0] - written)),
         })
     }
 

@@ -22,6 +22,8 @@ pub(super) const READ_MB: &str = "MB read";
 pub(super) const DISK_REQUESTS: &str = "disk requests";
 /// What they returned.
 pub(super) const DISK_MB: &str = "disk MB";
+/// What a broker writes to disk per byte of payload.
+pub(super) const DISK_PER_BYTE: &str = "disk bytes per byte";
 /// CPU time of all brokers per GB of payload.
 pub(super) const CPU_PER_GB: &str = "broker CPU s/GB";
 /// CPU time of all brokers per million messages.
@@ -149,6 +151,7 @@ pub(super) struct TransactionFigures {
     /// CPU time per transaction.
     pub(super) broker_cpu_us: &'static str,
     pub(super) client_cpu_us: &'static str,
+    pub(super) disk_per_byte: &'static str,
 }
 
 macro_rules! transaction_figures {
@@ -164,6 +167,7 @@ macro_rules! transaction_figures {
             p99_ms: concat!("p99 ms", $load),
             broker_cpu_us: concat!("broker CPU us/transaction", $load),
             client_cpu_us: concat!("client CPU us/transaction", $load),
+            disk_per_byte: concat!("disk bytes per byte", $load),
         }
     };
 }

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut, Bytes};
 use super::clusters::PARTITIONS;
 use crate::transactions::CommittedRecord;
 
-const VALUE_BYTES: usize = 100;
+pub(super) const VALUE_BYTES: usize = 100;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Entry {

@@ -7,6 +7,7 @@
 //! * `transaction_load` runs transactions and their consumer, and `ledger` checks what that reads;
 //! * `full_memory` fills the machine's memory first, so that no system is measured on memory that was never
 //!   used before, and `removals` waits until the topics of the last measurement are gone;
+//! * `disk_writes` counts what brokers write to disk for a load;
 //! * `figures` names all figures, and `results` stores them and calculates ratios of figures of the same
 //!   round;
 //! * `page` and `plot` write the page.
@@ -15,6 +16,7 @@
 //! and the run fails. A missed target does not fail the run: the machine may be busy.
 
 mod clusters;
+mod disk_writes;
 mod end_to_end;
 mod error;
 mod figures;
@@ -34,6 +36,7 @@ mod rows_consumers;
 mod rows_coordinator_kill;
 mod rows_groups;
 mod rows_java;
+mod rows_kafka_tools;
 mod rows_large_group;
 mod rows_latency;
 mod rows_load;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::disk_writes::{DiskWrites, messages_in};
 use super::error::CompareError;
 use super::scale::Scale;
 use super::system::ClusterInfo;
@@ -32,7 +33,8 @@ pub(super) struct ProducerLoad {
 }
 
 impl ProducerLoad {
-    pub(super) fn run_on(self, info: &ClusterInfo) -> Result<Report, CompareError> {
+    /// Also returns the disk bytes per byte.
+    pub(super) fn run_on(self, info: &ClusterInfo) -> Result<(Report, Option<f64>), CompareError> {
         let options = BenchOptions {
             bootstrap: info.bootstrap.clone(),
             topic: self.topic,
@@ -46,8 +48,11 @@ impl ProducerLoad {
             verify: self.verify,
         };
         info.pids.iter().try_for_each(|pid| reset_peak(*pid))?;
+        let disk = DiskWrites::begin(&info.pids);
         let report = bench::run(&options, &self.progress)?;
+        let messages = messages_in(&info.bootstrap, &options.topic.name)?;
+        let disk = disk.per_byte(messages as f64 * options.profile.producer.message_size as f64);
         ClusterClient::new(&info.bootstrap)?.delete_topic(&options.topic.name)?;
-        report.fault().map_or(Ok(report), |fault| Err(CompareError::Invalid(fault)))
+        report.fault().map_or(Ok((report, disk)), |fault| Err(CompareError::Invalid(fault)))
     }
 }

@@ -2,20 +2,20 @@
 
 use super::figures::{
     ALONE_P99_MS, BUDGET_MB, COLD_CPU_PER_GB, COLD_MB_PER_S, CORES, CPU_PER_GB, CPU_PER_MILLION,
-    DISK_BOUND_MB, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S, GROUPS_CPU_PERCENT,
-    GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB, IDLE_PERCENT, IDS_PER_S,
-    JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50, LONGEST_MS, MB_PER_S,
-    MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS, PEAK_DISK_MB, PEAK_MB,
-    REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100, V2_1, V2_10, V2_100,
-    WRITABLE_S,
+    DISK_BOUND_MB, DISK_PER_BYTE, DISK_REQUESTS, ELECTIONS, ENDED_S, FIRST_ACK_S, FLOOR, GROUPS_AGAIN_S,
+    GROUPS_CPU_PERCENT, GROUPS_STABLE_S, HOT_CPU_PER_GB, HOT_MB_PER_S, IDLE_CPU_S, IDLE_DISK_MB,
+    IDLE_PERCENT, IDS_PER_S, JOINING_CPU_S, KEEPING_FLOOR, KEPT_P99_MS, KIB_PER_PARTITION, LIVE_MB, LOAD_50,
+    LONGEST_MS, MB_PER_S, MEMORY_AT_TENTH_MB, MESSAGES_PER_S, MOVED_PER_BYTE, P50_MS, P99_MS, P999_MS,
+    PEAK_DISK_MB, PEAK_MB, REQUESTS_PER_S, RESTART_S, SECONDS, STABLE_S, USED_DISK_MB, V1_1, V1_10, V1_100,
+    V2_1, V2_10, V2_100, WRITABLE_S,
 };
 use super::row::Basis::{self, Kafka, One, Own};
 use super::row::Bound::{self, AtLeast, AtMost};
 use super::row::{KafkaPart, Row, Target};
 use super::{
     rows_backlog, rows_compaction, rows_consumers, rows_coordinator_kill, rows_groups, rows_java,
-    rows_large_group, rows_latency, rows_load, rows_partitions, rows_read, rows_retention, rows_start,
-    rows_transactional_ids, rows_transactions,
+    rows_kafka_tools, rows_large_group, rows_latency, rows_load, rows_partitions, rows_read, rows_retention,
+    rows_start, rows_transactional_ids, rows_transactions,
 };
 
 const LOADS_METHOD: &str = "`flood`: 6 connections, requests of 10 messages of 1 KiB, up to 16 in flight on each; the maximum of each system \
@@ -155,6 +155,19 @@ pub static ROWS: &[Row] = &[
         plotted: MB_PER_S,
         targets: SIX_PRODUCERS_TARGETS,
         measure: rows_java::java_producers,
+    },
+    Row {
+        name: "kafka-tools",
+        title: "Apache Kafka's own performance tools, 100 partitions",
+        method: "`ProducerPerformance` writes 2 GB in records of 1,000 bytes at full speed while \
+                 `ConsumerPerformance` reads them, both with their default client settings; MB/s and \
+                 latency are the producer's; CPU time and disk bytes include the 15 s after the load and \
+                 count per byte produced, disk bytes also per replica",
+        kafka: KafkaPart::BrokerAndClient,
+        summary: &[MB_PER_S, P99_MS, CPU_PER_GB, DISK_PER_BYTE],
+        plotted: MB_PER_S,
+        targets: &[],
+        measure: rows_kafka_tools::kafka_tools,
     },
     Row {
         name: "own-load",

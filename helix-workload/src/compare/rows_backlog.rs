@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::clusters::{Clusters, PARTITIONS};
+use super::disk_writes::{DiskWrites, payload_in};
 use super::end_to_end;
 use super::error::CompareError;
-use super::figures::{CPU_PER_GB, DISK_MB, DISK_REQUESTS, Figures, READ_MB, SECONDS};
+use super::figures::{CPU_PER_GB, DISK_MB, DISK_PER_BYTE, DISK_REQUESTS, Figures, READ_MB, SECONDS};
 use super::rows_consumers::QUIET;
 use super::rows_read::drop_page_cache;
 use super::system::{ClusterInfo, System};
@@ -41,8 +42,11 @@ pub(super) fn behind(clusters: &mut Clusters, system: System) -> Result<Figures,
     let (info, topic) = (clusters.three_nodes(system)?, clusters.topic(PARTITIONS, &[]));
     ClusterClient::new(&info.bootstrap)?.ensure_topic(&topic, DEADLINE)?;
     end_to_end::measure(&info, &topic, QUIET, [Duration::ZERO, Duration::from_secs(1)])?;
+    let earlier = payload_in(&info.bootstrap, &topic.name, BUSY.bytes)?;
+    let disk = DiskWrites::begin(&info.pids);
     write(&info, &topic, BUSY, 2 * clusters.scale().measured, clusters.progress)?;
-    read_back(&info, &topic, None, &clusters.directory())
+    let disk = disk.per_byte(payload_in(&info.bootstrap, &topic.name, BUSY.bytes)? - earlier);
+    Ok(read_back(&info, &topic, None, &clusters.directory())?.with_known(DISK_PER_BYTE, disk))
 }
 
 pub(super) fn all_of(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -57,11 +61,13 @@ pub(super) fn history(clusters: &mut Clusters, system: System) -> Result<Figures
     let (info, scale) = (clusters.three_nodes(system)?, clusters.scale());
     let topic = clusters.topic(HISTORY_PARTITIONS.min(scale.partitions), &[]);
     let requests = scale.stored_bytes.div_ceil(JAVA_BATCHES.request_bytes());
+    let disk = DiskWrites::begin(&info.pids);
     flood::send(&info.bootstrap, &topic, JAVA_BATCHES, requests, clusters.progress)?;
     // The disk's counters include sorting, which begins on a gigabyte of each node at the end of the load.
     std::thread::sleep(3 * scale.measured);
     rest_and_drop_cache(clusters)?;
-    read_back(&info, &topic, Some(0), &clusters.directory())
+    let disk = disk.per_byte(payload_in(&info.bootstrap, &topic.name, JAVA_BATCHES.bytes)?);
+    Ok(read_back(&info, &topic, Some(0), &clusters.directory())?.with_known(DISK_PER_BYTE, disk))
 }
 
 fn small_batches(
@@ -70,24 +76,29 @@ fn small_batches(
     only: Option<i32>,
 ) -> Result<Figures, CompareError> {
     let (info, topic) = (clusters.three_nodes(system)?, clusters.topic(MANY_PARTITIONS, &[]));
+    let disk = DiskWrites::begin(&info.pids);
     write(&info, &topic, SMALL_BATCHES, clusters.scale().measured * 3 / 2, clusters.progress)?;
     rest_and_drop_cache(clusters)?;
-    read_back(&info, &topic, only, &clusters.directory())
+    let disk = disk.per_byte(payload_in(&info.bootstrap, &topic.name, SMALL_BATCHES.bytes)?);
+    Ok(read_back(&info, &topic, only, &clusters.directory())?.with_known(DISK_PER_BYTE, disk))
 }
 
 pub(super) fn needle(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let info = clusters.three_nodes(system)?;
     let (quiet, busy) = (clusters.topic(1, &[]), clusters.topic(PARTITIONS, &[]));
     let (time, progress) = (2 * clusters.scale().measured, clusters.progress);
+    let disk = DiskWrites::begin(&info.pids);
     std::thread::scope(|scope| {
         let beside = scope.spawn(|| write(&info, &busy, BUSY, time, progress));
         write(&info, &quiet, NEEDLES, time, progress)?;
         beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })?;
     rest_and_drop_cache(clusters)?;
+    let needles = payload_in(&info.bootstrap, &quiet.name, NEEDLES.bytes)?;
+    let disk = disk.per_byte(needles + payload_in(&info.bootstrap, &busy.name, BUSY.bytes)?);
     let figures = read_back(&info, &quiet, None, &clusters.directory())?;
     ClusterClient::new(&info.bootstrap)?.delete_topic(&busy.name)?;
-    Ok(figures)
+    Ok(figures.with_known(DISK_PER_BYTE, disk))
 }
 
 fn rest_and_drop_cache(clusters: &Clusters) -> Result<(), CompareError> {

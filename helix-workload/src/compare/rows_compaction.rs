@@ -6,10 +6,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::clusters::Clusters;
+use super::disk_writes::DiskWrites;
 use super::error::CompareError;
 use super::figures::{
-    BUDGET_MB, Figures, IDLE_DISK_MB, KEPT_P99_MS, LIVE_MB, MOVED_PER_BYTE, P99_MS, PEAK_MB, READ_MB,
-    SECONDS, USED_DISK_MB,
+    BUDGET_MB, DISK_PER_BYTE, Figures, IDLE_DISK_MB, KEPT_P99_MS, LIVE_MB, MOVED_PER_BYTE, P99_MS, PEAK_MB,
+    READ_MB, SECONDS, USED_DISK_MB,
 };
 use super::rows_read::drop_page_cache;
 use super::rows_retention::disk_bytes;
@@ -68,10 +69,12 @@ pub(super) fn table(clusters: &mut Clusters, system: System) -> Result<Figures, 
     client.delete_topic(&kept.topic.name)?;
     let topic = clusters.topic(1, &[SEGMENT, COMPACT, ("min.cleanable.dirty.ratio", "0.1")]);
     let table = table_of(topic, keys, VALUE_BYTES);
+    let disk = DiskWrites::begin(&info.pids);
     let figures = figures.with(P99_MS, p99_ms(&table, UPDATES_PER_KEY * keys)?);
     let directory =
         helix.as_ref().map_or_else(|| clusters.directory().join("kafka"), |it| it.directory().to_owned());
     let idle_bytes = await_idle(&directory, backoff(clusters))? / 3;
+    let disk = disk.per_byte((UPDATES_PER_KEY * keys * VALUE_BYTES as u64) as f64);
     let used_bytes = helix.as_ref().map(|helix| used_bytes(&helix.data_directory(1).join("wal"))).transpose();
     drop_page_cache(&directory, File::sync_data)?;
     let restored = table.restore(&info.bootstrap, || 0)?;
@@ -81,6 +84,7 @@ pub(super) fn table(clusters: &mut Clusters, system: System) -> Result<Figures, 
         .with(SECONDS, restored.took.as_secs_f64())
         .with(READ_MB, mb(restored.records * VALUE_BYTES as u64))
         .with(LIVE_MB, mb(keys * VALUE_BYTES as u64))
+        .with_known(DISK_PER_BYTE, disk)
         .with(IDLE_DISK_MB, mb(idle_bytes))
         .with_known(USED_DISK_MB, used_bytes.map_err(CompareError::io("listing segments"))?.map(mb)))
 }
@@ -92,8 +96,10 @@ pub(super) fn many_keys(clusters: &mut Clusters, _: System) -> Result<Figures, C
     let topic = TopicSpec { replication_factor: Some(1), ..clusters.topic(1, &[COMPACT]) };
     let table = table_of(topic, keys, SMALL_VALUE_BYTES);
     table.create(&bootstrap)?;
+    let disk = DiskWrites::begin(&[pid]);
     table.write(&bootstrap, 0..2 * keys, None)?;
     let idle_bytes = await_idle(cluster.directory(), backoff(clusters))?;
+    let disk = disk.per_byte((2 * keys * SMALL_VALUE_BYTES as u64) as f64);
     let moved_bytes = moved_bytes(pid).map_err(CompareError::io("reading the counters of a process"))?;
     let (samples, peak_bytes) = (Samples::fetch(&cluster.http_address(1))?, usage(pid)?.peak_bytes);
     let value = |name| samples.value(name).ok_or_else(|| CompareError::Invalid(format!("{name} is missing")));
@@ -106,6 +112,7 @@ pub(super) fn many_keys(clusters: &mut Clusters, _: System) -> Result<Figures, C
         .with(MOVED_PER_BYTE, (moved_bytes as f64 - stored_bytes) / compacted_bytes)
         .with(PEAK_MB, peak_bytes as f64 / 1e6)
         .with(BUDGET_MB, BUDGET_BYTES as f64 / 1e6)
+        .with_known(DISK_PER_BYTE, disk)
         .with(IDLE_DISK_MB, idle_bytes as f64 / 1e6)
         .with(SECONDS, restored.took.as_secs_f64()))
 }

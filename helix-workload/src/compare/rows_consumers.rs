@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::clusters::{Clusters, PARTITIONS};
 use super::end_to_end::{self, Measured, Traffic};
 use super::error::CompareError;
-use super::figures::{CORES, CPU_PER_GB, Figures, MB_PER_S, P50_MS, P99_MS, PEAK_MB, WRITTEN_MB_PER_S};
+use super::figures::{
+    CORES, CPU_PER_GB, DISK_PER_BYTE, Figures, MB_PER_S, P50_MS, P99_MS, PEAK_MB, WRITTEN_MB_PER_S,
+};
 use super::system::System;
 use crate::client::ClusterClient;
 use crate::cluster::DEADLINE;
@@ -63,5 +65,6 @@ fn measure(clusters: &mut Clusters, system: System, traffic: Traffic) -> Result<
         .with(CORES, cpu_s / run.seconds)
         .with(P50_MS, ms(0.5))
         .with(P99_MS, ms(0.99))
+        .with_known(DISK_PER_BYTE, run.disk_per_byte)
         .with(PEAK_MB, run.peak_bytes as f64 / 1e6))
 }

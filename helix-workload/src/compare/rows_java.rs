@@ -6,8 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::clusters::{Clusters, PARTITIONS};
+use super::disk_writes::DiskWrites;
 use super::error::CompareError;
-use super::figures::{CLIENT_CPU_PER_GB, CPU_PER_GB, Figures, MB_PER_S, PEAK_MB};
+use super::figures::{CLIENT_CPU_PER_GB, CPU_PER_GB, DISK_PER_BYTE, Figures, MB_PER_S, PEAK_MB};
 use super::producer_load::profile;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
@@ -22,7 +23,9 @@ const DEADLINE: Duration = Duration::from_secs(300);
 pub(super) fn java_producers(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let info = clusters.three_nodes(system)?;
     if system == System::Kafka {
-        clusters.warm_kafka_for_java(|clusters, topic, time| Ok(produce(clusters, &info, topic, time)?.0))?;
+        clusters.warm_kafka_for_java("producers", |clusters, topic, time| {
+            Ok(produce(clusters, &info, topic, time)?.0)
+        })?;
     }
     let topic = clusters.topic(PARTITIONS, &[]);
     Ok(produce(clusters, &info, &topic, clusters.scale().measured)?.1)
@@ -44,16 +47,19 @@ fn produce(
             .map_err(CompareError::io("starting java"))?;
     load.warm_up()?;
     let before = load.sample(&info.pids)?;
+    let disk = DiskWrites::begin(&info.pids);
     std::thread::sleep(time);
     let after = load.sample(&info.pids)?;
+    let gb = (after.acknowledged - before.acknowledged) as f64 * shape.message_size as f64 / 1e9;
+    let disk = disk.per_byte(gb * 1e9);
     drop(load);
     check_stored(&client, &topic.name, after.acknowledged)?;
     client.delete_topic(&topic.name)?;
-    let gb = (after.acknowledged - before.acknowledged) as f64 * shape.message_size as f64 / 1e9;
     let figures = Figures::default()
         .with(MB_PER_S, gb * 1e3 / (after.at - before.at).as_secs_f64())
         .with(CPU_PER_GB, (after.brokers.cpu - before.brokers.cpu).as_secs_f64() / gb)
         .with(CLIENT_CPU_PER_GB, (after.client.cpu - before.client.cpu).as_secs_f64() / gb)
+        .with_known(DISK_PER_BYTE, disk)
         .with(PEAK_MB, after.brokers.peak_bytes as f64 / 1e6);
     Ok((gb, figures))
 }

@@ -2,7 +2,9 @@
 
 use super::clusters::{Clusters, PARTITIONS};
 use super::error::CompareError;
-use super::figures::{Figures, LOAD_5, LOAD_50, LOAD_80, LoadFigures, MAXIMUM_REQUESTS_PER_S, MB_PER_S};
+use super::figures::{
+    DISK_PER_BYTE, Figures, LOAD_5, LOAD_50, LOAD_80, LoadFigures, MAXIMUM_REQUESTS_PER_S, MB_PER_S,
+};
 use super::producer_load::profile;
 use super::rows_load::{flood_with, with_latency};
 use super::system::{ClusterInfo, System};
@@ -14,8 +16,9 @@ pub(super) fn latency(clusters: &mut Clusters, system: System) -> Result<Figures
     let each = 5_000 / profile.producer.threads;
     let mut measured = clusters.producer_load(system, profile);
     measured.messages_per_second = each;
-    let report = measured.run_on(&info)?;
-    Ok(with_latency(Figures::default().with(MB_PER_S, report.mb_per_s), &report.latency))
+    let (report, disk) = measured.run_on(&info)?;
+    let figures = Figures::default().with(MB_PER_S, report.mb_per_s).with_known(DISK_PER_BYTE, disk);
+    Ok(with_latency(figures, &report.latency))
 }
 
 pub(super) fn loads(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -38,16 +41,18 @@ fn shares_of_the_maximum(
     info: &ClusterInfo,
     settings: &[(&str, &str)],
 ) -> Result<Figures, CompareError> {
-    let mut with_rate = |rate: u32| -> Result<FloodReport, CompareError> {
+    let mut with_rate = |rate: u32| -> Result<(FloodReport, Option<f64>), CompareError> {
         clusters.settle()?;
         let topic = clusters.topic(PARTITIONS, settings);
         let stream = Stream { connections: 6, in_flight: 16, partitions: 1, messages: 10, bytes: 1024, rate };
         flood_with(clusters, info, topic, &[stream], clusters.scale().measured)
     };
-    let maximum = with_rate(0)?.streams[0].requests_per_s;
-    let mut figures = Figures::default().with(MAXIMUM_REQUESTS_PER_S, maximum);
+    let (fastest, disk) = with_rate(0)?;
+    let maximum = fastest.streams[0].requests_per_s;
+    let mut figures =
+        Figures::default().with(MAXIMUM_REQUESTS_PER_S, maximum).with_known(DISK_PER_BYTE, disk);
     for LoadFigures { share, p50_ms, p99_ms, p999_ms } in [LOAD_5, LOAD_50, LOAD_80] {
-        let report = with_rate((maximum * share).max(1.0) as u32)?;
+        let (report, _) = with_rate((maximum * share).max(1.0) as u32)?;
         let latency = &report.streams[0].latency;
         figures =
             figures.with(p50_ms, latency.p50_ms).with(p99_ms, latency.p99_ms).with(p999_ms, latency.p999_ms);

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use super::clusters::{Clusters, PARTITIONS};
+use super::disk_writes::{DiskWrites, messages_in};
 use super::error::CompareError;
 use super::figures::{
-    ALONE_P99_MS, CLIENT_CPU_PER_GB, CPU_PER_GB, CPU_PER_MILLION, CPU_PER_REQUEST, ELECTIONS, FLOOR, Figures,
-    KEEPING_FLOOR, KEEPING_FLOOR_CPU_PER_GB, MB_PER_S, MESSAGES_PER_S, P50_MS, P99_MS, P999_MS, PEAK_MB,
-    REQUESTS_PER_S,
+    ALONE_P99_MS, CLIENT_CPU_PER_GB, CPU_PER_GB, CPU_PER_MILLION, CPU_PER_REQUEST, DISK_PER_BYTE, ELECTIONS,
+    FLOOR, Figures, KEEPING_FLOOR, KEEPING_FLOOR_CPU_PER_GB, MB_PER_S, MESSAGES_PER_S, P50_MS, P99_MS,
+    P999_MS, PEAK_MB, REQUESTS_PER_S,
 };
 use super::probe;
 use super::producer_load::profile;
@@ -43,16 +44,16 @@ fn producers(
 ) -> Result<Figures, CompareError> {
     let mut profile = profile("throughput", clusters.scale(), clusters.scale().measured);
     profile.producer.threads = threads;
-    let report = clusters.producer_load(system, profile).run_on(info)?;
-    Ok(throughput(&report))
+    let (report, disk) = clusters.producer_load(system, profile).run_on(info)?;
+    Ok(throughput(&report, disk))
 }
 
 pub(super) fn stress(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
     let info = clusters.three_nodes(system)?;
     let profile = profile("stress", clusters.scale(), clusters.scale().stress);
-    let report = clusters.producer_load(system, profile).run_on(&info)?;
+    let (report, disk) = clusters.producer_load(system, profile).run_on(&info)?;
     let elections = report.counters.and_then(|counters| counters.elections);
-    Ok(throughput(&report).with_known(ELECTIONS, elections))
+    Ok(throughput(&report, disk).with_known(ELECTIONS, elections))
 }
 
 pub(super) fn fsync(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -71,10 +72,10 @@ pub(super) fn fsync(clusters: &mut Clusters, system: System) -> Result<Figures, 
     if system == System::Kafka {
         measured.topic.settings = vec![("flush.messages".into(), "1".into())];
     }
-    let report = measured.run_on(&info)?;
+    let (report, disk) = measured.run_on(&info)?;
     let both = before.zip(floor(system)?);
     let floor = both.map(|(before, after)| f64::midpoint(before.mb_per_s, after.mb_per_s));
-    Ok(throughput(&report).with_known(FLOOR, floor))
+    Ok(throughput(&report, disk).with_known(FLOOR, floor))
 }
 
 pub(super) fn own_load(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -84,13 +85,14 @@ pub(super) fn own_load(clusters: &mut Clusters, system: System) -> Result<Figure
     let floors = |clusters: &Clusters| (system == System::Helix).then(|| both_floors(clusters)).transpose();
     let before = floors(clusters)?;
     clusters.settle()?;
-    let report = flood_with(clusters, &info, topic, &[Stream::default()], measured)?;
+    let (report, disk) = flood_with(clusters, &info, topic, &[Stream::default()], measured)?;
     clusters.settle()?;
     let both = before.zip(floors(clusters)?);
     let mean = |of: fn(&BothFloors) -> f64| {
         both.as_ref().map(|(before, after)| f64::midpoint(of(before), of(after)))
     };
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(MB_PER_S, report.mb_per_s)
         .with(CLIENT_CPU_PER_GB, report.client_cpu_s_per_gb)
         .with_known(CPU_PER_GB, report.broker_cpu_s_per_gb)
@@ -117,8 +119,9 @@ pub(super) fn small(clusters: &mut Clusters, system: System) -> Result<Figures, 
     let measured = clusters.scale().measured;
     let topic = clusters.topic(PARTITIONS, &[]);
     let stream = Stream { connections: 200, in_flight: 1, partitions: 1, messages: 1, bytes: 100, rate: 0 };
-    let report = flood_with(clusters, &info, topic, &[stream], measured)?;
+    let (report, disk) = flood_with(clusters, &info, topic, &[stream], measured)?;
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(REQUESTS_PER_S, report.streams[0].requests_per_s)
         .with_known(CPU_PER_REQUEST, report.broker_cpu_us_per_request);
     Ok(with_latency(figures, &report.streams[0].latency))
@@ -136,9 +139,10 @@ pub(super) fn spread(clusters: &mut Clusters, system: System) -> Result<Figures,
     let addresses: Vec<String> = info.bootstrap.split(',').map(str::to_owned).collect();
     probe::write_to_all(&addresses, &topic.name, SPREAD_PARTITIONS, DEADLINE)?;
     let stream = Stream { connections: 6, in_flight: 5, partitions: 100, messages: 1, bytes: 100, rate: 0 };
-    let report = flood_with(clusters, &info, topic, &[stream], measured)?;
+    let (report, disk) = flood_with(clusters, &info, topic, &[stream], measured)?;
     let messages_per_request = f64::from(stream.partitions * stream.messages);
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(MESSAGES_PER_S, report.streams[0].requests_per_s * messages_per_request)
         .with_known(CPU_PER_MILLION, report.broker_cpu_us_per_request.map(|cpu| cpu / messages_per_request));
     Ok(with_latency(figures, &report.streams[0].latency))
@@ -154,9 +158,10 @@ pub(super) fn mixed(clusters: &mut Clusters, system: System) -> Result<Figures, 
         let topic = clusters.topic(PARTITIONS, &[("max.message.bytes", "16777216")]);
         flood_with(clusters, &info, topic, streams, measured)
     };
-    let alone = with(&[SMALL_MESSAGES])?;
-    let during = with(&[SMALL_MESSAGES, large])?;
+    let (alone, _) = with(&[SMALL_MESSAGES])?;
+    let (during, disk) = with(&[SMALL_MESSAGES, large])?;
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(ALONE_P99_MS, alone.streams[0].latency.p99_ms)
         .with("MB/s of large ones", during.streams[1].mb_per_s)
         .with("p99 ms of large ones", during.streams[1].latency.p99_ms);
@@ -169,21 +174,23 @@ pub(super) fn tls(clusters: &mut Clusters, system: System) -> Result<Figures, Co
     let measured = clusters.scale().measured;
     let topic = clusters.topic(PARTITIONS, &[]);
     let target = TlsTarget { bootstrap: clusters.tls_bootstrap(system), client: clusters.tls_client()? };
-    let report = flood_to(clusters, &info, Some(target), topic, &[Stream::default()], measured)?;
+    let (report, disk) = flood_to(clusters, &info, Some(target), topic, &[Stream::default()], measured)?;
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(MB_PER_S, report.mb_per_s)
         .with(CLIENT_CPU_PER_GB, report.client_cpu_s_per_gb)
         .with_known(CPU_PER_GB, report.broker_cpu_s_per_gb);
     Ok(with_latency(figures, &report.streams[0].latency))
 }
 
+/// Also returns the disk bytes per byte.
 pub(super) fn flood_with(
     clusters: &Clusters,
     info: &ClusterInfo,
     topic: TopicSpec,
     streams: &[Stream],
     duration: Duration,
-) -> Result<FloodReport, CompareError> {
+) -> Result<(FloodReport, Option<f64>), CompareError> {
     flood_to(clusters, info, None, topic, streams, duration)
 }
 
@@ -194,7 +201,7 @@ fn flood_to(
     topic: TopicSpec,
     streams: &[Stream],
     duration: Duration,
-) -> Result<FloodReport, CompareError> {
+) -> Result<(FloodReport, Option<f64>), CompareError> {
     let options = FloodOptions {
         bootstrap: info.bootstrap.clone(),
         tls,
@@ -205,13 +212,24 @@ fn flood_to(
         broker_pids: info.pids.clone(),
         floor_directory: None,
     };
+    let disk = DiskWrites::begin(&info.pids);
     let report = flood::run(&options, &clusters.progress)?;
+    let messages = messages_in(&info.bootstrap, &options.topic.name)?;
+    let disk = disk.per_byte(messages as f64 * mean_message_bytes(streams, &report));
     ClusterClient::new(&info.bootstrap)?.delete_topic(&options.topic.name)?;
-    report.fault().map_or(Ok(report), |fault| Err(CompareError::Invalid(fault)))
+    report.fault().map_or(Ok((report, disk)), |fault| Err(CompareError::Invalid(fault)))
 }
 
-fn throughput(report: &Report) -> Figures {
+/// Offsets don't tell which stream a message came from, so this takes their shares in the measured time.
+fn mean_message_bytes(streams: &[Stream], report: &FloodReport) -> f64 {
+    let rates =
+        streams.iter().zip(&report.streams).map(|(stream, one)| one.mb_per_s / f64::from(stream.bytes));
+    report.mb_per_s / rates.sum::<f64>()
+}
+
+fn throughput(report: &Report, disk: Option<f64>) -> Figures {
     let figures = Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(MB_PER_S, report.mb_per_s)
         .with(CLIENT_CPU_PER_GB, report.client_cpu_s_per_gb)
         .with_known(CPU_PER_GB, report.brokers.map(|brokers| brokers.cpu_s_per_gb))

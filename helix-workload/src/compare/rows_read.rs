@@ -10,15 +10,17 @@ use std::time::Instant;
 use rustix::fs::{Advice, fadvise};
 
 use super::clusters::{Clusters, PARTITIONS};
+use super::disk_writes::{DiskWrites, payload_in};
 use super::error::CompareError;
 use super::figures::{
-    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CPU_PER_GB, Figures, HOT_CPU_PER_GB, HOT_MB_PER_S, MB_PER_S,
+    ALONE_P99_MS, COLD_CPU_PER_GB, COLD_MB_PER_S, CPU_PER_GB, DISK_PER_BYTE, Figures, HOT_CPU_PER_GB,
+    HOT_MB_PER_S, MB_PER_S,
 };
 use super::rows_load::{SMALL_MESSAGES, flood_with, with_latency};
 use super::scale::Scale;
 use super::system::{ClusterInfo, System};
 use crate::client::{ClusterClient, TopicSpec};
-use crate::flood::{self, FloodReport};
+use crate::flood::{self, FloodReport, Stream};
 use crate::process::usage_of_all;
 use crate::reader::{self, Range, ReadCounters};
 use crate::wire;
@@ -37,13 +39,16 @@ pub(super) fn fetch(clusters: &mut Clusters, system: System) -> Result<Figures, 
     let topic = clusters.topic(PARTITIONS, &[]);
     let stored = clusters.scale().fetch_bytes;
     let client = ClusterClient::new(&info.bootstrap)?;
+    let disk = DiskWrites::begin(&info.pids);
     flood::fill(&info.bootstrap, &topic, stored, clusters.progress)?;
     let (hot_mb_per_s, hot_cpu) = read_all(&client, &info, &topic.name, stored)?;
     // Not earlier: pages can only be removed from the cache once they are on disk.
     drop_page_cache(&clusters.directory(), File::sync_data)?;
     let (cold_mb_per_s, cold_cpu) = read_all(&client, &info, &topic.name, stored)?;
+    let disk = disk.per_byte(payload_in(&info.bootstrap, &topic.name, Stream::default().bytes)?);
     client.delete_topic(&topic.name)?;
     Ok(Figures::default()
+        .with_known(DISK_PER_BYTE, disk)
         .with(HOT_CPU_PER_GB, hot_cpu)
         .with(HOT_MB_PER_S, hot_mb_per_s)
         .with(COLD_CPU_PER_GB, cold_cpu)
@@ -133,7 +138,7 @@ pub(super) fn slow_consumers(clusters: &mut Clusters, system: System) -> Result<
 
 fn measure_small_messages(clusters: &mut Clusters, info: &ClusterInfo) -> Result<FloodReport, CompareError> {
     let topic = clusters.topic(PARTITIONS, &[]);
-    flood_with(clusters, info, topic, &[SMALL_MESSAGES], clusters.scale().measured)
+    flood_with(clusters, info, topic, &[SMALL_MESSAGES], clusters.scale().measured).map(|(report, _)| report)
 }
 
 fn both_latencies(alone: &FloodReport, during: &FloodReport) -> Figures {

@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::clusters::{Clusters, PARTITIONS};
 use super::error::CompareError;
 use super::figures::{
-    CPU_PER_GB, DISK_BOUND_MB, ELECTIONS, Figures, KEPT_P99_MS, KEPT_P999_MS, LONGEST_MS, MB_PER_S,
-    PEAK_DISK_MB, PEAK_MB,
+    CPU_PER_GB, DISK_BOUND_MB, DISK_PER_BYTE, ELECTIONS, Figures, KEPT_P99_MS, KEPT_P999_MS, LONGEST_MS,
+    MB_PER_S, PEAK_DISK_MB, PEAK_MB,
 };
 use super::rows_load::{flood_with, with_latency};
 use super::system::{ClusterInfo, System};
@@ -52,6 +52,7 @@ struct Outcome {
     load: FloodReport,
     probe: FloodReport,
     peak_disk_bytes: u64,
+    disk_per_byte: Option<f64>,
 }
 
 pub(super) fn retention(clusters: &mut Clusters, _: System) -> Result<Figures, CompareError> {
@@ -65,6 +66,7 @@ pub(super) fn retention(clusters: &mut Clusters, _: System) -> Result<Figures, C
         .with("MB/s, nothing removed", kept.load.mb_per_s)
         .with(KEPT_P99_MS, kept.probe.streams[0].latency.p99_ms)
         .with(KEPT_P999_MS, kept.probe.streams[0].latency.p999_ms)
+        .with_known(DISK_PER_BYTE, removed.disk_per_byte)
         .with(PEAK_DISK_MB, removed.peak_disk_bytes as f64 / 1e6)
         .with(DISK_BOUND_MB, disk_bound_bytes(scale.retention_bytes, &removed) / 1e6);
     Ok(with_latency(figures, &removed.probe.streams[0].latency))
@@ -100,9 +102,11 @@ fn measure(
         (load, probe, peak.join())
     });
     let ended = "the threads do not panic";
-    let (load, probe) = (load.expect(ended)?, probe.expect(ended)?);
+    let ((load, of_load), (probe, of_probe)) = (load.expect(ended)?, probe.expect(ended)?);
     let peak_disk_bytes = peak.expect(ended).map_err(CompareError::io("measuring disk usage"))?;
-    Ok(Outcome { load, probe, peak_disk_bytes })
+    // Each stream has divided the writes of both by its own payload.
+    let disk_per_byte = of_load.zip(of_probe).map(|(one, other)| (one.recip() + other.recip()).recip());
+    Ok(Outcome { load, probe, peak_disk_bytes, disk_per_byte })
 }
 
 /// Writes as fast as possible to a topic that keeps little. Everything that this costs shows in the latency.
@@ -119,12 +123,14 @@ pub(super) fn sustained(clusters: &mut Clusters, _: System) -> Result<Figures, C
     flood::fill(&info.bootstrap, &topic, FIRST_BYTES, clusters.progress)?;
     let elections = || Ok::<_, CompareError>(cluster.metrics()?.value("helix_elections_started_total"));
     let before = elections()?;
-    let report = flood_with(clusters, &info, topic, &[Stream::default()], clusters.scale().sustained)?;
+    let (report, disk) =
+        flood_with(clusters, &info, topic, &[Stream::default()], clusters.scale().sustained)?;
     let started = before.zip(elections()?).map(|(before, after)| after - before);
     let latency = &report.streams[0].latency;
     let figures = Figures::default()
         .with(MB_PER_S, report.mb_per_s)
         .with_known(CPU_PER_GB, report.broker_cpu_s_per_gb)
+        .with_known(DISK_PER_BYTE, disk)
         .with(LONGEST_MS, latency.max_ms)
         .with_known(PEAK_MB, report.broker_peak_mb_of_one)
         .with_known(ELECTIONS, started);

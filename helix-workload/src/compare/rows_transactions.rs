@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::clusters::{Clusters, PARTITIONS};
+use super::disk_writes::DiskWrites;
 use super::error::CompareError;
 use super::figures::{Figures, TRANSACTION_LOADS, TransactionFigures};
+use super::ledger::VALUE_BYTES;
 use super::system::{ClusterInfo, System};
 use super::transaction_load::{TRANSACTION_TIMEOUT, TransactionLoad, all, await_coordinators, run};
 use crate::client::ClusterClient;
@@ -23,6 +25,7 @@ struct Measured {
     latencies: Vec<Duration>,
     took: Duration,
     used: UsageSnapshot,
+    disk: Option<f64>,
 }
 
 pub(super) fn transactions(clusters: &mut Clusters, system: System) -> Result<Figures, CompareError> {
@@ -33,7 +36,7 @@ pub(super) fn transactions(clusters: &mut Clusters, system: System) -> Result<Fi
     }
     let time = clusters.scale().measured * 3 / 4;
     TRANSACTION_LOADS.iter().try_fold(Figures::default(), |figures, load| {
-        let Measured { latencies, took, used } = measure(clusters, &info, load, time)?;
+        let Measured { latencies, took, used, disk } = measure(clusters, &info, load, time)?;
         let count = latencies.len();
         let percentile_ms =
             |percent: usize| latencies[(count * percent).div_ceil(100) - 1].as_secs_f64() * 1e3;
@@ -43,6 +46,7 @@ pub(super) fn transactions(clusters: &mut Clusters, system: System) -> Result<Fi
             .with(load.p50_ms, percentile_ms(50))
             .with(load.p99_ms, percentile_ms(99))
             .with_known(load.broker_cpu_us, used.brokers.map(|brokers| each_us(brokers.cpu)))
+            .with_known(load.disk_per_byte, disk)
             .with(load.client_cpu_us, each_us(used.client.cpu)))
     })
 }
@@ -87,7 +91,9 @@ fn measure(
         let producing = producers.into_iter().map(|one| produce(Arc::clone(&load), one, start + time));
         Ok((start, tokio::try_join!(all(producing), usage_during(info, start, time))?.1))
     };
+    let disk = DiskWrites::begin(&info.pids);
     let ((start, used), all_latencies) = run(load.consume_during(&info.bootstrap, producing))?;
+    let disk = disk.per_byte((all_latencies.len() * usize::from(RECORDS) * VALUE_BYTES) as f64);
     client.delete_topic(&topic.name)?;
     let measured = all_latencies.into_iter().filter(|(called, _)| (start..start + time).contains(called));
     let mut latencies: Vec<Duration> = measured.map(|(_, latency)| latency).collect();
@@ -95,7 +101,7 @@ fn measure(
         return Err(CompareError::Invalid(format!("no commit was called in {time:?}; measure for longer")));
     }
     latencies.sort_unstable();
-    Ok(Measured { latencies, took: time, used })
+    Ok(Measured { latencies, took: time, used, disk })
 }
 
 async fn produce(

@@ -14,7 +14,7 @@ pub struct Scale {
     /// Partitions in the rows that measure a large number of them, and transactions in `coordinator-kill`.
     /// The row `large-group` has one member for every five of them.
     pub partitions: u32,
-    /// Bytes to write and read back.
+    /// Bytes to write and read back. The row `kafka-tools` uses two thirds of them.
     pub fetch_bytes: u64,
     /// Bytes that are stored in the rows `cold-start` and `table`. The row `many-keys` writes twice as much.
     /// The row `transactional-ids` uses one id for every 1,000 of them.
