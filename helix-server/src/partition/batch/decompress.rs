@@ -6,7 +6,7 @@ use zstd::zstd_safe;
 
 use super::allowance::{Effort, USUAL_GROWTH};
 use super::compression::XERIAL_MAGIC;
-use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression};
+use super::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, zstd_contexts};
 
 /// The magic of snappy-java is followed by two version numbers of 4 bytes each.
 const XERIAL_HEADER_BYTES: usize = 16;
@@ -24,7 +24,8 @@ pub(super) fn open(
     effort: Effort,
 ) -> Result<(Box<dyn Read + '_>, u64), BatchError> {
     let (most_held, mut limit) = (effort.held_bytes(records.len()), effort.unpacked_bytes(records.len()));
-    if held_bytes(compression, records) > most_held {
+    let held = held_bytes(compression, records);
+    if held > most_held {
         limit = limit.min(most_held as u64);
         // Only zstd takes its memory as the output arrives.
         if compression != Compression::Zstd {
@@ -35,9 +36,7 @@ pub(super) fn open(
         Compression::None => Box::new(records),
         Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(records)),
         Compression::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(records)),
-        Compression::Zstd => {
-            Box::new(zstd::stream::read::Decoder::with_buffer(records).map_err(|it| failed(&it))?)
-        }
+        Compression::Zstd => zstd_contexts::reader(records, held).map_err(|it| failed(&it))?,
         Compression::Snappy => {
             Box::new(SnappyReader { blocks: snappy_blocks(records), block: Cursor::default() })
         }

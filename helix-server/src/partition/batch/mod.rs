@@ -26,6 +26,7 @@ mod stream;
 pub(crate) mod testing;
 pub mod thin;
 mod validate;
+mod zstd_contexts;
 
 use bytes::Buf;
 
