@@ -102,8 +102,9 @@ pub use options::{
     FirstUnread, OnFatal, OnSeal, OnWork, SealedSegment, SkippedNumbers, SpaceClass, WalOptions, WalTask,
 };
 pub use payload::Payload;
-pub use read_ahead::ComingRead;
+pub use read_ahead::{ComingRead, ReadPlan};
 pub use reader::ReadLimit;
+pub use reclaim::sorting::SortEffort;
 pub use reclaim::{ReclaimLimits, ReclaimReport};
 pub use record::{Bounds, Durability, Record, RecordKind, StoredRecord, without_timestamps};
 pub use recovered::{Damage, DamageScope, DamagedRange, Recovered, RecoveredGroup};

@@ -18,7 +18,7 @@ use crate::paging::page::Wanted;
 use crate::range::Range;
 use crate::record::StoredRecord;
 use crate::recovery::scan::scan;
-use crate::segment_reader::{ReadMode, read_entries};
+use crate::segment_reader::{Loaded, ReadMode, read_entries};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, Offset, Term};
 
@@ -297,13 +297,14 @@ pub(crate) fn read(
         group,
         from,
         limit,
-        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: u64::MAX },
+        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: u64::MAX, loaded: None },
     )
 }
 
 /// Reads less if the entries of the group lie far apart among those of others.
 pub(crate) fn read_some(
     shared: &WalShared,
+    loaded: Option<&Loaded>,
     group: GroupId,
     from: LogIndex,
     limit: ReadLimit,
@@ -313,7 +314,7 @@ pub(crate) fn read_some(
         group,
         from,
         limit,
-        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: MAX_FOREIGN_BYTES },
+        ReadMode { chunks: Some(&shared.chunks), max_foreign_bytes: MAX_FOREIGN_BYTES, loaded },
     )
 }
 
@@ -324,7 +325,13 @@ pub(crate) fn scan_entries(
     from: LogIndex,
     limit: ReadLimit,
 ) -> Result<Vec<StoredRecord>, ReadError> {
-    read_along(shared, group, from, limit, ReadMode { chunks: None, max_foreign_bytes: MAX_FOREIGN_BYTES })
+    read_along(
+        shared,
+        group,
+        from,
+        limit,
+        ReadMode { chunks: None, max_foreign_bytes: MAX_FOREIGN_BYTES, loaded: None },
+    )
 }
 
 fn read_along(

@@ -57,7 +57,7 @@ fn write_footer(shared: &WalShared, full: &FullSegment) -> io::Result<Option<Sea
     segment.close_when_idle();
     written?;
     keep_entries(shared, segment, &closing, &footer);
-    Ok(Some(Sealed { footer, scattered: Scattered::of(&closing, &shared.options) }))
+    Ok(Some(Sealed { footer, scattered: Scattered::of(shared, segment, &closing) }))
 }
 
 /// To trim a log, the writer needs the index entry that retention has just looked up. If the segment is

@@ -5,16 +5,20 @@
 //! lie far apart come from the chunk cache, and their payloads are copied. So the result of a read never
 //! holds much more memory than its frames need.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 
 use crate::cache::chunk_cache::{ChunkCache, ChunkReader};
+use crate::cache::extents::Extent;
 use crate::error::ReadError;
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use crate::format::meta::{EntryMeta, StateMeta};
 use crate::format::segment::Segment;
 use crate::payload::Payload;
 use crate::record::{Record, RecordKind, StoredRecord};
-use crate::types::{GroupId, LogIndex};
+use crate::types::{GroupId, LogIndex, SegmentId};
 
 /// Frames of other groups between two wanted ones are read too, up to this size.
 const MAX_GAP_BYTES: u64 = 16 << 10;
@@ -23,6 +27,40 @@ pub(crate) const MAX_CALL_BYTES: u64 = 4 << 20;
 /// Longer frames are never copied.
 const MAX_COPIED_BYTES: u64 = 64 << 10;
 
+/// The extents that a plan has read, by position.
+pub(crate) type Loaded = BTreeMap<SegmentId, Vec<LoadedExtent>>;
+
+pub(crate) struct LoadedExtent {
+    pub(crate) extent: Arc<Extent>,
+    /// Most of it was prefetched for others.
+    pub(crate) is_copied: bool,
+}
+
+impl LoadedExtent {
+    fn holding<'a>(all: &'a [Self], entry: &EntryMeta) -> Option<&'a Self> {
+        let before = &all[..all.partition_point(|it| it.extent.position <= entry.position)];
+        before.last().filter(|it| entry.position + entry.frame_bytes() <= it.extent.end)
+    }
+
+    fn frame(
+        &self,
+        segment: &Segment,
+        entry: &EntryMeta,
+    ) -> Result<Option<(FrameHeader, Payload)>, ReadError> {
+        let decode =
+            |bytes| decode_frame(segment, bytes, self.extent.position, entry.position, entry.payload_len);
+        match self.extent.bytes().and_then(decode) {
+            Some((header, payload)) if self.is_copied => Ok(Some((
+                header,
+                Payload::from_bytes_verified(Bytes::copy_from_slice(&payload.to_bytes()), header.payload_crc),
+            ))),
+            // Only the file can prove damage.
+            None => read_decoded(segment, entry.position, entry.payload_len),
+            frame => Ok(frame),
+        }
+    }
+}
+
 /// How entries are read.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadMode<'a> {
@@ -30,12 +68,14 @@ pub(crate) struct ReadMode<'a> {
     pub(crate) chunks: Option<&'a ChunkCache>,
     /// The read ends when frames of other groups exceed this.
     pub(crate) max_foreign_bytes: u64,
+    /// If present, all else is in the page cache or on its way.
+    pub(crate) loaded: Option<&'a Loaded>,
 }
 
 impl ReadMode<'_> {
     /// Reads directly from the file, for a check or a copy. The results should not be kept, since they hold
     /// the memory of everything between the entries.
-    pub(crate) const UNCACHED: Self = Self { chunks: None, max_foreign_bytes: u64::MAX };
+    pub(crate) const UNCACHED: Self = Self { chunks: None, max_foreign_bytes: u64::MAX, loaded: None };
 }
 
 /// Entries that are read together.
@@ -117,13 +157,6 @@ pub(crate) fn read_entries(
     mode: ReadMode<'_>,
     records: &mut Vec<StoredRecord>,
 ) -> Result<(), ReadError> {
-    let spans = spans(entries, mode.chunks.is_some(), mode.max_foreign_bytes);
-    // Lets the disk load all spans while the first one is read. The chunk cache reads ahead by itself.
-    for span in spans.iter().skip(1).filter(|span| !span.copied) {
-        if let Err(error) = segment.file.will_read(span.position, span.end - span.position) {
-            tracing::debug!(%error, segment = %segment.id, "reading ahead");
-        }
-    }
     let mut index = first;
     let mut take = |entry: &EntryMeta, frame: Option<(FrameHeader, Payload)>| {
         let is_wanted =
@@ -134,16 +167,47 @@ pub(crate) fn read_entries(
         index = index.next();
         Ok(())
     };
+    let extents = mode.loaded.and_then(|all| all.get(&segment.id)).map_or(&[][..], Vec::as_slice);
+    let mut rest = entries;
+    while let Some(entry) = rest.first() {
+        if let Some(extent) = LoadedExtent::holding(extents, entry) {
+            take(entry, extent.frame(segment, entry)?)?;
+            rest = &rest[1..];
+            continue;
+        }
+        let count = rest.iter().take_while(|it| LoadedExtent::holding(extents, it).is_none()).count();
+        if !read_spans(segment, &rest[..count], mode, &mut take)? {
+            break;
+        }
+        rest = &rest[count..];
+    }
+    Ok(())
+}
+
+/// Returns whether it has read all.
+fn read_spans(
+    segment: &Segment,
+    entries: &[EntryMeta],
+    mode: ReadMode<'_>,
+    take: &mut Take<'_>,
+) -> Result<bool, ReadError> {
+    let spans = spans(entries, mode.chunks.is_some(), mode.max_foreign_bytes);
+    // Lets the disk load all spans while the first one is read. The chunk cache reads ahead by itself.
+    for span in spans.iter().skip(1).filter(|span| !span.copied && mode.loaded.is_none()) {
+        if let Err(error) = segment.file.will_read(span.position, span.end - span.position) {
+            tracing::debug!(%error, segment = %segment.id, "reading ahead");
+        }
+    }
     let mut rest = entries;
     for span in spans {
         let (together, others) = rest.split_at(span.count);
         match mode.chunks.filter(|_| span.copied) {
-            Some(chunks) => copy_span(segment, chunks, &span, together, &mut take)?,
-            None => slice_span(segment, &span, together, &mut take)?,
+            Some(chunks) => copy_span(segment, chunks, &span, together, take)?,
+            None => slice_span(segment, &span, together, take)?,
         }
         rest = others;
     }
-    Ok(())
+    Ok(rest.is_empty())
 }
 
 type Take<'a> = dyn FnMut(&EntryMeta, Option<(FrameHeader, Payload)>) -> Result<(), ReadError> + 'a;

@@ -122,7 +122,7 @@ fn neighbours_are_read_with_one_call() {
 #[test]
 fn small_entries_that_lie_far_apart_come_from_the_chunk_cache() {
     let cache = ChunkCache::new(1 << 20);
-    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX };
+    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX, loaded: None };
     let (file, segment, metas) =
         entries_at(&[(64, 0), (64 + CHUNK_BYTES, 0), (1000, 100), (4000, 200), (7000, 300)]);
     let read = |metas: &[EntryMeta]| {
@@ -138,7 +138,7 @@ fn small_entries_that_lie_far_apart_come_from_the_chunk_cache() {
 #[test]
 fn only_small_entries_that_lie_far_apart_are_copied() {
     let cache = ChunkCache::new(1 << 20);
-    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX };
+    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX, loaded: None };
     let frame = |size: usize| FRAME_HEADER_BYTES + size;
     // Half of the span is wanted.
     assert_eq!(calls(&[(0, 904), (2000, 904)], mode), [(0, 3000)]);
@@ -158,7 +158,7 @@ fn a_read_ends_at_the_limit_of_foreign_bytes() {
     let cache = ChunkCache::new(1 << 20);
     let count = |max_foreign_bytes| {
         let mut records = Vec::new();
-        let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes };
+        let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes, loaded: None };
         read_entries(&segment, GROUP, LogIndex(1), &metas, mode, &mut records).unwrap();
         records.len()
     };
@@ -173,7 +173,7 @@ fn a_frame_written_after_its_chunk_was_cached_is_found() {
     // The same segment before the last two entries were written.
     let early = Arc::new(Watched { bytes: file.bytes[..2000].to_vec(), ..Watched::default() });
     let early = Segment::new(SegmentId(1), early);
-    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX };
+    let mode = ReadMode { chunks: Some(&cache), max_foreign_bytes: u64::MAX, loaded: None };
     read_entries(&early, GROUP, LogIndex(1), &metas[..2], mode, &mut Vec::new()).unwrap();
     let mut records = Vec::new();
     read_entries(&segment, GROUP, LogIndex(1), &metas, mode, &mut records).unwrap();

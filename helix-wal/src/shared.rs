@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::cache::chunk_cache::ChunkCache;
+use crate::cache::extents::Extents;
 use crate::cache::footer_cache::FooterCache;
 use crate::cache::page_cache::PageCache;
 use crate::disk::{Disk, DiskLock};
@@ -117,6 +118,7 @@ pub(crate) struct WalShared {
     pub(crate) index: RwLock<EntryIndex>,
     pub(crate) footers: FooterCache,
     pub(crate) chunks: ChunkCache,
+    pub(crate) extents: Extents,
     pub(crate) page_cache: PageCache,
     pub(crate) unsorted: SortQueue,
     pub(crate) space: Space,
@@ -158,7 +160,8 @@ impl WalShared {
     pub(crate) fn new(disk: Arc<dyn Disk>, options: WalOptions, foundation: RecoveredState) -> Self {
         let shared = Self {
             footers: FooterCache::new(options.footer_cache_bytes),
-            chunks: ChunkCache::new(options.read_cache_bytes),
+            chunks: ChunkCache::new(options.read_cache_bytes / 2),
+            extents: Extents::new(options.read_cache_bytes / 2),
             page_cache: PageCache::new(options.page_cache_bytes, options.keep_unread_pages),
             unsorted: SortQueue::new(&options),
             pool: SegmentPool::new(&options, foundation.spares),

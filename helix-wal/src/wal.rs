@@ -17,8 +17,9 @@ use crate::housekeeper::{self, Housekeeper};
 use crate::import::Import;
 use crate::inventory::Inventory;
 use crate::options::{SpaceClass, WalOptions, WalTask};
-use crate::read_ahead::{self, ComingRead};
+use crate::read_ahead::{self, ComingRead, ReadPlan};
 use crate::reader::{self, ReadLimit};
+use crate::reclaim::sorting::SortEffort;
 use crate::reclaim::{self, ReclaimLimits, ReclaimReport, Reclaimer};
 use crate::record::{Bounds, Durability, Record, StoredRecord};
 use crate::recovered::{DamagedRange, Recovered};
@@ -246,7 +247,7 @@ impl Wal {
         from: LogIndex,
         limit: ReadLimit,
     ) -> Result<Vec<StoredRecord>, ReadError> {
-        reader::read_some(self.shared(), group, from, limit)
+        reader::read_some(self.shared(), None, group, from, limit)
     }
 
     /// Like [`Wal::read_some`], for work in the background: it displaces nothing from the caches of readers.
@@ -263,6 +264,42 @@ impl Wal {
     /// `max_bytes` in all, in this order. May block on the disk.
     pub fn will_read(&self, reads: &[ComingRead], max_bytes: u64) {
         read_ahead::will_read(self.shared(), reads, max_bytes);
+    }
+
+    /// Reads for these groups together, with few requests. They get `max_bytes` in all, in this order. Blocks on
+    /// the disk, and leaves errors to [`Wal::read_planned`].
+    #[must_use]
+    pub fn plan_reads(&self, reads: &[ComingRead], max_bytes: u64) -> ReadPlan {
+        read_ahead::plan(self.shared(), reads, max_bytes, self.schedule())
+    }
+
+    /// Like [`Wal::read_some`], but a group of the plan gets no more than its part.
+    pub fn read_planned(
+        &self,
+        plan: &ReadPlan,
+        group: GroupId,
+        from: LogIndex,
+        limit: ReadLimit,
+    ) -> Result<Vec<StoredRecord>, ReadError> {
+        let Some(bytes) = plan.payload_bytes.get(&group) else { return self.read_some(group, from, limit) };
+        reader::read_some(
+            self.shared(),
+            Some(&plan.loaded),
+            group,
+            from,
+            ReadLimit { max_bytes: limit.max_bytes.min(*bytes), ..limit },
+        )
+    }
+
+    /// Reads for a later [`Wal::plan_reads`], as far as [`WalOptions::read_cache_bytes`] has room. Blocks on the
+    /// disk.
+    pub fn prefetch(&self, reads: &[ComingRead], max_bytes: u64) {
+        read_ahead::prefetch(self.shared(), reads, max_bytes, self.schedule());
+    }
+
+    /// Frees what was prefetched before the last call, and unused buffers.
+    pub fn expire_prefetched(&self) {
+        self.shared().extents.expire();
     }
 
     /// The term of the entry at `index`, or the start term if the log begins there. `None` outside the log.
@@ -363,18 +400,27 @@ impl Wal {
     ) -> Result<ReclaimReport, ReclaimError> {
         let undeleted = std::mem::take(&mut *self.shared().undeleted.lock());
         self.delete_eventually(undeleted);
-        let schedule = match self.handle.engine {
-            Engine::Threads(_) => Schedule::Concurrent,
-            Engine::Stepped(_) => Schedule::NewestFirst,
-        };
+
         reclaim::reclaim(
             self.shared(),
             &self.handle.reclaimer,
             committed,
             &|| self.sync_now(),
             limits,
-            schedule,
+            self.schedule(),
         )
+    }
+
+    fn schedule(&self) -> Schedule {
+        match self.handle.engine {
+            Engine::Threads(_) => Schedule::Concurrent,
+            Engine::Stepped(_) => Schedule::NewestFirst,
+        }
+    }
+
+    /// Sets what is sorted before readers have shown that it pays.
+    pub fn set_sort_effort(&self, effort: SortEffort) {
+        *self.shared().unsorted.effort.lock() = effort;
     }
 
     /// Lets reclaims copy on up to this many threads; by default they use the caller's alone.

@@ -9,7 +9,6 @@ use futures_util::future::{maybe_done, select};
 use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, FetchRequest, TopicName};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::warn;
 use uuid::Uuid;
@@ -17,13 +16,12 @@ use uuid::Uuid;
 use super::context::{Services, Session};
 use super::fetch_encode::{FetchReply, FetchedPartition, FetchedTopic};
 use super::fetch_history;
-use super::fetch_plan::{self, PlannedPartition, SessionPart};
+use super::fetch_plan::{self, FetchPlan, PlannedPartition, SessionPart};
 use super::leader_endpoints::leader_endpoints;
 use super::reading_pace::ReadingPace;
 use super::request::{PendingOutcome, Reply, Request, Started, decode};
-use super::rights::Rights;
 use crate::broker::fetch::{FetchError, PartitionRead, Reach, read_together, with_aborted};
-use crate::broker::fetch_sessions::{PartitionSummary, RequestedPartition, TopicKey};
+use crate::broker::fetch_sessions::{Parking, PartitionSummary, RequestedPartition, TopicKey};
 use crate::broker::{Broker, Budgets};
 use crate::budget::{Pause, Permit};
 use crate::cluster::leaders::CurrentLeader;
@@ -46,8 +44,6 @@ const SMALL_BYTES: usize = 64 << 10;
 const BATCH_BYTES: usize = 1 << 20;
 /// How long a fetch waits for memory. Clients give a connection up after 30 s without a response.
 const MAX_QUEUED: Duration = Duration::from_secs(10);
-/// How long a fetch waits for leaderships to be confirmed. Clients ask again for the rest.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a large request may wait for data while others wait for its memory.
 const MIN_LARGE_WAIT: Duration = Duration::from_millis(100);
 /// The most unknown or forbidden partitions in a session. Each is in every response, however small the
@@ -72,6 +68,8 @@ struct FetchOptions {
     is_throttled: bool,
     /// The client has taken long to read a response.
     is_slow: bool,
+    /// The client fetches without long pauses, so it will take what is read ahead.
+    prefetches: bool,
 }
 
 impl FetchOptions {
@@ -85,6 +83,7 @@ impl FetchOptions {
             max_bytes: (request.max_bytes.max(0) as usize).min(config.fetch_max_bytes),
             is_throttled: false,
             is_slow: pace.is_slow(),
+            prefetches: pace.is_quick(),
         }
     }
 
@@ -142,31 +141,33 @@ async fn fetch(
     let SessionPart { claim, requested, forgotten } = SessionPart::of(request, version);
     let sessions = broker.fetch_sessions();
     let name_of = |topic_id| fetch_plan::name_of(broker, topic_id);
-    let mut context =
+    let context =
         match sessions.begin(&session.principal, claim, requested, &forgotten, &name_of, Instant::now()) {
             Ok(context) => context,
             Err(error) => return FetchReply::failed(error.code(), 0),
         };
-    let mut planned = fetch_plan::resolve(broker, &context.partitions, Rights::of(broker, session).as_ref());
-    if planned.iter().filter(|one| !one.exists()).count() > MAX_UNKNOWN_IN_SESSION {
-        sessions.end(&mut context);
+    let parking = Parking {
+        metadata_index: broker.metadata_index(),
+        consumer: *pace.consumer,
+        has_rack: options.rack.is_some(),
+    };
+    let mut plan = FetchPlan { context, planned: Vec::new(), broker, session, parking };
+    if plan.extend().await.iter().filter(|one| !one.exists()).count() > MAX_UNKNOWN_IN_SESSION {
+        sessions.end(&mut plan.context);
     }
-    confirm_ends(broker, &mut planned).await;
     let begun = Instant::now();
-    for one in &planned {
-        if let Ok(view) = &one.view {
-            view.consumers().note_fetch(*pace.consumer, one.requested.fetch_offset, begun);
-        }
-    }
     let mut interrupted = std::pin::pin!(maybe_done(interrupted));
     if broker.tier().remote.exists()
         && !options.is_throttled
         && let Some(wait) = pace.store_wait()
     {
-        select(Box::pin(fetch_history::load(broker, &planned, wait)), &mut interrupted).await;
+        select(Box::pin(fetch_history::load(broker, &plan.planned, wait)), &mut interrupted).await;
     }
     let mut idle = begun.elapsed();
-    let (partitions, permit) = wait_and_read(broker, &planned, &options, interrupted, &mut idle).await;
+    let (partitions, permit) = wait_and_read(&mut plan, &options, interrupted, &mut idle).await;
+    let answered: Vec<PartitionSummary> = partitions.iter().map(FetchedPartition::answered).collect();
+    plan.park(&answered);
+    let FetchPlan { context, planned, .. } = plan;
     pace.note_fetched(fetch_history::is_crowded(broker, &planned, &partitions));
     broker.metrics().fetch_processed(begun.elapsed().saturating_sub(idle));
     for (one, partition) in planned.iter().zip(&partitions) {
@@ -175,7 +176,6 @@ async fn fetch(
             note_position(view, pace, one.requested.fetch_offset, partition);
         }
     }
-    let answered: Vec<PartitionSummary> = partitions.iter().map(FetchedPartition::answered).collect();
     let random = || broker.env().random_u64();
     let answer = match sessions.finish(context, &answered, &name_of, random, Instant::now()) {
         Ok(answer) => answer,
@@ -206,22 +206,6 @@ fn note_position(view: &PartitionView, pace: &ReadingPace, offset: i64, sent: &F
     }
 }
 
-/// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset
-/// from the successor's log as out of range, the consumer would reset its position. So it asks its followers
-/// first.
-async fn confirm_ends(broker: &Broker, planned: &mut [PlannedPartition]) {
-    let deadline = Instant::now() + CONFIRM_TIMEOUT;
-    for one in planned {
-        let Ok(view) = &one.view else { continue };
-        if one.requested.fetch_offset > view.log_end() && view.leadership().serving && view.quorum_contact() {
-            let confirming = broker.confirm_leadership(view.group, view.leadership().epoch);
-            if tokio::time::timeout_at(deadline, confirming).await != Ok(true) {
-                one.view = Err(ResponseError::NotLeaderOrFollower);
-            }
-        }
-    }
-}
-
 /// Groups consecutive partitions of the same topic.
 fn by_topic(partitions: impl Iterator<Item = (RequestedPartition, FetchedPartition)>) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
@@ -246,23 +230,22 @@ fn by_topic(partitions: impl Iterator<Item = (RequestedPartition, FetchedPartiti
 /// Reads until there is enough data, a partition fails, or the time is over. Adds the time spent waiting for
 /// data to `idle`.
 async fn wait_and_read(
-    broker: &Broker,
-    planned: &[PlannedPartition],
+    plan: &mut FetchPlan<'_>,
     options: &FetchOptions,
     interrupted: impl Future<Output = ()>,
     idle: &mut Duration,
 ) -> (Vec<FetchedPartition>, Option<Permit>) {
     let (begun, mut waited) = (Instant::now(), false);
     let mut interrupted = std::pin::pin!(interrupted);
-    let notify = Arc::new(Notify::new());
-    let _watches: Vec<WatchGuard> = views(planned).map(|view| view.watch(&notify)).collect();
+    let (broker, notify) = (plan.broker, plan.context.woken());
+    let mut watches: Vec<WatchGuard> = views(&plan.planned).map(|view| view.watch(&notify)).collect();
     // Partitions that do not exist never get data. As in Kafka, they do not end the wait for the others
     // either.
-    let max_wait =
-        if planned.iter().any(PlannedPartition::exists) { options.max_wait } else { Duration::ZERO };
+    let exists = plan.planned.iter().any(PlannedPartition::exists) || plan.context.has_parked();
+    let max_wait = if exists { options.max_wait } else { Duration::ZERO };
     loop {
-        let baseline = Baseline::of(planned, options.read_committed);
-        let (round, permit) = read_within_budget(broker, planned, options).await;
+        let mut baseline = Baseline::of(&plan.planned, options.read_committed);
+        let (round, permit) = read_within_budget(broker, &plan.planned, options).await;
         // The response cannot hold more than its limit, so there is no point in waiting for more.
         let min_bytes = options.min_bytes.min(round.limit);
         let (min_bytes, max_wait) = match round.is_loading && round.bytes == 0 {
@@ -278,7 +261,7 @@ async fn wait_and_read(
         {
             return (round.partitions, permit);
         }
-        let missing_bytes = min_bytes - round.countable_bytes;
+        let mut missing_bytes = min_bytes - round.countable_bytes;
         // Hold no memory while waiting. The data is read again, but only when there may be enough.
         drop((round, permit));
         let since = Instant::now();
@@ -289,11 +272,36 @@ async fn wait_and_read(
                 () = tokio::time::sleep_until(deadline) => true,
                 () = &mut interrupted => true,
             };
-            if is_over || baseline.may_have_grown_by(missing_bytes, planned) {
+            let joined = plan.extend().await;
+            watches.extend(views(joined).map(|view| view.watch(&notify)));
+            baseline.0.extend(Baseline::of(joined, options.read_committed).0);
+            missing_bytes = still_missing(broker, joined, missing_bytes, options).await;
+            if is_over || missing_bytes == 0 || baseline.may_have_grown_by(missing_bytes, &plan.planned) {
                 break is_over;
             }
         };
         *idle += since.elapsed();
+    }
+}
+
+/// What a fetch lacks after these partitions have joined it. Reading all again for each would be quadratic.
+async fn still_missing(
+    broker: &Broker,
+    joined: &[PlannedPartition],
+    bytes: usize,
+    options: &FetchOptions,
+) -> usize {
+    if joined.is_empty() {
+        return bytes;
+    }
+    if bytes == 1 {
+        return 0;
+    }
+    let round = Box::pin(read_all(broker, joined, bytes.min(SMALL_BYTES), options, Reach::Tail)).await;
+    if round.cut || round.failed || round.redirected || round.is_loading {
+        0
+    } else {
+        bytes.saturating_sub(round.bytes)
     }
 }
 
@@ -414,7 +422,8 @@ async fn read_all(
     // The waiting ones are asked again below.
     used.loads = 0;
     let local_reach = if used.bytes > 0 { Reach::Log } else { reach };
-    let results = read_together(broker, reads, limit.saturating_sub(used.bytes), local_reach).await;
+    let results =
+        read_together(broker, reads, limit.saturating_sub(used.bytes), local_reach, options.prefetches).await;
     used.bytes += results.iter().flatten().map(|slice| slice.bytes).sum::<usize>();
     let mut results = results.into_iter();
     let mut round = Round { partitions: Vec::with_capacity(planned.len()), limit, ..Round::default() };

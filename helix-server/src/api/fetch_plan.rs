@@ -1,15 +1,20 @@
 //! Finds the partitions of a fetch request on this node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use helix_raft::GroupId;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
+use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::context::Session;
 use super::rights::Rights;
 use crate::broker::Broker;
-use crate::broker::fetch_sessions::{PartitionKey, RequestedPartition, SessionClaim, TopicKey};
+use crate::broker::fetch_sessions::{
+    FetchContext, Parking, PartitionKey, PartitionSummary, RequestedPartition, SessionClaim, TopicKey,
+};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::partition::view::PartitionView;
 use crate::security::acl::Operation;
@@ -18,6 +23,8 @@ use crate::security::acl::Operation;
 const TOPIC_ID_VERSION: i16 = 13;
 /// First version with sessions (KIP-227).
 const SESSION_VERSION: i16 = 7;
+/// How long a fetch waits for leaderships to be confirmed. Clients ask again for the rest.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The parts of a request that concern its session.
 pub(super) struct SessionPart {
@@ -73,9 +80,70 @@ impl PlannedPartition {
     }
 }
 
+/// The partitions that a fetch looks at. Parked ones join when they have news.
+pub(super) struct FetchPlan<'a> {
+    pub(super) context: FetchContext,
+    /// One for each partition of the context.
+    pub(super) planned: Vec<PlannedPartition>,
+    pub(super) broker: &'a Arc<Broker>,
+    pub(super) session: &'a Arc<Session>,
+    pub(super) parking: Parking,
+}
+
+impl FetchPlan<'_> {
+    /// Plans the partitions that have joined since the last call, and returns them.
+    pub(super) async fn extend(&mut self) -> &[PlannedPartition] {
+        let (broker, known, now) = (self.broker, self.planned.len(), Instant::now());
+        self.context.wake(self.parking, now);
+        if self.context.partitions.len() == known {
+            return &[];
+        }
+        self.planned.extend(resolve(
+            broker,
+            &self.context.partitions[known..],
+            Rights::of(broker, self.session).as_ref(),
+        ));
+        let joined = &mut self.planned[known..];
+        broker.metrics().fetch_visited(joined.len());
+        confirm_ends(broker, joined).await;
+        for one in &*joined {
+            if let Ok(view) = &one.view {
+                view.consumers().note_fetch(self.parking.consumer, one.requested.fetch_offset, now);
+            }
+        }
+        joined
+    }
+
+    /// Lets later fetches pass over the partitions for which this one has nothing.
+    pub(super) fn park(&self, answered: &[PartitionSummary]) {
+        let idle = self
+            .planned
+            .iter()
+            .zip(answered)
+            .filter(|(_, it)| !it.has_records && !it.failed && !it.redirected);
+        self.context.park(idle.filter_map(|(one, _)| Some((&one.requested.key, one.view.as_deref().ok()?))));
+    }
+}
+
+/// A leader that was paused or cut off a moment ago may not know of its successor. If it reported an offset
+/// from the successor's log as out of range, the consumer would reset its position. So it asks its followers
+/// first.
+async fn confirm_ends(broker: &Broker, planned: &mut [PlannedPartition]) {
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    for one in planned {
+        let Ok(view) = &one.view else { continue };
+        if one.requested.fetch_offset > view.log_end() && view.leadership().serving && view.quorum_contact() {
+            let confirming = broker.confirm_leadership(view.group, view.leadership().epoch);
+            if tokio::time::timeout_at(deadline, confirming).await != Ok(true) {
+                one.view = Err(ResponseError::NotLeaderOrFollower);
+            }
+        }
+    }
+}
+
 /// Looks up the requested partitions. A session names them only once, so the client's rights are checked here,
 /// for each fetch.
-pub(super) fn resolve(
+fn resolve(
     broker: &Broker,
     partitions: &[RequestedPartition],
     rights: Option<&Rights>,

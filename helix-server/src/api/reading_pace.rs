@@ -15,6 +15,9 @@ const SLOW_WRITE: Duration = Duration::from_millis(500);
 /// It stays so for this time. The smaller responses that it gets fit into the socket, and prove nothing.
 const SLOW_FOR: Duration = Duration::from_secs(30);
 
+/// A client is quick if it fetches again within this time.
+const QUICK_RETURN: Duration = Duration::from_secs(1);
+
 /// Requests that arrive within this time may have been delayed together.
 const BURST: Duration = Duration::from_millis(100);
 /// Clients with this version of ApiVersions repeat a request after a retriable error.
@@ -70,6 +73,10 @@ impl ReadingPace {
 
     pub(super) fn store_wait(&self) -> Option<StoreWait> {
         StoreWait::after(*self.last_fetch.lock(), Instant::now())
+    }
+
+    pub(super) fn is_quick(&self) -> bool {
+        self.last_fetch.lock().is_some_and(|last| last.ended.elapsed() < QUICK_RETURN)
     }
 
     pub(super) fn is_slow(&self) -> bool {

@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
-use helix_wal::{ReadError, Wal};
+use helix_wal::{ComingRead, ReadError, Wal};
+use rustc_hash::FxHashMap;
 use thiserror::Error;
 
 use super::Broker;
+use crate::entry::ToWal;
 use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Stored, Wanted};
 use crate::partition::slices::Slice;
 use crate::partition::transactions::Aborted;
 use crate::partition::view::PartitionView;
+
+/// Chunks of this average size cost less to send than to copy together.
+const SMALL_CHUNK_BYTES: usize = 2048;
 
 /// Why stored records could not be read.
 #[derive(Debug, Error)]
@@ -45,7 +50,7 @@ pub async fn read(
 ) -> Result<Slice, FetchError> {
     let reach = if at_least_one { Reach::AnyBatch } else { Reach::Log };
     let only = PartitionRead { view: Arc::clone(view), offset, max_bytes, until: None };
-    read_together(broker, vec![only], max_bytes, reach).await.pop().unwrap_or(Err(FetchError::Stopping))
+    read_together(broker, vec![only], max_bytes, reach, true).await.pop().unwrap_or(Err(FetchError::Stopping))
 }
 
 /// What a client asks of one partition.
@@ -75,12 +80,13 @@ pub(crate) enum Reach {
 }
 
 /// Reads partitions in this order until they have `max_bytes` in all, and returns a result for each. Those that
-/// need the disk share one blocking job and one plan.
+/// need the disk share one blocking job and one plan. With `prefetches`, the disk goes on with what follows.
 pub(crate) async fn read_together(
     broker: &Broker,
     reads: Vec<PartitionRead>,
     max_bytes: usize,
     reach: Reach,
+    prefetches: bool,
 ) -> Vec<Result<Slice, FetchError>> {
     let count = reads.len();
     let mut reading = Reading { results: Vec::with_capacity(count), reads, max_bytes, bytes: 0, reach };
@@ -90,7 +96,17 @@ pub(crate) async fn read_together(
     }
     let wal = broker.wal().clone();
     let places = Vec::from_iter(reading.reads.iter().map(|read| (Arc::clone(&read.view), read.offset)));
-    let results = match on_disk(broker, move || reading.finish(&wal)).await {
+    let env = broker.env().clone();
+    let read = move || {
+        let prefetch = |next: Vec<ComingRead>| {
+            if prefetches && !next.is_empty() {
+                let wal = wal.clone();
+                env.spawn_blocking(move || wal.prefetch(&next, max_bytes as u64));
+            }
+        };
+        reading.finish(&wal, prefetch)
+    };
+    let results = match on_disk(broker, read).await {
         Ok(results) => results,
         Err(why) => return places.iter().map(|(view, _)| Err(why.of(view.group))).collect(),
     };
@@ -196,7 +212,9 @@ impl Reading {
             None => slice,
         });
         self.bytes += result.as_ref().map_or(0, |slice| slice.bytes);
-        self.results.push(result.map(Slice::gathered));
+        self.results.push(
+            result.map(|it| if it.bytes < it.chunks.len() * SMALL_CHUNK_BYTES { it.gathered() } else { it }),
+        );
     }
 
     /// Stops at the first read that needs the disk.
@@ -214,15 +232,23 @@ impl Reading {
         }
     }
 
-    fn finish(mut self, wal: &Wal) -> Vec<Result<Slice, FetchError>> {
+    fn finish(mut self, wal: &Wal, prefetch: impl FnOnce(Vec<ComingRead>)) -> Vec<Result<Slice, FetchError>> {
         // The pages of a head lie together anyway.
         let is_in_log =
             |read: &&PartitionRead| !read.view.is_in_tail(read.offset) && read.offset >= read.view.head().end;
         let on_disk = self.reads[self.results.len()..].iter().filter(is_in_log);
         let wanted = on_disk.map(|read| read.wanted(read.max_bytes));
-        records::will_read(wal, wanted, self.max_bytes.saturating_sub(self.bytes));
+        let plan = records::plan(wal, wanted, self.max_bytes.saturating_sub(self.bytes));
+        let views: FxHashMap<_, _> = self.reads.iter().map(|it| (it.view.group.to_wal(), &it.view)).collect();
+        prefetch(
+            plan.next()
+                .iter()
+                .filter(|it| !views[&it.group].is_in_tail(it.offset.0 as i64))
+                .copied()
+                .collect(),
+        );
         while let Some((read, max_bytes, at_least_one)) = self.next() {
-            let result = match records::read(wal, &read.view, read.wanted(max_bytes), at_least_one) {
+            let result = match records::read(wal, &plan, &read.view, read.wanted(max_bytes), at_least_one) {
                 Ok(Stored::Records(slice)) => Ok(slice),
                 // The view has the new log start by the next read.
                 Ok(Stored::Removed) => Ok(Slice::default()),

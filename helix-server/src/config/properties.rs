@@ -562,6 +562,7 @@ properties! {
     /// or only away from a node that is drained.
     "helix.balance" => balance: Balance = Balance::Joined, "", None, dynamic;
     /// Maximum rate at which this node copies records of moving partitions. A value below 1 sets no limit.
+    /// With a limit, moves slow down while producers wait longer than before.
     /// Replicas that make up for a lost disk or a restart are never throttled.
     "helix.move.bytes.per.second" => move_rate: i64 = 100 << 20, "bytes per second", Some(-1..=i64::MAX), dynamic;
     /// Takes the place of `helix.move.bytes.per.second` for what this node sends.
@@ -592,10 +593,10 @@ properties! {
     /// yet stays, up to a quarter of the memory. The node releases other pages early, so that the log doesn't
     /// push other data out of memory.
     "helix.wal.page.cache.bytes" => wal_page_cache_bytes: Option<u64> = None, "bytes", Some(0..=16_384 * GIB);
-    /// A partition whose records lie among those of others, in pieces below this size, is copied together when a
-    /// segment is full, if it has at least four pieces there. Pieces from 8 KiB on are copied only where more than
-/// about 32 partitions write. That writes these records twice, and saves a disk request for each piece that is
-/// read later. `0` turns it off.
+    /// A partition whose records lie among those of others, in pieces below this size, may be copied together
+    /// once a segment is full. That writes these records twice, and saves a disk request for each piece that is
+    /// read later. Pieces from 8 KiB on, and most of those of a busy node, are copied only after readers have
+    /// needed many such requests. `0` turns it off.
     "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 24 << 10, "bytes", Some(0..=MIB);
     /// How often a node checks for log segments that it can delete or rewrite.
     "helix.wal.reclaim.interval.ms" => wal_reclaim_interval_ms: u64 = 10_000, "ms", Some(100..=86_400_000);

@@ -35,6 +35,7 @@ struct Measured {
     /// Each with its wait. Free places are reused.
     pending: Vec<Option<(Operation, u32)>>,
     sample: DiskSample,
+    reads: u64,
 }
 
 #[derive(Debug, Default)]
@@ -52,12 +53,17 @@ pub(super) struct Pending<'a> {
 impl DiskMeter {
     pub(super) fn begin(&self, operation: Operation, bytes: usize) -> Pending<'_> {
         let (begun, mut measured) = (Instant::now(), self.measured.lock());
-        let Measured { pending, sample } = &mut *measured;
+        let Measured { pending, sample, reads } = &mut *measured;
+        *reads += u64::from(operation == Operation::Read);
         sample.bytes += bytes as u64;
         let place = pending.iter().position(Option::is_none).unwrap_or(pending.len());
         pending.resize(pending.len().max(place + 1), None);
         pending[place] = Some((operation, 0));
         Pending { meter: self, place, begun }
+    }
+
+    pub(crate) fn reads(&self) -> u64 {
+        self.measured.lock().reads
     }
 
     pub(super) fn note_failed_read(&self) {

@@ -1,6 +1,7 @@
 //! A disk that tells a [`DiskMeter`] of each operation.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -93,6 +94,14 @@ impl DiskFile for Metered<dyn DiskFile> {
 
     fn read_new(&self, len: usize, position: u64) -> io::Result<Bytes> {
         self.read(len, |it| it.read_new(len, position))
+    }
+
+    fn read_into(&self, buffer: &mut Vec<u8>, len: usize, position: u64) -> io::Result<Range<usize>> {
+        self.read(len, |it| it.read_into(buffer, len, position))
+    }
+
+    fn is_cached(&self, position: u64, len: u64) -> bool {
+        self.inner.is_cached(position, len)
     }
 
     fn sync_data(&self) -> io::Result<()> {

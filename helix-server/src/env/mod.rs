@@ -17,6 +17,7 @@ mod metered_disk;
 mod observe;
 pub mod open_files;
 mod real;
+pub(crate) mod relay;
 mod stepped;
 mod task;
 mod transport;
@@ -250,6 +251,12 @@ impl Env {
     /// Whether there is an observer. Only simulations have one.
     pub(crate) fn is_observed(&self) -> bool {
         self.observer.is_some()
+    }
+
+    /// Makes a task one of the data path, which run each other. The result must be spawned as it is.
+    pub(crate) fn relayed(&self, task: impl Future<Output = ()> + Send + 'static) -> relay::Relayed {
+        // Each node has a clock of its own.
+        relay::Relayed::new(Arc::as_ptr(&self.clock).addr(), Box::pin(task))
     }
 
     /// Runs a task on the current runtime.

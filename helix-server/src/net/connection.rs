@@ -37,6 +37,7 @@ use crate::api::{
 };
 use crate::broker::{Broker, Budgets};
 use crate::budget::{Budget, Permit};
+use crate::env::relay;
 use crate::security::listener::ListenerSecurity;
 use crate::security::quota::QuotaKey;
 use crate::security::users::Users;
@@ -261,16 +262,20 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     async fn run(&mut self) -> Result<(), ConnectionError> {
         let idle_limit = self.broker().config().connections_max_idle();
         let max_bytes = self.broker().config().socket_request_max_bytes;
+        // Moving a timer to a later time takes no lock.
+        let mut idle = std::pin::pin!(tokio::time::sleep(idle_limit));
         loop {
-            let begun = tokio::select! {
+            if let Some(deadline) = Instant::now().checked_add(idle_limit) {
+                idle.as_mut().reset(deadline);
+            }
+            let has_begun = tokio::select! {
                 biased;
-                _ = self.stop.wait_for(|stop| *stop) => return Ok(()),
-                begun = tokio::time::timeout(idle_limit, self.reader.fill(LENGTH_BYTES)) => begun,
+                _ = self.stop.wait_for(|stop| *stop) => false,
+                has_begun = self.reader.fill(LENGTH_BYTES) => has_begun?,
+                () = &mut idle => false,
             };
-            match begun {
-                Err(_) | Ok(Ok(false)) => return Ok(()),
-                Ok(Ok(true)) => {}
-                Ok(Err(error)) => return Err(error.into()),
+            if !has_begun {
+                return Ok(());
             }
             tokio::select! {
                 biased;
@@ -373,6 +378,9 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // KIP-511: a newer client learns the served versions, whatever version it sends.
             self.reader.discard(frame_bytes).await?;
             return Ok(ready(api::unsupported_api_versions(head.correlation_id)));
+        }
+        if frame_bytes > BUFFER_BYTES || !matches!(served.key, ApiKey::Produce | ApiKey::Fetch) {
+            relay::release();
         }
         self.check_login(served.key, frame_bytes)?;
         self.note_client(head);

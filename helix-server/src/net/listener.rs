@@ -99,12 +99,13 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
                     }
                     let (services, log) = (Arc::clone(&services), Arc::clone(&log));
                     let stop = stop.clone();
-                    connections.spawn(async move {
+                    let env = services.broker.env().clone();
+                    connections.spawn(env.relayed(async move {
                         let _open = services.broker.metrics().connection_opened(&security.name);
                         let wait = services.broker.charge_connection(&peer.ip().to_string());
                         tokio::time::sleep(wait.min(MAX_CONNECT_HOLD)).await;
                         connection::serve(socket, peer, Arc::clone(&services), &security, &log, stop).await;
-                    });
+                    }));
                 }
                 Err(error) => {
                     log.not_accepted(&error);

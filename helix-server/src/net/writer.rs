@@ -22,7 +22,7 @@ use crate::budget::{Budget, Pause, Permit};
 /// How many bytes are gathered before they are written, even if more responses are ready.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// The most chunks in one vectored write.
-const MAX_SLICES: usize = 64;
+const MAX_SLICES: usize = 256;
 /// A client that reads nothing for this long counts as paused, and may be disconnected when memory is needed.
 const PAUSE_AFTER: Duration = Duration::from_secs(10);
 

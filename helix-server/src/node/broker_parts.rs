@@ -157,11 +157,12 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
         })
     });
     let wal = broker.wal().clone();
-    let (log, tier) = (wal.clone(), Arc::clone(broker.tier()));
+    let (env, log, tier) = (parts.env.clone(), wal.clone(), Arc::clone(broker.tier()));
     parts.metrics.watch_history(move || HistorySample {
         index_bytes: log.index_bytes(),
         unsorted_segments: log.unsorted_segments() as u64,
         scrubbed_bytes: log.scrubbed_bytes(),
+        reads: env.disk_meter().reads(),
         tier: tier.sample(),
     });
     parts.metrics.watch_wal(move || wal.stats());

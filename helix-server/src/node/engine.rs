@@ -295,7 +295,7 @@ fn start_shards(
         if number == parts.shards.shard_of(METADATA_GROUP) {
             shard.open_metadata(founders.clone()).map_err(NodeError::Metadata)?;
         }
-        running.push(parts.env.spawn(shard.run(mailbox)));
+        running.push(parts.env.spawn(parts.env.relayed(shard.run(mailbox))));
     }
     Ok(running)
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use helix_raft::{GroupId, Index};
-use helix_wal::{ReclaimError, ReclaimLimits, ReclaimReport, SpaceClass, Wal};
+use helix_wal::{ReclaimError, ReclaimLimits, ReclaimReport, SortEffort, SpaceClass, Wal};
 use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{debug, warn};
@@ -50,15 +50,47 @@ const REST: Duration = Duration::from_secs(2);
 /// A shorter load may be one of many bursts, and sorting each would leave small segments.
 const LOAD_SEGMENTS: u64 = 2;
 
+/// Up to this rate, even a small cloud volume has the time to write everything twice.
+const CALM_BYTES_PER_S: f64 = 20e6;
+/// A node is busy while its writes are this far ahead of that rate. It remembers a minute.
+const BUSY_FROM: Duration = Duration::from_secs(2);
+const MAX_AHEAD: Duration = Duration::from_secs(60);
+
+/// Tells whether the disk has time to sort what may never be read.
+struct WriteRate {
+    written_bytes: u64,
+    /// When a calm node would have written them.
+    due: Instant,
+}
+
+impl WriteRate {
+    fn sort_effort(&mut self, now: Instant, written_bytes: u64) -> SortEffort {
+        let new_bytes = written_bytes - std::mem::replace(&mut self.written_bytes, written_bytes);
+        self.due = (self.due + Duration::from_secs_f64(new_bytes as f64 / CALM_BYTES_PER_S))
+            .clamp(now, now + MAX_AHEAD);
+        if self.due > now + BUSY_FROM { SortEffort::Cheap } else { SortEffort::Small }
+    }
+}
+
 /// Notices the end of a load, after which nothing should wait for further writes to be sorted.
 struct Load {
     segment_bytes: u64,
     /// The bytes that had been written at the last look, and at the last rest.
     looked: (Instant, u64),
     rested_bytes: u64,
+    rate: WriteRate,
 }
 
 impl Load {
+    fn new(segment_bytes: u64, now: Instant) -> Self {
+        Self {
+            segment_bytes,
+            looked: (now, 0),
+            rested_bytes: 0,
+            rate: WriteRate { written_bytes: 0, due: now },
+        }
+    }
+
     fn has_ended(&mut self, now: Instant, written_bytes: u64) -> bool {
         if now < self.looked.0 + REST {
             return false;
@@ -70,7 +102,12 @@ impl Load {
     }
 
     fn watch(&mut self, wal: &Wal) {
-        if self.has_ended(Instant::now(), wal.written_bytes()) {
+        let (now, written_bytes) = (Instant::now(), wal.written_bytes());
+        wal.set_sort_effort(self.rate.sort_effort(now, written_bytes));
+        if now >= self.looked.0 + REST {
+            wal.expire_prefetched();
+        }
+        if self.has_ended(now, written_bytes) {
             wal.sort_written();
         }
     }
@@ -139,7 +176,7 @@ pub(super) async fn run(
     let mut clock = tokio::time::interval(interval);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pace = Pace::new(segment_bytes);
-    let mut load = Load { segment_bytes, looked: (Instant::now(), 0), rested_bytes: 0 };
+    let mut load = Load::new(segment_bytes, Instant::now());
     loop {
         tokio::select! {
             biased;
@@ -276,9 +313,21 @@ mod tests {
     }
 
     #[test]
+    fn a_node_is_busy_until_a_calm_one_would_have_caught_up() {
+        let start = Instant::now();
+        let mut rate = WriteRate { written_bytes: 0, due: start };
+        let seconds_and_mb =
+            [(100, 1900), (101, 1950), (102, 2050), (110, 2050), (120, 99_000), (170, 99_000), (180, 99_000)];
+        let is_busy = seconds_and_mb.map(|(second, mb)| {
+            rate.sort_effort(start + Duration::from_secs(second), mb * 1_000_000) == SortEffort::Cheap
+        });
+        assert_eq!(is_busy, [false, false, true, false, true, true, false]);
+    }
+
+    #[test]
     fn a_long_load_ends_once_and_bursts_never_do() {
         let start = Instant::now();
-        let mut load = Load { segment_bytes: 1280, looked: (start, 0), rested_bytes: 0 };
+        let mut load = Load::new(1280, start);
         let written = [2000, 2000, 4000, 4001, 5000, 7000, 7009, 7009];
         let ends = (1..).zip(written).filter(|(at, bytes)| load.has_ended(start + REST * *at, *bytes));
         assert_eq!(Vec::from_iter(ends), [(7, 7009)]);

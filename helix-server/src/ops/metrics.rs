@@ -117,6 +117,7 @@ struct NodeMetrics {
     share_records_exhausted: Counter,
     bad_requests: Counter,
     produce_held: Counter,
+    fetch_partitions: Counter,
     produce_refused: Counter,
     elections_started: Counter,
     leaders: Gauge,
@@ -329,6 +330,16 @@ impl Metrics {
         self.fetch_processing.observe(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
+    pub(crate) fn fetch_visited(&self, partitions: usize) {
+        self.node.fetch_partitions.inc_by(partitions as u64);
+    }
+
+    /// The number of answered Produce requests, their microseconds together, and their bytes.
+    pub(crate) fn produce_totals(&self) -> [u64; 3] {
+        let ApiMetrics { latency, received_bytes, .. } = self.api(ApiKey::Produce);
+        [latency.counts().map(|(_, count)| count).sum(), latency.sum(), received_bytes.get()]
+    }
+
     /// Counts an entry that was proposed to Raft, with the batches of this many requests.
     pub fn entry_proposed(&self, bytes: usize, batches: usize) {
         self.entries.bytes.observe(bytes as u64);
@@ -539,7 +550,7 @@ impl NodeMetrics {
         node.register_moves(registry);
         let help = "Damaged places of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
-        let counters: [(&str, &str, &Counter); 18] = [
+        let counters: [(&str, &str, &Counter); 19] = [
             ("connections_opened", "Client connections accepted", &node.connections_opened),
             (
                 "connections_rejected",
@@ -563,6 +574,7 @@ impl NodeMetrics {
                 &node.share_records_exhausted,
             ),
             ("bad_requests", "Connections closed because of an invalid request", &node.bad_requests),
+            ("fetch_partitions", "Partitions that Fetch requests have looked at", &node.fetch_partitions),
             (
                 "produce_held",
                 "Produce requests that waited for memory before they were read",

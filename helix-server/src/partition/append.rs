@@ -303,6 +303,10 @@ impl PendingEntry {
         }
     }
 
+    pub(super) fn needs_commit(&self) -> bool {
+        self.waiting.iter().all(|it| it.acks == Acks::All)
+    }
+
     /// Responds to requests with `acks` of 0 or 1: the leader has stored the entry.
     pub(super) fn respond_acks_one(&mut self) {
         for waiting in self.waiting.extract_if(.., |waiting| waiting.acks != Acks::All) {

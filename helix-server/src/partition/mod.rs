@@ -21,6 +21,7 @@ pub(crate) mod last_record;
 pub mod log_start_request;
 mod marker_windows;
 pub(crate) mod mirrored;
+pub(crate) mod news;
 pub(crate) mod partitioner;
 pub(crate) mod positions;
 pub mod producers;
@@ -209,6 +210,12 @@ impl Partition {
         for entry in self.pending.iter_mut().take_while(stored) {
             entry.respond_acks_one();
         }
+    }
+
+    /// Whether only the entry at `index` is pending, and storing it here neither commits nor answers anything.
+    pub(crate) fn awaits_follower(&self, index: Index) -> bool {
+        let is_it = |entry: &PendingEntry| entry.index == index && entry.needs_commit();
+        self.view.in_sync() > 1 && self.pending.front().is_some_and(is_it)
     }
 
     /// The entries of a copy, if it continues the log, which ends at `next_offset`. The caller must propose

@@ -19,6 +19,7 @@ use super::epochs::EpochCache;
 use super::head::Head;
 use super::marker_windows::MarkerWindows;
 use super::mirrored::Mirrored;
+use super::news::{News, Subscription, Subscriptions};
 use super::positions::Positions;
 use super::producers::Refusals;
 use super::segments::Segments;
@@ -100,6 +101,7 @@ pub struct PartitionView {
     traffic: TrafficCounters,
     waiters: Waiters,
     pending_waiters: Waiters,
+    subscriptions: Subscriptions,
 }
 
 /// The records and bytes that this replica has received and sent as leader.
@@ -162,6 +164,7 @@ impl PartitionView {
             traffic: TrafficCounters::default(),
             waiters: Waiters::default(),
             pending_waiters: Waiters::default(),
+            subscriptions: Subscriptions::default(),
         }
     }
 
@@ -303,7 +306,7 @@ impl PartitionView {
     /// Wakes those who wait for a segment, or for a read from the store.
     pub(crate) fn note_remote_change(&self) {
         self.remote_changes.fetch_add(1, Ordering::AcqRel);
-        self.waiters.notify_all();
+        self.wake_readers();
     }
 
     /// Whether the committed log has a note, and no seal.
@@ -386,6 +389,16 @@ impl PartitionView {
         self.register(Change::Log, notify)
     }
 
+    /// Reports the next change of an offset or of the leadership to `news`.
+    pub(crate) fn subscribe(&self, news: &Arc<News>, key: u64) -> Arc<Subscription> {
+        self.subscriptions.add(news, key)
+    }
+
+    fn wake_readers(&self) {
+        self.waiters.notify_all();
+        self.subscriptions.report();
+    }
+
     /// Registers to be notified when produce requests get their responses.
     pub fn watch_pending(self: &Arc<Self>, notify: &Arc<Notify>) -> WatchGuard {
         self.register(Change::Pending, notify)
@@ -426,7 +439,7 @@ impl PartitionView {
         }
         self.tail.write().push_back(entry);
         self.high_watermark.store(next_offset, Ordering::Release);
-        self.waiters.notify_all();
+        self.wake_readers();
     }
 
     /// Publishes the index of the last applied entry.
@@ -448,12 +461,13 @@ impl PartitionView {
         self.log_start.store(log_start, Ordering::Release);
         self.high_watermark.store(high_watermark, Ordering::Release);
         drop(tail);
-        self.waiters.notify_all();
+        self.wake_readers();
     }
 
     /// Publishes that clients can no longer read records below `log_start`.
     pub(crate) fn set_log_start(&self, log_start: i64) {
         self.log_start.store(log_start, Ordering::Release);
+        self.subscriptions.report();
     }
 
     /// Publishes the end of the log.
@@ -468,7 +482,7 @@ impl PartitionView {
     pub(crate) fn set_leadership(&self, leadership: Leadership) {
         let packed = ((leadership.epoch as u64) << 1) | u64::from(leadership.serving);
         if self.leadership.swap(packed, Ordering::AcqRel) != packed {
-            self.waiters.notify_all();
+            self.wake_readers();
         }
     }
 
@@ -476,7 +490,7 @@ impl PartitionView {
     /// does.
     pub(crate) fn set_following(&self, following: bool) {
         if self.following.swap(following, Ordering::AcqRel) && !following {
-            self.waiters.notify_all();
+            self.wake_readers();
         }
     }
 

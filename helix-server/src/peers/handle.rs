@@ -64,7 +64,7 @@ pub(crate) fn start(
                 };
                 let lane = |lane| link::run(Arc::clone(&context), Arc::clone(&link), lane, stop.clone());
                 env.spawn(lane(Lane::Control));
-                env.spawn_on(&data_runtime, lane(Lane::Data));
+                env.spawn_on(&data_runtime, env.relayed(lane(Lane::Data)));
                 env.spawn_on(&data_runtime, lane(Lane::Bulk));
             }
             drop(stop);

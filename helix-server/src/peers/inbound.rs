@@ -191,7 +191,9 @@ async fn identify(
         Lane::Data | Lane::Bulk => {
             let env = context.env.clone();
             match stream.move_to(&data_runtime) {
-                Ok(stream) => drop(env.spawn_on(&data_runtime, receive(context, stream, hello, stop))),
+                Ok(stream) => {
+                    drop(env.spawn_on(&data_runtime, env.relayed(receive(context, stream, hello, stop))));
+                }
                 Err(error) => tracing::warn!(address, "cannot serve a data connection: {error}"),
             }
         }

@@ -38,10 +38,12 @@ use crate::partition::table::PartitionTable;
 use crate::peers::board::ShardDigests;
 use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
+use crate::shard::channel::Nap;
+use crate::shard::checkpoint_queue::CheckpointQueue;
 use crate::shard::compaction::fill::Fills;
 use crate::shard::early::EarlyMessages;
 use crate::shard::head::{NamedPieces, named_pieces};
-use crate::shard::mailbox::{MoveMessage, ShardMessage};
+use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
 use crate::shard::slots::{Slot, Slots};
@@ -147,6 +149,9 @@ pub(crate) struct Shard {
     pub(super) without_room: Vec<ReplicaId>,
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
+    pub(super) checkpoints: CheckpointQueue,
+    /// Set while the shard has slept since it handed entries to the WAL.
+    pub(super) nap: Option<Nap>,
 }
 
 impl Shard {
@@ -187,11 +192,13 @@ impl Shard {
             without_room: Vec::new(),
             handing_over: None,
             ticks: 0,
+            checkpoints: CheckpointQueue::default(),
+            nap: None,
         }
     }
 
     /// Runs until it receives `ShardMessage::Stop`.
-    pub(crate) async fn run(mut self, mut mailbox: mpsc::UnboundedReceiver<ShardMessage>) {
+    pub(crate) async fn run(mut self, mut mailbox: Mailbox) {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut messages = Vec::with_capacity(MESSAGES_PER_ROUND);
@@ -211,26 +218,23 @@ impl Shard {
                     None => std::future::pending().await,
                 }
             };
-            tokio::select! {
+            let is_tick = tokio::select! {
                 biased;
-                _ = tick.tick() => {
-                    round_started = Instant::now();
-                    self.on_tick();
+                _ = tick.tick() => true,
+                () = mailbox.arrival() => false,
+                () = lingering => false,
+            };
+            round_started = Instant::now();
+            if is_tick {
+                self.on_tick();
+                continue;
+            }
+            mailbox.take(self.nap.take(), &mut messages, MESSAGES_PER_ROUND);
+            for message in messages.drain(..) {
+                if let ShardMessage::Stop { done } = message {
+                    return self.stop(done);
                 }
-                received = mailbox.recv_many(&mut messages, MESSAGES_PER_ROUND) => {
-                    if received == 0 {
-                        return;
-                    }
-                    round_started = Instant::now();
-                    for message in messages.drain(..) {
-                        if let ShardMessage::Stop { done } = message {
-                            self.stop(done);
-                            return;
-                        }
-                        self.on_message(message);
-                    }
-                }
-                () = lingering => round_started = Instant::now(),
+                self.on_message(message);
             }
         }
     }
@@ -298,7 +302,7 @@ impl Shard {
             }
             ShardMessage::Head(group, message) => self.on_head_message(group, message),
             ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
-            ShardMessage::Sealed { groups } => self.checkpoint_after_segment(groups),
+            ShardMessage::Sealed { groups } => self.checkpoint_in_turn(groups),
             ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
             ShardMessage::TakeOverMetadata(takeover) => self.take_over_metadata(takeover),

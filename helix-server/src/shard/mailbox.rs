@@ -16,8 +16,9 @@ use helix_raft::{
 };
 use helix_wal::Offset;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use super::channel::{Nap, Receiver, Sender, channel};
 use super::entries::Unreadable;
 use super::given_up_file::GivenUpFile;
 use crate::config::topic::TopicConfig;
@@ -41,11 +42,11 @@ use crate::shard::stage::Changing;
 /// Sends messages to all shards of this node.
 #[derive(Debug, Clone)]
 pub struct Shards {
-    mailboxes: Arc<[mpsc::UnboundedSender<ShardMessage>]>,
+    mailboxes: Arc<[Sender<ShardMessage>]>,
 }
 
 /// The receiving end of a shard's mailbox.
-pub(crate) type Mailbox = mpsc::UnboundedReceiver<ShardMessage>;
+pub(crate) type Mailbox = Receiver<ShardMessage>;
 /// The receiving ends of all mailboxes, in the order of the shards.
 pub(crate) type Mailboxes = Vec<Mailbox>;
 
@@ -297,8 +298,7 @@ pub struct MemberStatus {
 impl Shards {
     /// Creates the mailboxes of `count` shards.
     pub(crate) fn new(count: usize) -> (Self, Mailboxes) {
-        let (senders, receivers): (Vec<_>, Vec<_>) =
-            (0..count.max(1)).map(|_| mpsc::unbounded_channel()).unzip();
+        let (senders, receivers): (Vec<_>, Vec<_>) = (0..count.max(1)).map(|_| channel()).unzip();
         (Self { mailboxes: senders.into() }, receivers)
     }
 
@@ -322,8 +322,13 @@ impl Shards {
         self.send_to(self.shard_of(group), message);
     }
 
+    /// Like [`Self::send`], for a message that can wait for the end of this nap.
+    pub(super) fn send_during(&self, nap: Option<&Nap>, group: GroupId, message: ShardMessage) {
+        self.mailboxes[self.shard_of(group)].send(message, nap);
+    }
+
     fn send_to(&self, shard: usize, message: ShardMessage) {
-        if self.mailboxes[shard].send(message).is_err() {
+        if !self.mailboxes[shard].send(message, None) {
             tracing::debug!(shard, "dropping a message to a stopped shard");
         }
     }
@@ -500,13 +505,13 @@ impl Shards {
         self.send_to(self.shard_of_bucket(bucket), ShardMessage::Wake { replica, bucket });
     }
 
-    /// Tells the shards of these groups that a segment with entries of theirs was sealed.
+    /// Tells all shards that a segment with entries of these groups was sealed.
     pub(crate) fn sealed(&self, groups: impl Iterator<Item = GroupId>) {
         let mut parts: Vec<Vec<GroupId>> = vec![Vec::new(); self.count()];
         for group in groups {
             parts[self.shard_of(group)].push(group);
         }
-        for (shard, groups) in parts.into_iter().enumerate().filter(|(_, part)| !part.is_empty()) {
+        for (shard, groups) in parts.into_iter().enumerate() {
             self.send_to(shard, ShardMessage::Sealed { groups });
         }
     }

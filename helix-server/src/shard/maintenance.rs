@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use helix_raft::{GroupId, Index, planted};
-use helix_wal::Durability;
+use helix_wal::{Durability, Record};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::debug;
@@ -17,6 +17,7 @@ use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
 use crate::partition::{Fate, Partition};
 use crate::shard::checkpoint::checkpoint_record;
+use crate::shard::checkpoint_queue::CHECKPOINT_PARTS;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::delete_record;
 use crate::shard::mailbox::{HeadMessage, ShardMessage};
@@ -27,8 +28,8 @@ use crate::shard::replica::Replica;
 const STATUS_TICKS: u64 = 1000 / TICK.as_millis() as u64;
 /// Ticks after which all leaderships are announced again, because announcements may have been lost.
 const ANNOUNCE_TICKS: u64 = 15_000 / TICK.as_millis() as u64;
-/// The checkpoints of a partition take at most one in so many bytes of the WAL.
-const CHECKPOINT_SHARE: u64 = 100;
+/// Waiting checkpoints get a round after so many ticks, so that a quiet node catches up.
+const CHECKPOINT_TICKS: u64 = 60_000 / TICK.as_millis() as u64;
 
 impl Shard {
     /// Does the periodic work that is due at this tick.
@@ -55,38 +56,44 @@ impl Shard {
             self.remove_excess_producers();
             self.forget_deleted_leaders();
         }
+        if self.ticks.is_multiple_of(CHECKPOINT_TICKS) {
+            self.checkpoint_in_turn(Vec::new());
+        }
         if self.ticks.is_multiple_of(RECONCILE_TICKS) {
             self.reconcile_members();
         }
         self.continue_hand_over();
     }
 
-    /// Writes checkpoints of the groups of a full segment. A partition with a large state, such as a million
-    /// producers, waits for more segments.
-    pub(super) fn checkpoint_after_segment(&mut self, mut groups: Vec<GroupId>) {
-        let share_bytes = self.context.config.get().wal_segment_bytes / CHECKPOINT_SHARE;
-        groups.retain(|&group| {
-            self.replicas.get_mut(group).is_some_and(|replica| {
-                replica.checkpoint_debt_bytes = replica.checkpoint_debt_bytes.saturating_sub(share_bytes);
-                replica.checkpoint_debt_bytes == 0 || group == METADATA_GROUP
-            })
-        });
-        self.checkpoint_groups(&groups);
+    /// Queues the groups of a full segment, and writes the checkpoints that are due.
+    pub(super) fn checkpoint_in_turn(&mut self, groups: Vec<GroupId>) {
+        let mut records = Vec::from_iter(
+            groups.contains(&METADATA_GROUP).then(|| self.next_checkpoint(METADATA_GROUP)).flatten(),
+        );
+        let parts = CHECKPOINT_PARTS * self.context.shards.count() as u64;
+        self.checkpoints.begin_round(groups, self.context.config.get().wal_segment_bytes / parts);
+        while let Some(group) = self.checkpoints.take_due() {
+            let record = self.next_checkpoint(group);
+            records.extend(record.inspect(|it| self.checkpoints.spend(it.payload.len() as u64)));
+        }
+        self.write_checkpoints(records);
     }
 
     /// Writes checkpoints of those groups that have applied entries since their last one.
     pub(super) fn checkpoint_groups(&mut self, groups: &[GroupId]) {
-        let mut records = Vec::new();
-        for &group in groups {
-            let has_applied =
-                self.replicas.get(group).is_some_and(|replica| replica.applied() > replica.checkpointed);
-            let Some(checkpoint) = has_applied.then(|| self.checkpoint_of(group)).flatten() else { continue };
-            if let Some(replica) = self.replicas.get_mut(group) {
-                replica.checkpointed = replica.applied();
-                replica.checkpoint_debt_bytes = checkpoint.state.len() as u64;
-                records.push(checkpoint_record(group, replica, &checkpoint));
-            }
-        }
+        let records = groups.iter().filter_map(|group| self.next_checkpoint(*group)).collect();
+        self.write_checkpoints(records);
+    }
+
+    fn next_checkpoint(&mut self, group: GroupId) -> Option<Record> {
+        self.replicas.get(group).filter(|replica| replica.applied() > replica.checkpointed)?;
+        let checkpoint = self.checkpoint_of(group)?;
+        let replica = self.replicas.get_mut(group)?;
+        replica.checkpointed = replica.applied();
+        Some(checkpoint_record(group, replica, &checkpoint))
+    }
+
+    fn write_checkpoints(&self, records: Vec<Record>) {
         if records.is_empty() {
             return;
         }

@@ -4,7 +4,9 @@
 //! shard touches the group, so no locks are needed.
 
 mod admission;
+mod channel;
 mod checkpoint;
+mod checkpoint_queue;
 pub(crate) mod compaction;
 mod configure;
 mod copy;
@@ -23,6 +25,7 @@ pub(crate) mod mailbox;
 mod maintenance;
 mod member_steps;
 mod members;
+mod move_pace;
 mod open;
 mod process_ready;
 mod queries;

@@ -15,7 +15,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::machine::MetadataMachine;
 use crate::durable::votes::StoredVote;
 use crate::entry::{Command, OffsetTrack, ToRaft, ToWal};
-use crate::env::Event;
+use crate::env::{Event, relay};
 use crate::partition::Partition;
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
@@ -338,7 +338,6 @@ impl Shard {
                 .unwrap_or_default(),
             filled: None,
             checkpointed: options.committed,
-            checkpoint_debt_bytes: 0,
             applied_term: Term::ZERO,
             announced: None,
             confirming: VecDeque::new(),
@@ -378,6 +377,7 @@ impl Shard {
         last: Index,
         track: &mut OffsetTrack,
     ) -> Result<AfterCheckpoint, Unreadable> {
+        relay::release();
         let mut after = AfterCheckpoint::default();
         let mut from = applied.next();
         while from <= last {

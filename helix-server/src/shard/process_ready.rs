@@ -226,6 +226,11 @@ impl Shard {
             let (positions, durability) = (run.positions, run.durability);
             let wal_durability = to_wal(durability);
             let shard_of = positions[0].0;
+            // The response of a follower will wake the shard.
+            let nap = positions
+                .iter()
+                .all(|(group, index, _)| self.awaits_follower(*group, *index))
+                .then(|| self.nap.get_or_insert_default().clone());
             if planted("acknowledged-before-written") {
                 self.context
                     .shards
@@ -234,12 +239,20 @@ impl Shard {
             self.context.wal.append(run.records, wal_durability, move |result| {
                 drop(permits);
                 match result {
-                    Ok(()) => shards.send(shard_of, ShardMessage::Stored { positions, durability }),
+                    Ok(()) => shards.send_during(
+                        nap.as_ref(),
+                        shard_of,
+                        ShardMessage::Stored { positions, durability },
+                    ),
                     Err(error) => on_append_error(&shards, &fatal, positions, &error),
                 }
             });
         }
         self.sync(writes.syncs);
+    }
+
+    fn awaits_follower(&mut self, group: GroupId, index: Index) -> bool {
+        self.replicas.get_mut(group).and_then(Replica::partition).is_some_and(|it| it.awaits_follower(index))
     }
 
     /// Syncs everything handed to the WAL so far, with one sync for all groups that need it.

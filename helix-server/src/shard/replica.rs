@@ -36,8 +36,6 @@ pub(super) struct Replica {
     pub(super) filled: Option<(Index, Head)>,
     /// The index of the last checkpoint handed to the WAL.
     pub(super) checkpointed: Index,
-    /// The part of that checkpoint which later segments have not made up for yet.
-    pub(super) checkpoint_debt_bytes: u64,
     /// The term of the last applied entry.
     pub(super) applied_term: Term,
     /// The term in which this shard announced to the cluster that it leads the group; `None` if it does not

@@ -8,6 +8,7 @@ use helix_raft::ReplicaId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use super::move_pace::MovePace;
 use crate::cluster::ClusterLink;
 use crate::config::live::LiveConfig;
 use crate::ops::metrics::Metrics;
@@ -35,6 +36,7 @@ pub(crate) struct Throttle {
     sending: Bucket,
     fetching: Bucket,
     speed: Mutex<Speed>,
+    pace: Mutex<MovePace>,
 }
 
 /// The bytes that have passed too early, and when that was computed. Callers take turns.
@@ -104,6 +106,7 @@ impl Throttle {
             metrics,
             receivers_rate: AtomicU64::new(u64::MAX),
             sending: Bucket::new(),
+            pace: Mutex::new(MovePace::new(Instant::now())),
             fetching: Bucket::new(),
             speed: Mutex::new(Speed { total_bytes: 0, marks: [(0, Instant::now()); 2] }),
         }
@@ -119,6 +122,12 @@ impl Throttle {
         of_receivers.into_iter().chain(self.config.get().move_send_rate()).min()
     }
 
+    fn yielding(&self, limit_bytes_per_s: u64) -> u64 {
+        let mut pace = self.pace.lock();
+        pace.observe(Instant::now(), self.metrics.produce_totals());
+        pace.rate(limit_bytes_per_s)
+    }
+
     /// How much to read at a time. At a low rate, other partitions would wait long after a large read.
     pub(crate) fn read_bytes(&self) -> usize {
         self.send_rate().map_or(MAX_READ_BYTES, |rate| (rate / 8).clamp(1, MAX_READ_BYTES)) as usize
@@ -126,7 +135,7 @@ impl Throttle {
 
     /// Waits until these bytes may be sent.
     pub(crate) async fn send(&self, to: ReplicaId, bytes: usize) {
-        self.sending.pass(bytes, || self.send_rate()).await;
+        self.sending.pass(bytes, || self.send_rate().map(|limit| self.yielding(limit))).await;
         while self.cluster.queued_bytes(to) > self.config.get().memory().send_queue_bytes / QUEUE_SHARE {
             sleep(QUEUE_PAUSE).await;
         }

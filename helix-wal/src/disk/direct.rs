@@ -6,13 +6,13 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Once;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::open_files::OpenFile;
@@ -63,13 +63,19 @@ impl DirectReads {
 
     /// Reads `len` bytes into aligned memory; fewer only at the end of the file. `None` if the file has to be
     /// read through the page cache from now on: a disk with larger blocks refuses such reads.
-    pub(super) fn read(&self, direct: &DirectFile, position: u64, len: usize) -> Option<Bytes> {
+    pub(super) fn read(
+        &self,
+        direct: &DirectFile,
+        memory: &mut Vec<u8>,
+        position: u64,
+        len: usize,
+    ) -> Option<Range<usize>> {
         let started = Instant::now();
         let give_up = |error: &io::Error| {
             direct.left_bytes.store(0, Ordering::Relaxed);
             explain_once(error);
         };
-        let bytes = read_blocks(&direct.file, position, len).inspect_err(give_up).ok()?;
+        let bytes = read_blocks(&direct.file, memory, position, len).inspect_err(give_up).ok()?;
         direct.left_bytes.fetch_sub(bytes.len() as i64, Ordering::Relaxed);
         self.pace.lock().note(bytes.len() as u64, started.elapsed(), Instant::now());
         Some(bytes)
@@ -125,39 +131,44 @@ impl DirectFile {
     }
 }
 
+/// Appends up to `len` bytes with one read, without clearing the memory first. The vector must have room.
 #[allow(unsafe_code)] // Rust can't see how much a system call has written.
-fn read_blocks(file: &File, position: u64, len: usize) -> io::Result<Bytes> {
+pub(super) fn append_from(file: &File, memory: &mut Vec<u8>, len: usize, position: u64) -> io::Result<usize> {
+    let count = rustix::io::retry_on_intr(|| {
+        rustix::io::pread(file, &mut memory.spare_capacity_mut()[..len], position)
+            .map(|(filled, _)| filled.len())
+    })?;
+    // SAFETY: the call has filled the bytes that follow the vector's length.
+    unsafe { memory.set_len(memory.len() + count) };
+    Ok(count)
+}
+
+fn read_blocks(file: &File, memory: &mut Vec<u8>, position: u64, len: usize) -> io::Result<Range<usize>> {
     let first = position - position % BLOCK_BYTES;
     let before = (position - first) as usize;
     let total = (before + len).next_multiple_of(BLOCK_BYTES as usize);
-    let mut memory: Vec<u8> = Vec::with_capacity(total + BLOCK_BYTES as usize);
+    memory.clear();
+    memory.reserve_exact(total + BLOCK_BYTES as usize);
     let skipped = memory.as_ptr().align_offset(BLOCK_BYTES as usize);
     memory.resize(skipped, 0);
     let mut read = 0;
     while read < before + len {
-        let rest = &mut memory.spare_capacity_mut()[..total - read];
-        let (filled, _) = match rustix::io::pread(file, rest, first + read as u64) {
-            Err(rustix::io::Errno::INTR) => continue,
-            outcome => outcome?,
-        };
-        let count = filled.len();
+        let count = append_from(file, memory, total - read, first + read as u64)?;
         read += count;
-        // SAFETY: the call has filled the bytes that follow the vector's length.
-        unsafe { memory.set_len(skipped + read) };
         // Only the end of the file is no whole block.
         if count == 0 || !count.is_multiple_of(BLOCK_BYTES as usize) {
             break;
         }
     }
     let from = skipped + before.min(read);
-    Ok(Bytes::from(memory).slice(from..(from + len).min(skipped + read)))
+    Ok(from..(from + len).min(skipped + read))
 }
 
 /// How much of a range is in the page cache, in pages.
 #[derive(Debug, Default)]
 #[repr(C)]
 pub(super) struct CachedPages {
-    cached: u64,
+    pub(super) cached: u64,
     dirty: u64,
     in_writeback: u64,
     evicted: u64,
@@ -239,8 +250,12 @@ mod tests {
     fn a_direct_read_returns_the_same_bytes_as_any_other() {
         let bytes: Vec<u8> = (0..300_000_u32).map(|at| (at % 251) as u8).collect();
         let file = file(&bytes);
-        let read =
-            |position, len| DirectReads::default().read(file.direct().unwrap(), position, len).unwrap();
+        let read = |position, len| {
+            let mut memory = vec![9; 5];
+            let read =
+                DirectReads::default().read(file.direct().unwrap(), &mut memory, position, len).unwrap();
+            memory[read].to_vec()
+        };
         for (position, len) in [(0, 300_000), (1, 4095), (4095, 2), (4096, 4096), (70_001, 130_000), (5, 0)] {
             assert!(read(position, len) == bytes[position as usize..][..len], "{len} bytes at {position}");
         }
@@ -272,7 +287,9 @@ mod tests {
         reads.pace.lock().slow_until = Some(Instant::now() + SLOW_FOR);
         assert!(!suits(LEN), "the disk is slow");
         *reads.pace.lock() = Pace::default();
-        let read = |position| reads.read(file.direct().unwrap(), position, LEN as usize / 2).unwrap();
+        let read = |position| {
+            reads.read(file.direct().unwrap(), &mut Vec::new(), position, LEN as usize / 2).unwrap()
+        };
         read(0);
         assert!(suits(LEN));
         read(0);
@@ -284,7 +301,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = File::create(directory.path().join("only for writing")).unwrap();
         let direct = DirectFile { file, left_bytes: AtomicI64::new(1 << 20) };
-        assert_eq!(DirectReads::default().read(&direct, 0, 1 << 16), None);
+        assert_eq!(DirectReads::default().read(&direct, &mut Vec::new(), 0, 1 << 16), None);
         assert_eq!(direct.left_bytes.into_inner(), 0);
     }
 }

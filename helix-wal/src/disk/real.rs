@@ -3,15 +3,16 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::buffer::spare_capacity;
+
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 
-use super::direct::{CachedPages, DirectFile, DirectReads};
+use super::direct::{CachedPages, DirectFile, DirectReads, append_from};
 use super::open_files::{FileHandle, OpenFile, OpenFiles, open, read_no_further};
 use super::traits::{Disk, DiskFile, DiskLock};
 
@@ -183,24 +184,31 @@ impl DiskFile for RealFile {
     }
 
     fn read_new(&self, len: usize, position: u64) -> io::Result<Bytes> {
+        let mut buffer = Vec::new();
+        let read = self.read_into(&mut buffer, len, position)?;
+        Ok(Bytes::from(buffer).slice(read))
+    }
+
+    fn read_into(&self, buffer: &mut Vec<u8>, len: usize, position: u64) -> io::Result<Range<usize>> {
         let file = self.handle.get()?;
         if let Some(direct) = self.direct(&file, position, len as u64)
-            && let Some(bytes) = self.direct_reads.read(direct, position, len)
+            && let Some(read) = self.direct_reads.read(direct, buffer, position, len)
         {
-            return Ok(bytes);
+            return Ok(read);
         }
-        let mut buffer = Vec::with_capacity(len);
-        while buffer.len() < len {
-            let from = position + buffer.len() as u64;
-            match rustix::io::pread(&file, spare_capacity(&mut buffer), from) {
-                Ok(0) => break,
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        // The buffer may have more capacity than requested.
-        buffer.truncate(len);
-        Ok(buffer.into())
+        buffer.clear();
+        buffer.reserve_exact(len);
+        while buffer.len() < len
+            && append_from(&file, buffer, len - buffer.len(), position + buffer.len() as u64)? > 0
+        {}
+        Ok(0..buffer.len())
+    }
+
+    fn is_cached(&self, position: u64, len: u64) -> bool {
+        self.handle.get().is_ok_and(|file| match CachedPages::of(&file, position, len) {
+            Some(pages) => pages.cached * rustix::param::page_size() as u64 >= len,
+            None => reads_without_waiting(&file, position + len / 2),
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -272,6 +280,22 @@ impl DiskFile for RealFile {
     fn keep_open(&self) -> io::Result<()> {
         self.handle.keep().map(drop)
     }
+}
+
+#[cfg(target_os = "linux")]
+fn reads_without_waiting(file: &File, position: u64) -> bool {
+    rustix::io::preadv2(
+        file,
+        &mut [io::IoSliceMut::new(&mut [0])],
+        position,
+        rustix::io::ReadWriteFlags::NOWAIT,
+    )
+    .is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn reads_without_waiting(_file: &File, _position: u64) -> bool {
+    false
 }
 
 /// Writes at most [`SLICES_PER_CALL`] slices and returns the position after them.

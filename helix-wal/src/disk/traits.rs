@@ -1,6 +1,7 @@
 //! The interface between the log and a file system.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -64,6 +65,18 @@ pub trait DiskFile: Send + Sync {
         let count = self.read_at(&mut buffer, position)?;
         buffer.truncate(count);
         Ok(buffer.into())
+    }
+
+    /// Like [`DiskFile::read_new`], but replaces the contents of `buffer`. Returns where the bytes are in it.
+    fn read_into(&self, buffer: &mut Vec<u8>, len: usize, position: u64) -> io::Result<Range<usize>> {
+        buffer.clear();
+        buffer.extend_from_slice(&self.read_new(len, position)?);
+        Ok(0..buffer.len())
+    }
+
+    /// Whether a read of the range needs no disk. False if the system doesn't tell.
+    fn is_cached(&self, _position: u64, _len: u64) -> bool {
+        false
     }
 
     /// Returns once everything written before the call is durable.

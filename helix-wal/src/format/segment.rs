@@ -179,6 +179,8 @@ pub(crate) struct PageCacheState {
     pub(crate) read_in: AtomicU64,
     /// Its pages stay, because its small entries are about to be sorted.
     pub(crate) awaits_sorting: AtomicBool,
+    /// Small reads that the page cache could not serve.
+    pub(crate) small_requests: AtomicU64,
 }
 
 /// An open segment file.

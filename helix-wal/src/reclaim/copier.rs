@@ -16,14 +16,15 @@ use crate::range::Range as LogRange;
 use crate::reader;
 use crate::reclaim::survivor::{Obstacle, Sources, Survivor};
 use crate::record::StoredRecord;
-use crate::segment_reader::{ReadMode, read_entries, read_frame};
+use crate::segment_reader::{Loaded, ReadMode, read_entries, read_frame};
 use crate::shared::WalShared;
 use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// Bytes read at once, unless a single record is longer.
 const READ_BYTES: u64 = 1 << 20;
 /// The records of a read hold the memory of all that lies between them.
-const READ_MODE: ReadMode<'static> = ReadMode { chunks: None, max_foreign_bytes: 4 * READ_BYTES };
+const READ_MODE: ReadMode<'static> =
+    ReadMode { chunks: None, max_foreign_bytes: 4 * READ_BYTES, loaded: None };
 
 /// The part of a range that has not been copied yet.
 struct Remainder {
@@ -176,7 +177,20 @@ impl Remainder {
         });
         let some = &left[..fit.count()];
         let mut records = Vec::with_capacity(some.len());
-        read_entries(source, self.group, self.next, some, READ_MODE, &mut records)?;
+        // Sorting keeps the pages of its sources, so announcing each piece would only double the calls.
+        let is_cached = [some.first(), some.last()]
+            .iter()
+            .flatten()
+            .all(|it| source.file.is_cached(it.position, it.frame_bytes()));
+        let nothing = Loaded::new();
+        read_entries(
+            source,
+            self.group,
+            self.next,
+            some,
+            ReadMode { loaded: is_cached.then_some(&nothing), ..READ_MODE },
+            &mut records,
+        )?;
         self.next = LogIndex(self.next.0 + records.len() as u64);
         self.left.start += records.len();
         Ok(records)

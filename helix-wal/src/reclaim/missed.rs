@@ -50,7 +50,7 @@ pub(crate) fn examine(shared: &WalShared, id: SegmentId) -> io::Result<Option<Un
             });
         }
     }
-    let Some(scattered) = Scattered::of(&index, &shared.options) else { return Ok(None) };
+    let Some(scattered) = Scattered::of(shared, &segment, &index) else { return Ok(None) };
     // Otherwise each piece would be a request to the disk.
     segment.file.will_read_parts(0, directory.data_end)?;
     Ok(Some(Unsorted { segment: Arc::downgrade(&segment), id, scattered }))

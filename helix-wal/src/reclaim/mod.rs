@@ -441,7 +441,7 @@ pub(crate) fn sort_written(shared: &WalShared) {
     let Some((&id, active)) = index.segments.iter().rfind(|(_, it)| it.dense().is_some()) else { return };
     let is_large =
         active.file_bytes - active.unwritten_bytes() >= shared.options.segment_bytes / EARLY_END_PARTS;
-    let ends = is_large && active.dense().and_then(|it| Scattered::of(it, &shared.options)).is_some();
+    let ends = is_large && active.dense().and_then(|it| Scattered::of(shared, &active.segment, it)).is_some();
     drop(index);
     shared.unsorted.release(id);
     if ends {

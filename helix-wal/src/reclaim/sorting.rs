@@ -15,6 +15,8 @@ use crate::format::frame::FrameHeader;
 use crate::format::segment::Segment;
 use crate::format::segment_index::{Run, SegmentIndex};
 use crate::options::WalOptions;
+use crate::read_ahead::pieces::REQUEST_BYTES;
+use crate::shared::WalShared;
 use crate::types::{GroupId, SegmentId};
 
 /// A group in fewer pieces gains little.
@@ -34,6 +36,44 @@ const MAX_TOGETHER: usize = 8;
 const BYTES_PER_PIECE: u64 = 512 << 10;
 /// This many segments may wait, even if the page cache has no room for them.
 const MIN_QUEUED: usize = 4;
+
+/// Sorting is cheap if it copies at most one part in this many of a segment.
+const CHEAP_PARTS: u64 = 8;
+const TINY_PIECE_BYTES: u64 = 1 << 10;
+
+/// Which scattered groups are sorted although nobody has read them from disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SortEffort {
+    /// All with pieces below [`WalOptions::sort_below_bytes`].
+    #[default]
+    All,
+    /// Those with pieces below 8 KiB.
+    Small,
+    /// The same, if they have at most an eighth of a segment.
+    Cheap,
+}
+
+/// After this many small requests, readers have cost the disk as much as sorting the segment does.
+fn paying_requests(options: &WalOptions) -> u64 {
+    2 * options.segment_bytes / REQUEST_BYTES
+}
+
+/// A reader is about to read these pieces, each with a request of its own.
+pub(crate) fn note_requests(shared: &WalShared, segment: &Segment, pieces: impl Iterator<Item = (u64, u64)>) {
+    let mut small = pieces.filter(|(position, end)| end - position < shared.options.sort_below_bytes);
+    if small.next().is_none_or(|(position, end)| segment.file.is_cached(position, end - position)) {
+        return;
+    }
+    let count = 1 + small.count() as u64;
+    let before = segment.cache_state.small_requests.fetch_add(count, Ordering::Relaxed);
+    if (before..before + count).contains(&paying_requests(&shared.options)) {
+        let mut index = shared.index.write();
+        if index.segments.contains_key(&segment.id) {
+            index.unsorted.insert(segment.id);
+        }
+    }
+}
 
 /// The pieces that make a segment worth sorting.
 pub(super) fn enough_pieces(options: &WalOptions) -> u64 {
@@ -60,10 +100,12 @@ impl PieceCounter {
         header: &FrameHeader,
         groups: usize,
         segment: &Segment,
-        options: &WalOptions,
+        shared: &WalShared,
     ) {
+        let options = &shared.options;
         let is_new_piece = self.last_group.replace(header.group) != Some(header.group);
-        let may_be_thin = header.frame_bytes() < LARGE_PIECE_BYTES || groups as u64 > DENSE_PARTS_OF_LARGE;
+        let may_be_thin = header.frame_bytes() < LARGE_PIECE_BYTES
+            || groups as u64 > DENSE_PARTS_OF_LARGE && *shared.unsorted.effort.lock() == SortEffort::All;
         if is_new_piece && may_be_thin && header.frame_bytes() < options.sort_below_bytes {
             self.small_pieces += 1;
             if self.small_pieces == enough_pieces(options) / 4 {
@@ -86,14 +128,29 @@ pub(crate) struct Scattered {
 
 impl Scattered {
     /// `None` if the segment is not worth sorting.
-    pub(crate) fn of(index: &SegmentIndex, options: &WalOptions) -> Option<Self> {
+    pub(crate) fn of(shared: &WalShared, segment: &Segment, index: &SegmentIndex) -> Option<Self> {
+        let options = &shared.options;
+        let below = |bytes: u64| Self::below(bytes.min(options.sort_below_bytes), index, options);
+        let pays = segment.cache_state.small_requests.load(Ordering::Relaxed) > paying_requests(options);
+        let effort = if pays { SortEffort::All } else { *shared.unsorted.effort.lock() };
+        match effort {
+            SortEffort::All => below(u64::MAX),
+            SortEffort::Small => below(LARGE_PIECE_BYTES),
+            SortEffort::Cheap => [LARGE_PIECE_BYTES, TINY_PIECE_BYTES]
+                .into_iter()
+                .map_while(below)
+                .find(|it| it.bytes <= options.segment_bytes / CHEAP_PARTS),
+        }
+    }
+
+    fn below(piece_bytes: u64, index: &SegmentIndex, options: &WalOptions) -> Option<Self> {
         let (mut found, mut all_pieces, mut all_bytes) = (Self::default(), 0, 0);
         for (group, contents) in &index.groups {
             let bytes: u64 = contents.runs.iter().map(|run| run.bytes).sum();
             let pieces: u64 = contents
                 .runs
                 .iter()
-                .map(|run| scattered_pieces(run, options))
+                .map(|run| scattered_pieces(run, piece_bytes))
                 .filter(|pieces| *pieces >= min_pieces(index.groups.len()))
                 .sum();
             all_bytes += bytes;
@@ -119,14 +176,14 @@ impl Scattered {
 }
 
 /// In how many pieces a run lies; 0 if it is read well as it is.
-fn scattered_pieces(run: &Run, options: &WalOptions) -> u64 {
+fn scattered_pieces(run: &Run, below_bytes: u64) -> u64 {
     let (Some(first), Some(last)) = (run.entries.first(), run.entries.last()) else { return 0 };
     let apart =
         run.entries.windows(2).filter(|pair| pair[0].position + pair[0].frame_bytes() < pair[1].position);
     let pieces = apart.count() as u64 + 1;
     let parts = if run.bytes / pieces < LARGE_PIECE_BYTES { DENSE_PARTS } else { DENSE_PARTS_OF_LARGE };
     let is_thin = (last.position + last.frame_bytes()).saturating_sub(first.position) > parts * run.bytes;
-    if is_thin && run.bytes / pieces < options.sort_below_bytes { pieces } else { 0 }
+    if is_thin && run.bytes / pieces < below_bytes { pieces } else { 0 }
 }
 
 /// A segment that waits. It does not keep its file: a reclaim may retire it first.
@@ -159,6 +216,7 @@ impl Drop for Unsorted {
 /// The sealed segments that wait, oldest first. If the disk has no time to sort them, the oldest ones
 /// lose their pages, and are sorted later.
 pub(crate) struct SortQueue {
+    pub(crate) effort: Mutex<SortEffort>,
     max_segments: usize,
     /// Half of the page cache is for the segments that are being sorted.
     max_together: usize,
@@ -171,6 +229,7 @@ impl SortQueue {
     pub(crate) fn new(options: &WalOptions) -> Self {
         let cached = usize::try_from(options.page_cache_bytes / options.segment_bytes).unwrap_or(usize::MAX);
         Self {
+            effort: Mutex::default(),
             max_segments: cached.max(MIN_QUEUED),
             max_together: (cached / 2).clamp(1, MAX_TOGETHER),
             released: AtomicU64::new(0),

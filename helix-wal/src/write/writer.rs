@@ -366,7 +366,7 @@ impl Writer {
         }
         if let Some(active) = &mut self.active {
             active.add_to_footer(&header);
-            active.pieces.count(&header, active.groups.len(), &active.segment, &self.shared.options);
+            active.pieces.count(&header, active.groups.len(), &active.segment, &self.shared);
         }
         self.push(header, record.payload, false);
         // Imported groups come and go all the time, and nothing is appended to them.

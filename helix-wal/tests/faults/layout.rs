@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use helix_wal::disk::Disk;
-use helix_wal::{ComingRead, ReclaimLimits};
+use helix_wal::{ComingRead, ReclaimLimits, SortEffort};
 
 use super::cached_disk::{CachedDisk, Traffic};
 use super::*;
@@ -19,9 +19,19 @@ fn sorting() -> WalOptions {
 
 /// Group N gets entries of `sizes[N]` bytes, in turns. Reclaims run as a node runs them.
 fn written(options: WalOptions, sizes: &[usize], turns: u64) -> (CachedDisk, Wal, Traffic) {
+    written_with(SortEffort::All, options, sizes, turns)
+}
+
+fn written_with(
+    effort: SortEffort,
+    options: WalOptions,
+    sizes: &[usize],
+    turns: u64,
+) -> (CachedDisk, Wal, Traffic) {
     let disk = CachedDisk::new();
     let (wal, _) = Wal::open_stepped(Arc::new(disk.clone()), options).unwrap();
     let limits = ReclaimLimits { thorough: false, ..ReclaimLimits::NONE };
+    wal.set_sort_effort(effort);
     for index in 1..=turns {
         let records = (0..).zip(sizes).map(|(group, size)| entry(GroupId(group), index, *size));
         append(&wal, records.collect(), Durability::Synced).unwrap();
@@ -38,10 +48,11 @@ fn consume(disk: &CachedDisk, wal: &Wal, groups: Range<u64>, turns: u64) -> Traf
     let first = |group| ComingRead { group: GroupId(group), offset: Offset(0), limit: FETCH };
     let mut reads: Vec<ComingRead> = groups.map(first).collect();
     while !reads.is_empty() {
-        wal.will_read(&reads, 50 << 20);
+        let plan = wal.plan_reads(&reads, 50 << 20);
+        wal.prefetch(plan.next(), 50 << 20);
         for read in &mut reads {
             let from = wal.index_at_offset(read.group, read.offset).unwrap().unwrap();
-            for stored in wal.read_some(read.group, from, FETCH).unwrap() {
+            for stored in wal.read_planned(&plan, read.group, from, FETCH).unwrap() {
                 read.offset = Offset(read.offset.0 + 1);
                 assert!(stored.record == entry(read.group, read.offset.0, stored.record.payload.len()));
             }
@@ -95,8 +106,9 @@ fn a_quiet_group_beside_a_busy_one_takes_a_request_for_each_sorted_segment() {
 #[test]
 fn groups_that_are_read_together_take_few_requests_sorted_or_not() {
     for options in [sorting(), unsorted()] {
+        // 21 MB.
         let traffic = from_disk(options, &[3000; 100], 70, 0..100);
-        assert!(traffic.requests <= 2 * 6 && traffic.read_bytes < 70 * 100 * 3300, "{traffic:?}");
+        assert!(traffic.requests <= 2 * 21 && traffic.read_bytes < 70 * 100 * 3300, "{traffic:?}");
     }
 }
 
@@ -246,4 +258,52 @@ fn groups_with_few_entries_in_each_segment_are_sorted_if_there_are_many() {
     disk.empty_cache();
     let read = consume(&disk, &wal, 7..8, 21);
     assert!(read.requests <= 2 * 2 + 2, "{read:?}");
+}
+
+#[test]
+fn the_effort_decides_what_is_sorted_unread() {
+    let options = WalOptions { sort_below_bytes: 24 << 10, ..sorting() };
+    for (sizes, turns, expected) in [
+        (&[16 << 10; 48][..], 6, [false, false]),
+        (&[3000; 100], 15, [true, false]),
+        (&[200, 100_000], 50, [true, true]),
+    ] {
+        let is_sorted =
+            |effort| written_with(effort, options.clone(), sizes, turns).1.stats().sorted_bytes > 0;
+        assert_eq!([SortEffort::Small, SortEffort::Cheap].map(is_sorted), expected);
+    }
+}
+
+#[test]
+fn readers_of_single_groups_get_a_segment_sorted_once_they_have_cost_as_much() {
+    let (disk, wal, _) = written_with(SortEffort::Cheap, sorting(), &[3000; 100], 14);
+    let requests = |groups| {
+        disk.empty_cache();
+        let traffic = consume(&disk, &wal, groups, 14);
+        while wal.reclaim_some(COMMITTED, PACED).unwrap().unfinished {}
+        disk.take_traffic();
+        traffic.requests
+    };
+    requests(0..100);
+    let each = Vec::from_iter((0..30).map(|group| requests(group..group + 1)));
+    assert!(each[15] >= 14 && each[25] <= 3, "{each:?}");
+}
+
+#[test]
+fn a_reader_gets_only_its_own_of_what_was_prefetched_and_only_what_the_log_still_has() {
+    let (disk, wal, _) = written(unsorted(), &[3000; 20], 30);
+    let reads = Vec::from_iter((0..20).map(|group| ComingRead {
+        group: GroupId(group),
+        offset: Offset(0),
+        limit: FETCH,
+    }));
+    wal.prefetch(&reads, 50 << 20);
+    disk.empty_cache();
+    assert_eq!(consume(&disk, &wal, 3..4, 30).requests, 0);
+    let replacement = Record { term: Term(2), ..entry(GroupId(5), 30, 7) };
+    append(&wal, vec![replacement.clone()], Durability::Synced).unwrap();
+    let read = wal.read_planned(&wal.plan_reads(&reads, 50 << 20), GroupId(5), LogIndex(1), FETCH).unwrap();
+    assert_eq!(read[29].record, replacement);
+    wal.will_read(&reads, 50 << 20);
+    assert!(disk.cached_bytes() > 20 * 30 * 3000, "this one fills the page cache");
 }

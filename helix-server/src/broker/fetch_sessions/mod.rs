@@ -15,10 +15,13 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use self::session::Session;
+use self::session::{Session, Updated};
+use crate::partition::consumers::ConsumerId;
+use crate::partition::view::PartitionView;
 use crate::security::principal::Principal;
 
 /// How long a session must be idle, or old, before another may replace it
@@ -133,7 +136,54 @@ enum ContextKind {
     /// The response contains all partitions; a session starts if there is room.
     Full { by_id: bool },
     /// The response contains only partitions with changes.
-    Incremental { session: Arc<Session>, epoch: i32 },
+    Incremental { session: Arc<Session>, epoch: i32, woken: Arc<Notify> },
+}
+
+/// What a response depends on, apart from the partitions. They stay parked only while it is the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Parking {
+    /// For topics, replicas and rights.
+    pub(crate) metadata_index: u64,
+    pub(crate) consumer: ConsumerId,
+    pub(crate) has_rack: bool,
+}
+
+impl Parking {
+    /// Partitions forget a consumer that doesn't fetch. One with a rack must also leave a sick follower soon.
+    fn longest(self) -> Duration {
+        Duration::from_secs(if self.has_rack { 2 } else { 30 })
+    }
+}
+
+impl FetchContext {
+    /// Adds the parked partitions that need another look.
+    pub(crate) fn wake(&mut self, parking: Parking, now: Instant) {
+        if let ContextKind::Incremental { session, epoch, .. } = &self.kind {
+            self.partitions.extend(session.wake(*epoch, parking, now));
+        }
+    }
+
+    pub(crate) fn has_parked(&self) -> bool {
+        matches!(&self.kind, ContextKind::Incremental { session, .. } if session.has_parked())
+    }
+
+    /// Is notified when a parked partition has news.
+    pub(crate) fn woken(&self) -> Arc<Notify> {
+        match &self.kind {
+            ContextKind::Incremental { woken, .. } => Arc::clone(woken),
+            _ => Arc::default(),
+        }
+    }
+
+    /// Offers partitions whose responses have neither records, nor an error, nor another replica.
+    pub(crate) fn park<'a>(
+        &self,
+        mut partitions: impl Iterator<Item = (&'a PartitionKey, &'a PartitionView)>,
+    ) {
+        if let ContextKind::Incremental { session, epoch, .. } = &self.kind {
+            session.park(*epoch, &mut partitions);
+        }
+    }
 }
 
 /// The session fields of a response.
@@ -235,16 +285,16 @@ impl FetchSessions {
         };
         let session = found(&self.cache.lock());
         let session = session.ok_or(ResponseError::FetchSessionIdNotFound)?;
-        let (epoch, partitions) = session.update(claim, &asked, forgotten, name_of)?;
-        if partitions.is_empty() {
+        let Updated { epoch, partitions, size, woken } = session.update(claim, &asked, forgotten, name_of)?;
+        if size == 0 {
             self.cache.lock().remove(id);
             let kind = ContextKind::Sessionless;
             return Ok(FetchContext { partitions: distinct(asked), owner: owner.clone(), kind });
         }
-        if !self.cache.lock().touch(id, size_of_asked(&partitions), self.limits, now) {
+        if !self.cache.lock().touch(id, size, self.limits, now) {
             return Err(ResponseError::FetchSessionIdNotFound);
         }
-        let kind = ContextKind::Incremental { session, epoch };
+        let kind = ContextKind::Incremental { session, epoch, woken };
         Ok(FetchContext { partitions, owner: owner.clone(), kind })
     }
 
@@ -283,7 +333,7 @@ impl FetchSessions {
                 cache.insert(id, Slot { session, owner: context.owner, created: now, last_used: now, size });
                 Ok(SessionAnswer { session_id: id.0, included: all })
             }
-            ContextKind::Incremental { session, epoch } => {
+            ContextKind::Incremental { session, epoch, .. } => {
                 let included = session.changed(epoch, &context.partitions, answered)?;
                 Ok(SessionAnswer { session_id: session.id.0, included })
             }

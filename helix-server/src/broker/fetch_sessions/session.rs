@@ -1,5 +1,8 @@
 //! A session: the partitions that a client reads, in reading order, and what the last response said about
 //! each.
+//!
+//! A partition that the client has read to its end is *parked*: requests pass it over until it has news, or the
+//! client names it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -8,11 +11,16 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
-    FetchSessionId, PartitionKey, PartitionSummary, RequestedPartition, SessionClaim, TopicKey, epoch_after,
+    FetchSessionId, Parking, PartitionKey, PartitionSummary, RequestedPartition, SessionClaim, TopicKey,
+    epoch_after, size,
 };
+use crate::partition::news::{News, Subscription};
+use crate::partition::view::PartitionView;
 
 /// Marks a partition for which the client has got no response yet, or an error.
 const UNKNOWN: i64 = -1;
@@ -25,12 +33,18 @@ pub(super) struct Session {
     state: Mutex<State>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     /// The epoch of the next request.
     epoch: i32,
-    /// The partitions in reading order.
+    /// The partitions that are not parked, in reading order.
     partitions: BTreeMap<u64, Cached>,
+    parked: BTreeMap<u64, (Cached, Arc<Subscription>)>,
+    news: Arc<News>,
+    /// On what terms, and since when.
+    parking: Option<(Parking, Instant)>,
+    /// As counted by [`size`].
+    size: usize,
     places: HashMap<PartitionKey, u64>,
     next_place: u64,
 }
@@ -43,6 +57,15 @@ struct Cached {
     log_start: i64,
 }
 
+/// A request that has been applied.
+pub(super) struct Updated {
+    /// The epoch after it.
+    pub(super) epoch: i32,
+    pub(super) partitions: Vec<RequestedPartition>,
+    pub(super) size: usize,
+    pub(super) woken: Arc<Notify>,
+}
+
 impl Session {
     /// Creates the session of a full request, with the summary of its response.
     pub(super) fn new(
@@ -52,12 +75,7 @@ impl Session {
         answered: &[PartitionSummary],
         name_of: &dyn Fn(Uuid) -> Option<String>,
     ) -> Self {
-        let mut state = State {
-            epoch: epoch_after(SessionClaim::INITIAL),
-            partitions: BTreeMap::new(),
-            places: HashMap::new(),
-            next_place: 0,
-        };
+        let mut state = State { epoch: epoch_after(SessionClaim::INITIAL), ..State::default() };
         let mut names = Names::new(name_of);
         for (asked, answered) in asked.iter().zip(answered) {
             let asked = names.own(asked);
@@ -71,14 +89,14 @@ impl Session {
         Self { id, by_id, state: Mutex::new(state) }
     }
 
-    /// Applies the next request. Returns the epoch after it, and all partitions to read.
+    /// Applies the next request.
     pub(super) fn update(
         &self,
         claim: SessionClaim,
         asked: &[RequestedPartition],
         forgotten: &[PartitionKey],
         name_of: &dyn Fn(Uuid) -> Option<String>,
-    ) -> Result<(i32, Vec<RequestedPartition>), ResponseError> {
+    ) -> Result<Updated, ResponseError> {
         let mut state = self.state.lock();
         if state.epoch != claim.epoch {
             return Err(ResponseError::InvalidFetchSessionEpoch);
@@ -93,10 +111,44 @@ impl Session {
         for key in forgotten {
             state.remove(key);
         }
+        let woken = state.news.listen();
+        for place in state.news.take() {
+            state.unpark(place);
+        }
         state.learn_names(&mut names);
         state.epoch = epoch_after(state.epoch);
         let partitions = state.partitions.values().map(|cached| cached.asked.clone()).collect();
-        Ok((state.epoch, partitions))
+        Ok(Updated { epoch: state.epoch, partitions, size: state.size, woken })
+    }
+
+    /// Ends the parking of the partitions with news, or of all if its terms are over, and returns them.
+    pub(super) fn wake(&self, epoch: i32, parking: Parking, now: Instant) -> Vec<RequestedPartition> {
+        let mut state = self.state.lock();
+        if state.epoch != epoch {
+            return Vec::new();
+        }
+        let mut places = state.news.take();
+        if state.parking.is_none_or(|(terms, since)| terms != parking || now >= since + parking.longest()) {
+            state.parking = Some((parking, now));
+            places = state.parked.keys().copied().collect();
+        }
+        places.into_iter().filter_map(|place| state.unpark(place).map(|it| it.asked.clone())).collect()
+    }
+
+    pub(super) fn has_parked(&self) -> bool {
+        !self.state.lock().parked.is_empty()
+    }
+
+    /// Parks those of these partitions of which the client knows all.
+    pub(super) fn park(
+        &self,
+        epoch: i32,
+        partitions: &mut dyn Iterator<Item = (&PartitionKey, &PartitionView)>,
+    ) {
+        let mut state = self.state.lock();
+        if state.epoch == epoch {
+            partitions.for_each(|(key, view)| _ = state.park(key, view));
+        }
     }
 
     /// Which partitions have changed for the client. Those with records are read last the next time, so that
@@ -119,13 +171,35 @@ impl State {
     fn push(&mut self, cached: Cached) {
         let place = self.next_place;
         self.next_place += 1;
+        self.size += size([&cached.asked.key].into_iter());
         self.places.insert(cached.asked.key.clone(), place);
         self.partitions.insert(place, cached);
     }
 
     fn remove(&mut self, key: &PartitionKey) -> Option<Cached> {
         let place = self.places.remove(key)?;
+        self.size -= size([key].into_iter());
+        self.unpark(place);
         self.partitions.remove(&place)
+    }
+
+    fn park(&mut self, key: &PartitionKey, view: &PartitionView) -> Option<()> {
+        let (place, (parking, _)) = (*self.places.get(key)?, self.parking?);
+        let cached = self.partitions.get(&place).filter(|it| it.asked.fetch_offset == it.high_watermark)?;
+        // First, so that no change is missed.
+        let subscription = view.subscribe(&self.news, place);
+        let serves = view.leadership().serving || parking.has_rack && view.is_following();
+        let is_known = (cached.high_watermark, cached.last_stable, cached.log_start)
+            == (view.high_watermark(), view.last_stable(), view.log_start());
+        if serves && is_known {
+            self.parked.insert(place, (self.partitions.remove(&place)?, subscription));
+        }
+        Some(())
+    }
+
+    fn unpark(&mut self, place: u64) -> Option<&Cached> {
+        let (cached, _) = self.parked.remove(&place)?;
+        Some(self.partitions.entry(place).or_insert(cached))
     }
 
     fn get_mut(&mut self, key: &PartitionKey) -> Option<&mut Cached> {
@@ -133,6 +207,9 @@ impl State {
     }
 
     fn update(&mut self, asked: &RequestedPartition, names: &mut Names<'_>) {
+        if let Some(&place) = self.places.get(&asked.key) {
+            self.unpark(place);
+        }
         match self.get_mut(&asked.key) {
             Some(cached) => {
                 let RequestedPartition { current_leader_epoch, fetch_offset, max_bytes, .. } = *asked;

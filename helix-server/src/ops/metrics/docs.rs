@@ -163,6 +163,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "helix_fetch_processing_duration_seconds",
                 "If it rises, consumers read from disk, or the node is overloaded.",
             ),
+            ("helix_fetch_partitions_total", "A fetch session passes over partitions without news."),
             (
                 "helix_request_errors_total",
                 "Look up an error that rises steeply. Single errors are normal during elections.",
@@ -258,6 +259,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ),
             ("helix_wal_unsorted_segments", "If it keeps growing, the disk lacks the time or the space."),
             ("helix_wal_index_bytes", "If it keeps growing, look for a full disk."),
+            ("helix_wal_reads_total", "Rises while consumers or followers are behind."),
             (
                 "helix_wal_scrubbed_bytes_total",
                 "Should grow by the size of the log in `helix.wal.scrub.interval.ms`.",

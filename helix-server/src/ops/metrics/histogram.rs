@@ -58,6 +58,10 @@ impl AtomicHistogram {
         self.sum.fetch_add(value, Ordering::Relaxed);
     }
 
+    pub(super) fn sum(&self) -> u64 {
+        self.sum.load(Ordering::Relaxed)
+    }
+
     /// Inclusive upper bounds, `u64::MAX` for none, each with the number of values in its bucket.
     pub(super) fn counts(&self) -> impl Iterator<Item = (u64, u64)> {
         let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed));

@@ -142,6 +142,7 @@ pub(crate) struct HistorySample {
     pub(crate) index_bytes: u64,
     pub(crate) unsorted_segments: u64,
     pub(crate) scrubbed_bytes: u64,
+    pub(crate) reads: u64,
     pub(crate) tier: TierSample,
 }
 
@@ -173,6 +174,13 @@ impl Collector for HistoryCollector {
         let help = "Operations sent to the store of tiered topics";
         ConstCounter::new(sample.tier.requests).encode(encoder.encode_descriptor(
             "tier_requests",
+            help,
+            None,
+            MetricType::Counter,
+        )?)?;
+        let help = "Reads of files, from the disk or the page cache";
+        ConstCounter::new(sample.reads).encode(encoder.encode_descriptor(
+            "wal_reads",
             help,
             None,
             MetricType::Counter,

@@ -1,7 +1,9 @@
 //! Reads record batches from the WAL: those of the head first, then those of the log.
 
 use helix_raft::{GroupId, planted};
-use helix_wal::{ComingRead, LogIndex, Offset, ReadError, ReadLimit, Record, RecordKind, StoredRecord, Wal};
+use helix_wal::{
+    ComingRead, LogIndex, Offset, ReadError, ReadLimit, ReadPlan, Record, RecordKind, StoredRecord, Wal,
+};
 
 use super::head::{in_piece, with_head};
 use crate::entry::{EntryTag, ToWal};
@@ -39,26 +41,27 @@ pub(crate) enum Stored {
     Hidden,
 }
 
-/// Has the disk begin these reads together. They get `max_bytes` in all, in this order.
-pub(crate) fn will_read(wal: &Wal, wanted: impl Iterator<Item = Wanted>, max_bytes: usize) {
+/// Reads for these partitions together. They get `max_bytes` in all, in this order.
+pub(crate) fn plan(wal: &Wal, wanted: impl Iterator<Item = Wanted>, max_bytes: usize) -> ReadPlan {
     let coming = |one: Wanted| ComingRead {
         group: one.group.to_wal(),
         offset: Offset(one.offset as u64),
         limit: one.limit(),
     };
-    wal.will_read(&wanted.map(coming).collect::<Vec<_>>(), max_bytes as u64);
+    wal.plan_reads(&wanted.map(coming).collect::<Vec<_>>(), max_bytes as u64)
 }
 
 /// With `at_least_one`, the first batch is read whatever its size.
 pub(crate) fn read(
     wal: &Wal,
+    plan: &ReadPlan,
     view: &PartitionView,
     wanted: Wanted,
     at_least_one: bool,
 ) -> Result<Stored, ReadError> {
     with_head(view, |head| {
         if wanted.offset >= head.end {
-            return read_log(wal, wanted, at_least_one);
+            return read_log(wal, plan, wanted, at_least_one);
         }
         if !view.may_show(head) {
             return Ok(if planted("hidden-head-is-empty") {
@@ -69,7 +72,7 @@ pub(crate) fn read(
         }
         match head.pieces_from(wanted.offset).first() {
             Some(piece) => in_piece(wal, view, piece, |piece| read_piece(wal, piece, wanted, at_least_one)),
-            None => read_log(wal, Wanted { offset: head.end, ..wanted }, at_least_one),
+            None => read_log(wal, plan, Wanted { offset: head.end, ..wanted }, at_least_one),
         }
     })
 }
@@ -85,7 +88,7 @@ fn read_piece(
         return Ok(Stored::Removed);
     };
     let mut out = Slice::default();
-    for page in read_up_to_damage(wal, piece, first, wanted.limit())? {
+    for page in read_up_to_damage(wal, &ReadPlan::default(), piece, first, wanted.limit())? {
         if out.bytes == 0 && page.record.base_offset.0 > wanted.offset as u64 && planted("void-ends-fetch") {
             break;
         }
@@ -153,14 +156,18 @@ fn scan_group(wal: &Wal, group: helix_wal::GroupId, wanted: Wanted) -> Result<Ve
 /// Fails only if the first entry is damaged, so that readers get all that is before damage.
 fn read_up_to_damage(
     wal: &Wal,
+    plan: &ReadPlan,
     group: helix_wal::GroupId,
     first: LogIndex,
     limit: ReadLimit,
 ) -> Result<Vec<StoredRecord>, ReadError> {
-    match wal.read_some(group, first, limit) {
-        Err(ReadError::Damaged { index, .. }) if index > first => {
-            wal.read_some(group, first, ReadLimit { max_records: (index.0 - first.0) as usize, ..limit })
-        }
+    match wal.read_planned(plan, group, first, limit) {
+        Err(ReadError::Damaged { index, .. }) if index > first => wal.read_planned(
+            plan,
+            group,
+            first,
+            ReadLimit { max_records: (index.0 - first.0) as usize, ..limit },
+        ),
         read => read,
     }
 }
@@ -180,14 +187,17 @@ pub(super) fn has_records(entry: &Record) -> bool {
     entry.kind == RecordKind::Entry { tag: EntryTag::Data.as_u8() }
 }
 
-fn read_log(wal: &Wal, wanted: Wanted, at_least_one: bool) -> Result<Stored, ReadError> {
+fn read_log(wal: &Wal, plan: &ReadPlan, wanted: Wanted, at_least_one: bool) -> Result<Stored, ReadError> {
     let Wanted { offset, end, max_bytes, .. } = wanted;
     let group = wanted.group.to_wal();
     let mut out = Slice::default();
+    if plan.leaves_out(group) && !at_least_one {
+        return Ok(Stored::Records(Slice { cut: true, ..out }));
+    }
     let Some(first) = wal.index_at_offset(group, Offset(offset as u64))? else {
         return Ok(Stored::Records(out));
     };
-    let entries = match read_up_to_damage(wal, group, first, wanted.limit()) {
+    let entries = match read_up_to_damage(wal, plan, group, first, wanted.limit()) {
         Err(ReadError::BelowStart { .. }) => return Ok(Stored::Removed),
         read => read?,
     };
@@ -251,7 +261,7 @@ mod tests {
         };
         let bytes_at = |offset| {
             let wanted = Wanted { group: GroupId(1), offset, end: 2, max_bytes: 1 << 20 };
-            match read_log(&wal, wanted, true).unwrap() {
+            match read_log(&wal, &ReadPlan::default(), wanted, true).unwrap() {
                 Stored::Records(slice) => Some(slice.bytes),
                 Stored::Removed | Stored::Hidden => None,
             }
@@ -276,7 +286,7 @@ mod tests {
             head.progress.through = 8;
             view.set_head(head);
             let wanted = Wanted { group: GroupId(1), offset: 0, end: high_watermark, max_bytes: 1 << 20 };
-            matches!(read(&wal, &view, wanted, true), Ok(Stored::Hidden))
+            matches!(read(&wal, &ReadPlan::default(), &view, wanted, true), Ok(Stored::Hidden))
         };
         assert_eq!([5, 7, 8].map(is_hidden), [true, true, false]);
     }

@@ -2,6 +2,7 @@
 //! follower.
 
 mod compaction;
+mod costs;
 mod produce;
 mod tiering;
 mod transactions;

@@ -1,0 +1,239 @@
+//! Runs the tasks of the data path to completion: one that wakes another also runs it, once its own turn ends.
+//!
+//! A record passes several tasks, each for a few microseconds. Tokio would wake a second thread for many of
+//! these steps, which costs more than they do. Long turns are still left to tokio, so that load spreads over
+//! the cores. So is whatever other tasks or threads wake, such as those of the heartbeats and the WAL.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// After a longer turn, the next turn of that task is on its own.
+const SHORT_TURN: Duration = Duration::from_micros(250);
+/// The most turns of woken tasks that follow one turn.
+const MAX_TURNS: usize = 8;
+
+/// The bits of a phase. Whoever leaves only `WOKEN` set schedules the task.
+const WOKEN: u8 = 1;
+const RUNNING: u8 = 2;
+const ENDED: u8 = 4;
+
+thread_local!(static ROUND: RefCell<Round> = RefCell::default());
+
+#[derive(Default)]
+struct Round {
+    /// Tells apart the nodes of a simulation.
+    node: usize,
+    /// 0 outside of a round.
+    turns_left: usize,
+    woken: VecDeque<Arc<Runner>>,
+}
+
+struct Runner {
+    node: usize,
+    state: Mutex<State>,
+    phase: AtomicU8,
+    is_quick: AtomicBool,
+    /// Of its own task in tokio.
+    own: AtomicWaker,
+}
+
+enum State {
+    Running(BoxFuture<'static, ()>),
+    Ended(std::thread::Result<()>),
+}
+
+/// For a task that is about to take long: those that it wakes in this turn don't wait for it.
+pub(crate) fn release() {
+    let woken = ROUND.with_borrow_mut(|round| {
+        round.turns_left = 0;
+        std::mem::take(&mut round.woken)
+    });
+    for runner in woken {
+        runner.own.wake();
+    }
+}
+
+/// The whole of a task. It ends, panics and is dropped like the future in it.
+pub(crate) struct Relayed(Arc<Runner>);
+
+impl Relayed {
+    pub(super) fn new(node: usize, task: BoxFuture<'static, ()>) -> Self {
+        let (state, own) = (Mutex::new(State::Running(task)), AtomicWaker::new());
+        Self(Arc::new(Runner {
+            node,
+            state,
+            own,
+            phase: AtomicU8::new(WOKEN),
+            is_quick: AtomicBool::new(false),
+        }))
+    }
+}
+
+impl Future for Relayed {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let runner = &self.0;
+        runner.own.register(context.waker());
+        let turns = if runner.is_quick.load(Ordering::Relaxed) { MAX_TURNS } else { 0 };
+        ROUND.with_borrow_mut(|round| (round.node, round.turns_left) = (runner.node, turns));
+        let mut is_quick = runner.take_turn();
+        while let Some(next) = ROUND.with_borrow_mut(|round| round.woken.pop_front()) {
+            if is_quick {
+                is_quick = next.take_turn();
+            } else {
+                next.own.wake();
+            }
+        }
+        ROUND.with_borrow_mut(|round| round.turns_left = 0);
+        if runner.phase.load(Ordering::Acquire) & ENDED == 0 {
+            return Poll::Pending;
+        }
+        match runner.take_state() {
+            State::Ended(Err(panic)) => resume_unwind(panic),
+            _ => Poll::Ready(()),
+        }
+    }
+}
+
+impl Drop for Relayed {
+    fn drop(&mut self) {
+        // Its wakers may live on.
+        drop(self.0.take_state());
+    }
+}
+
+impl Runner {
+    fn take_state(&self) -> State {
+        std::mem::replace(&mut self.state.lock(), State::Ended(Ok(())))
+    }
+
+    /// Polls the task if it is woken, and no other thread does. Returns whether that was quick.
+    fn take_turn(self: &Arc<Self>) -> bool {
+        if self.phase.compare_exchange(WOKEN, RUNNING, Ordering::AcqRel, Ordering::Acquire).is_err() {
+            return true;
+        }
+        let begun = Instant::now();
+        let is_pending = self.poll_task();
+        let is_quick = begun.elapsed() < SHORT_TURN;
+        self.is_quick.store(is_quick, Ordering::Relaxed);
+        if !is_pending {
+            self.phase.store(ENDED, Ordering::Release);
+            self.own.wake();
+        } else if self.phase.fetch_and(!RUNNING, Ordering::AcqRel) & WOKEN != 0 {
+            self.schedule();
+        }
+        is_quick
+    }
+
+    /// Returns whether it is pending.
+    fn poll_task(self: &Arc<Self>) -> bool {
+        let (waker, mut state) = (Waker::from(Arc::clone(self)), self.state.lock());
+        let State::Running(task) = &mut *state else { return false };
+        match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(&mut Context::from_waker(&waker)))) {
+            Ok(Poll::Pending) => return true,
+            ended => *state = State::Ended(ended.map(drop)),
+        }
+        false
+    }
+
+    fn schedule(self: &Arc<Self>) {
+        let joins = |round: &RefCell<Round>| {
+            let mut round = round.borrow_mut();
+            round.turns_left = round.turns_left.checked_sub(1).filter(|_| round.node == self.node)?;
+            round.woken.push_back(Arc::clone(self));
+            Some(())
+        };
+        if !self.is_quick.load(Ordering::Relaxed) || ROUND.try_with(joins) != Ok(Some(())) {
+            self.own.wake();
+        }
+    }
+}
+
+impl Wake for Runner {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.phase.fetch_or(WOKEN, Ordering::AcqRel) == 0 {
+            self.schedule();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::poll;
+    use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+    use super::*;
+
+    /// Tasks on these nodes that pass numbers on, less one.
+    fn chain(nodes: &[usize]) -> (UnboundedSender<u32>, Vec<Relayed>, UnboundedReceiver<u32>) {
+        let (first, mut last) = unbounded_channel::<u32>();
+        let tasks = nodes.iter().map(|node| {
+            let (output, next) = unbounded_channel();
+            let mut input = std::mem::replace(&mut last, next);
+            Relayed::new(
+                *node,
+                Box::pin(async move {
+                    while let Some(number) = input.recv().await {
+                        output.send(number.checked_sub(1).unwrap()).unwrap();
+                    }
+                }),
+            )
+        });
+        (first, tasks.collect(), last)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_turn_is_followed_by_a_few_of_the_same_node() {
+        for (nodes, expected) in [(&[1; 9][..], Some(11)), (&[1; 10], None), (&[1, 2], None)] {
+            let (first, mut tasks, mut last) = chain(nodes);
+            for task in &mut tasks {
+                assert!(poll!(task).is_pending());
+            }
+            first.send(20).unwrap();
+            assert!(last.is_empty(), "others only wake it");
+            assert!(poll!(&mut tasks[0]).is_pending());
+            assert_eq!(last.try_recv().ok(), expected);
+            drop(tasks);
+            assert!(first.is_closed());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_ends_only_its_own_task() {
+        let (first, tasks, _last) = chain(&[1, 1]);
+        let mut tasks = Vec::from_iter(tasks.into_iter().map(tokio::spawn));
+        tokio::task::yield_now().await;
+        first.send(1).unwrap();
+        assert!(tasks.remove(1).await.unwrap_err().is_panic());
+        drop(first);
+        tasks.remove(0).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn no_wake_up_is_lost_between_threads() {
+        let (first, tasks, mut last) = chain(&[1; 12]);
+        let _tasks = Vec::from_iter(tasks.into_iter().map(tokio::spawn));
+        for count in (1..5).cycle().take(2000) {
+            (0..count).for_each(|number| first.send(12 + number).unwrap());
+            for number in 0..count {
+                assert_eq!(last.recv().await, Some(number));
+            }
+        }
+    }
+}

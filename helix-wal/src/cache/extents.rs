@@ -1,0 +1,140 @@
+//! Parts of segments that are read with one request each, and those of them that wait for their readers.
+//!
+//! The index decides what a reader gets, and each frame is verified when it is taken. So nothing here has to
+//! learn of changes to the log.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::buffers::Buffers;
+use crate::format::segment::Segment;
+use crate::types::SegmentId;
+
+pub(crate) struct Extent {
+    pub(crate) position: u64,
+    pub(crate) end: u64,
+    bytes: OnceLock<Bytes>,
+}
+
+impl Extent {
+    pub(crate) fn new((position, end): (u64, u64)) -> Arc<Self> {
+        Arc::new(Self { position, end, bytes: OnceLock::new() })
+    }
+
+    pub(crate) fn len_bytes(&self) -> u64 {
+        self.end - self.position
+    }
+
+    /// `None` until it is loaded.
+    pub(crate) fn bytes(&self) -> Option<&Bytes> {
+        self.bytes.get()
+    }
+}
+
+/// Half of its memory is for prefetched extents, and half for unused buffers.
+pub(crate) struct Extents {
+    max_prefetched_bytes: u64,
+    buffers: Arc<Buffers>,
+    /// The plans that are being read.
+    pub(crate) loaders: AtomicUsize,
+    prefetched: Mutex<Prefetched>,
+}
+
+#[derive(Default)]
+struct Prefetched {
+    by_position: BTreeMap<(SegmentId, u64), Waiting>,
+    bytes: u64,
+    /// An extent was loaded since the last expiry.
+    is_used: bool,
+}
+
+struct Waiting {
+    extent: Arc<Extent>,
+    /// Of the frames that it was read for.
+    untaken_bytes: u64,
+    is_old: bool,
+}
+
+impl Extents {
+    pub(crate) fn new(max_bytes: u64) -> Self {
+        Self {
+            max_prefetched_bytes: max_bytes / 2,
+            buffers: Buffers::new(max_bytes / 2),
+            loaders: AtomicUsize::new(0),
+            prefetched: Mutex::default(),
+        }
+    }
+
+    /// Waits if another thread loads it. After an error it is empty: readers then ask the file for each frame.
+    pub(crate) fn load(&self, segment: &Segment, extent: &Extent) {
+        self.prefetched.lock().is_used = true;
+        let read = || self.buffers.read(&*segment.file, extent.len_bytes() as usize, extent.position);
+        extent.bytes.get_or_init(|| read().unwrap_or_default());
+    }
+
+    /// Keeps it until `wanted_bytes` are taken. False if there is no room: evicting others would waste their reads.
+    pub(crate) fn keep(&self, segment: SegmentId, extent: &Arc<Extent>, wanted_bytes: u64) -> bool {
+        let (mut all, key) = (self.prefetched.lock(), (segment, extent.position));
+        let fits = all.bytes + extent.len_bytes() <= self.max_prefetched_bytes
+            && !all.by_position.contains_key(&key);
+        if fits {
+            all.bytes += extent.len_bytes();
+            all.by_position.insert(
+                key,
+                Waiting { extent: Arc::clone(extent), untaken_bytes: wanted_bytes, is_old: false },
+            );
+        }
+        fits
+    }
+
+    /// The prefetched extents of a segment, by position.
+    pub(crate) fn of(&self, segment: SegmentId) -> Vec<Arc<Extent>> {
+        let all = self.prefetched.lock();
+        all.by_position
+            .range((segment, 0)..=(segment, u64::MAX))
+            .map(|(_, it)| Arc::clone(&it.extent))
+            .collect()
+    }
+
+    pub(crate) fn take(&self, segment: SegmentId, extent: &Extent, bytes: u64) {
+        let (mut all, key) = (self.prefetched.lock(), (segment, extent.position));
+        let Some(waiting) = all.by_position.get_mut(&key) else { return };
+        waiting.untaken_bytes = waiting.untaken_bytes.saturating_sub(bytes);
+        if waiting.untaken_bytes == 0
+            && let Some(taken) = all.by_position.remove(&key)
+        {
+            all.bytes -= taken.extent.len_bytes();
+        }
+    }
+
+    /// Frees what has not been used since the last call.
+    pub(crate) fn expire(&self) {
+        let mut all = self.prefetched.lock();
+        all.by_position.retain(|_, it| !std::mem::replace(&mut it.is_old, true));
+        all.bytes = all.by_position.values().map(|it| it.extent.len_bytes()).sum();
+        if !std::mem::take(&mut all.is_used) {
+            self.buffers.clear();
+        }
+    }
+}
+
+#[test]
+fn an_extent_keeps_its_room_until_it_is_taken_or_old() {
+    let (extents, segment) = (Extents::new(200), SegmentId(1));
+    let [first, second] = [(0, 60), (60, 120)].map(Extent::new);
+    assert!(extents.keep(segment, &first, 50));
+    let fits_after = |bytes| {
+        extents.take(segment, &first, bytes);
+        extents.keep(segment, &second, 60)
+    };
+    assert_eq!([49, 1].map(fits_after), [false, true]);
+    let fits_later = || {
+        extents.expire();
+        extents.keep(segment, &first, 50)
+    };
+    assert_eq!([fits_later(), fits_later()], [false, true]);
+}
