@@ -160,8 +160,8 @@ impl WalShared {
     pub(crate) fn new(disk: Arc<dyn Disk>, options: WalOptions, foundation: RecoveredState) -> Self {
         let shared = Self {
             footers: FooterCache::new(options.footer_cache_bytes),
-            chunks: ChunkCache::new(options.read_cache_bytes / 2),
-            extents: Extents::new(options.read_cache_bytes / 2),
+            chunks: ChunkCache::new(options.read_cache_bytes / 4),
+            extents: Extents::new(options.read_cache_bytes / 4 * 3),
             page_cache: PageCache::new(options.page_cache_bytes, options.keep_unread_pages),
             unsorted: SortQueue::new(&options),
             pool: SegmentPool::new(&options, foundation.spares),

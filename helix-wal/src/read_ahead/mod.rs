@@ -25,9 +25,6 @@ use crate::segment_reader::{Loaded, LoadedExtent, MAX_CALL_BYTES};
 use crate::shared::WalShared;
 use crate::types::GroupId;
 
-/// Interleaved groups share this much in a plan, so that they pass through the log together.
-const SHARED_BYTES: u64 = 16 << 20;
-
 /// What [`Wal::plan_reads`](crate::Wal::plan_reads) has read, and for whom.
 #[derive(Default)]
 #[non_exhaustive]
@@ -104,8 +101,9 @@ pub(crate) fn prefetch(shared: &WalShared, reads: &[ComingRead], max_bytes: u64,
     load(shared, &missing, schedule);
 }
 
+/// Interleaved groups get equal shares, so that they pass through the log together.
 fn share_bytes(reads: &[ComingRead], max_bytes: u64) -> u64 {
-    (max_bytes.min(SHARED_BYTES) / reads.len().max(1) as u64).max(REQUEST_BYTES)
+    (max_bytes / reads.len().max(1) as u64).max(REQUEST_BYTES)
 }
 
 /// The extents with these frames, by position, each with its wanted bytes. Announces the other frames.
