@@ -266,8 +266,8 @@ impl Wal {
         read_ahead::will_read(self.shared(), reads, max_bytes);
     }
 
-    /// Reads for these groups together, with few requests. They get `max_bytes` in all, in this order. Blocks on
-    /// the disk, and leaves errors to [`Wal::read_planned`].
+    /// Reads for these groups together, with few requests. They get `max_bytes` in all, in this order.
+    /// Blocks on the disk, and leaves errors to [`Wal::read_planned`].
     #[must_use]
     pub fn plan_reads(&self, reads: &[ComingRead], max_bytes: u64) -> ReadPlan {
         read_ahead::plan(self.shared(), reads, max_bytes, self.schedule())
@@ -291,13 +291,13 @@ impl Wal {
         )
     }
 
-    /// Reads for a later [`Wal::plan_reads`], as far as [`WalOptions::read_cache_bytes`] has room. Blocks on the
-    /// disk.
+    /// Reads for a later [`Wal::plan_reads`], as far as [`WalOptions::read_cache_bytes`] has room.
+    /// Blocks on the disk.
     pub fn prefetch(&self, reads: &[ComingRead], max_bytes: u64) {
         read_ahead::prefetch(self.shared(), reads, max_bytes, self.schedule());
     }
 
-    /// Frees what was prefetched before the last call, and unused buffers.
+    /// Frees unused buffers, and prefetched data that has waited since the last call.
     pub fn expire_prefetched(&self) {
         self.shared().extents.expire();
     }
@@ -418,7 +418,7 @@ impl Wal {
         }
     }
 
-    /// Sets what is sorted before readers have shown that it pays.
+    /// Chooses the groups that the log sorts without demand from readers.
     pub fn set_sort_effort(&self, effort: SortEffort) {
         *self.shared().unsorted.effort.lock() = effort;
     }

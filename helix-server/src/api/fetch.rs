@@ -68,7 +68,7 @@ struct FetchOptions {
     is_throttled: bool,
     /// The client has taken long to read a response.
     is_slow: bool,
-    /// The client fetches without long pauses, so it will take what is read ahead.
+    /// The client fetches without long pauses, so reading ahead pays.
     prefetches: bool,
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct Receiver<T> {
     arrived: Arc<Notify>,
 }
 
-/// Lasts until the receiver next takes messages. One message that is sent with it until then wakes nobody.
+/// Lasts until the receiver next takes messages. The first message sent with it doesn't wake the receiver.
 #[derive(Clone, Default)]
 pub(super) struct Nap(Arc<AtomicBool>);
 

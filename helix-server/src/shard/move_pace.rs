@@ -14,7 +14,7 @@ const DRIFT_FACTOR: f64 = 1.001;
 const NEW_REPLICAS: u64 = 3;
 /// The rate is so many sixteenths of the limit.
 const STEPS: std::ops::RangeInclusive<u64> = 3..=16;
-/// A rate up to this disturbs nobody.
+/// Moves never slow down below this rate.
 const HARMLESS_BYTES_PER_S: u64 = 20 << 20;
 
 #[derive(Debug)]

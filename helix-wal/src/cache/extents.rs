@@ -76,7 +76,8 @@ impl Extents {
         extent.bytes.get_or_init(|| read().unwrap_or_default());
     }
 
-    /// Keeps it until `wanted_bytes` are taken. False if there is no room: evicting others would waste their reads.
+    /// Keeps it until `wanted_bytes` are taken. False if there is no room: evicting others would waste
+    /// their reads.
     pub(crate) fn keep(&self, segment: SegmentId, extent: &Arc<Extent>, wanted_bytes: u64) -> bool {
         let (mut all, key) = (self.prefetched.lock(), (segment, extent.position));
         let fits = all.bytes + extent.len_bytes() <= self.max_prefetched_bytes

@@ -41,7 +41,7 @@ const MIN_QUEUED: usize = 4;
 const CHEAP_PARTS: u64 = 8;
 const TINY_PIECE_BYTES: u64 = 1 << 10;
 
-/// Which scattered groups are sorted although nobody has read them from disk.
+/// The scattered groups that the log sorts without demand from readers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SortEffort {

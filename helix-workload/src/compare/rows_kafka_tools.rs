@@ -121,7 +121,7 @@ fn parse_consumed(line: &str) -> Option<u64> {
 struct Tool {
     class: &'static str,
     child: Child,
-    /// A pipe would block the tool while nobody reads it.
+    /// A full pipe would block the tool.
     output: PathBuf,
 }
 
