@@ -42,6 +42,12 @@ impl Holdings {
         self.identities.get(&place).map(|(replica, _)| *replica)
     }
 
+    /// The disks of these nodes, which have one bit each.
+    pub(super) fn disks(&self, nodes: u32) -> Vec<ReplicaId> {
+        let named = self.identities.iter().filter(|(place, _)| nodes & (1 << **place) != 0);
+        named.map(|(_, (replica, _))| *replica).collect()
+    }
+
     /// Records an appended entry. Returns false if a different one with its index and term exists.
     pub(super) fn record(&mut self, group: GroupId, entry: &Entry<Command>) -> (Logged, bool) {
         let digest = Digest::of(&entry.body);

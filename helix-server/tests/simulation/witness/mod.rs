@@ -128,6 +128,8 @@ struct Inner {
     released: BTreeSet<GroupId>,
     /// The groups that have had a joint configuration with a half of two voters.
     changed_pairs: BTreeSet<GroupId>,
+    /// Every configuration that a leader has appended.
+    configurations: BTreeMap<GroupId, Vec<(Index, Logged, Membership)>>,
     /// The committed batches of compacted topics.
     payloads: BTreeMap<GroupId, Vec<Bytes>>,
     /// Nodes with bad disks: their replicas may give up.
@@ -186,6 +188,7 @@ impl Witness {
             lasting: BTreeSet::new(),
             released: BTreeSet::new(),
             changed_pairs: BTreeSet::new(),
+            configurations: BTreeMap::new(),
             payloads: BTreeMap::new(),
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
@@ -631,11 +634,12 @@ impl Inner {
 
     /// A leader appends a new entry.
     fn on_first_append(&mut self, place: Place, group: GroupId, entry: &Entry<Command>) {
-        if let Body::Membership(members) = &entry.body
-            && members.is_joint()
-            && [&members.voters, &members.outgoing].iter().any(|half| half.len() == 2)
-        {
-            self.changed_pairs.insert(group);
+        if let Body::Membership(members) = &entry.body {
+            let logged = Logged { term: entry.term, digest: Digest::of(&entry.body) };
+            self.configurations.entry(group).or_default().push((entry.index, logged, members.clone()));
+            if members.is_joint() && [&members.voters, &members.outgoing].iter().any(|half| half.len() == 2) {
+                self.changed_pairs.insert(group);
+            }
         }
         let takes_over = is_takeover_between(entry.prev_term, entry.term);
         if takes_over {
@@ -736,7 +740,7 @@ impl Inner {
         let Some(held_by) = self.holdings.holders(group, entry, must_be_synced, known_incarnations) else {
             return;
         };
-        if (held_by.count_ones() as usize) <= voters / 2 {
+        if (held_by.count_ones() as usize) <= voters / 2 && !self.is_quorum_at(place, group, index, held_by) {
             let text = format!(
                 "node {}, group {group}: {index} of {} counts as committed, but only nodes {held_by:#b} have stored it",
                 place + 1,
@@ -744,6 +748,19 @@ impl Inner {
             );
             self.report_violation(text);
         }
+    }
+
+    /// Whether `nodes` are a quorum of a configuration under which a leader can commit `index`: the last one
+    /// before it, or the next. A configuration counts once it is appended, also for the entries before it.
+    fn is_quorum_at(&self, place: Place, group: GroupId, index: Index, nodes: u32) -> bool {
+        let (log, disks) = (&self.replicas[&(place, group)].log, self.holdings.disks(nodes));
+        let all = self.configurations.get(&group).into_iter().flatten();
+        let in_log = all.filter(|(at, logged, _)| log.has(*at, *logged));
+        let around = [in_log.clone().rfind(|it| it.0 <= index), in_log.clone().find(|it| it.0 >= index)];
+        around.into_iter().flatten().any(|(.., members)| {
+            let mut halves = [&members.voters, &members.outgoing].into_iter().filter(|half| !half.is_empty());
+            halves.all(|half| half.iter().filter(|voter| disks.contains(voter)).count() > half.len() / 2)
+        })
     }
 
     fn voters(&self, group: GroupId) -> usize {
