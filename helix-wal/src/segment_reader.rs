@@ -48,8 +48,10 @@ impl LoadedExtent {
         entry: &EntryMeta,
     ) -> Result<Option<(FrameHeader, Payload)>, ReadError> {
         let decode =
-            |bytes| decode_frame(segment, bytes, self.extent.position, entry.position, entry.payload_len);
-        match self.extent.bytes().and_then(decode) {
+            |bytes| split_frame(segment, bytes, self.extent.position, entry.position, entry.payload_len);
+        let is_intact =
+            |(_, payload): &(_, Payload)| self.extent.has_verified(entry.position) || payload.verify();
+        match self.extent.bytes().and_then(decode).filter(is_intact) {
             Some((header, payload)) if self.is_copied => Ok(Some((
                 header,
                 Payload::from_bytes_verified(Bytes::copy_from_slice(&payload.to_bytes()), header.payload_crc),
@@ -299,6 +301,17 @@ fn decode_frame(
     position: u64,
     payload_len: u32,
 ) -> Option<(FrameHeader, Payload)> {
+    split_frame(segment, bytes, from, position, payload_len).filter(|(_, payload)| payload.verify())
+}
+
+/// The same, but only the header is verified.
+fn split_frame(
+    segment: &Segment,
+    bytes: &Bytes,
+    from: u64,
+    position: u64,
+    payload_len: u32,
+) -> Option<(FrameHeader, Payload)> {
     let at = usize::try_from(position - from).ok()?;
     let header = FrameHeader::decode(bytes.get(at..)?, &segment.seed, position)?;
     if header.payload_len != payload_len {
@@ -310,7 +323,7 @@ fn decode_frame(
         return None;
     }
     let payload = Payload::from_bytes_verified(bytes.slice(payload_at..payload_end), header.payload_crc);
-    payload.verify().then_some((header, payload))
+    Some((header, payload))
 }
 
 fn stored(header: &FrameHeader, payload: Payload) -> Option<StoredRecord> {

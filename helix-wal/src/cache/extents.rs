@@ -1,6 +1,6 @@
 //! Parts of segments that are read with one request each, and those of them that wait for their readers.
 //!
-//! The index decides what a reader gets, and each frame is verified when it is taken. So nothing here has to
+//! The index decides what a reader gets, and each header is compared with it. So nothing here has to
 //! learn of changes to the log.
 
 use std::collections::BTreeMap;
@@ -11,18 +11,39 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::buffers::Buffers;
+use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::segment::Segment;
 use crate::types::SegmentId;
 
 pub(crate) struct Extent {
     pub(crate) position: u64,
     pub(crate) end: u64,
-    bytes: OnceLock<Bytes>,
+    /// The frames that it is read for, by position.
+    frames: Vec<(u64, u64)>,
+    /// With whether all of these frames are intact.
+    bytes: OnceLock<(Bytes, bool)>,
 }
 
 impl Extent {
-    pub(crate) fn new((position, end): (u64, u64)) -> Arc<Self> {
-        Arc::new(Self { position, end, bytes: OnceLock::new() })
+    /// For at least one frame, each with its position and its end.
+    pub(crate) fn new(frames: &[(u64, u64)]) -> Arc<Self> {
+        let (position, end) = (frames[0].0, frames[frames.len() - 1].1);
+        Arc::new(Self { position, end, frames: frames.to_vec(), bytes: OnceLock::new() })
+    }
+
+    /// Whether the checksum of the payload in the frame at this position is known to be right.
+    pub(crate) fn has_verified(&self, position: u64) -> bool {
+        self.bytes.get().is_some_and(|it| it.1)
+            && self.frames.binary_search_by_key(&position, |it| it.0).is_ok()
+    }
+
+    fn verify(&self, segment: &Segment, bytes: &[u8]) -> Option<()> {
+        self.frames.iter().try_for_each(|&(position, _)| {
+            let frame = bytes.get((position - self.position) as usize..)?;
+            let header = FrameHeader::decode(frame, &segment.seed, position)?;
+            let payload = frame.get(FRAME_HEADER_BYTES..)?.get(..header.payload_len as usize)?;
+            (crc32fast::hash(payload) == header.payload_crc).then_some(())
+        })
     }
 
     pub(crate) fn len_bytes(&self) -> u64 {
@@ -31,7 +52,7 @@ impl Extent {
 
     /// `None` until it is loaded.
     pub(crate) fn bytes(&self) -> Option<&Bytes> {
-        self.bytes.get()
+        self.bytes.get().map(|it| &it.0)
     }
 }
 
@@ -73,7 +94,12 @@ impl Extents {
     pub(crate) fn load(&self, segment: &Segment, extent: &Extent) {
         self.prefetched.lock().is_used = true;
         let read = || self.buffers.read(&*segment.file, extent.len_bytes() as usize, extent.position);
-        extent.bytes.get_or_init(|| read().unwrap_or_default());
+        extent.bytes.get_or_init(|| {
+            // Here, no client waits for the checksums of a prefetched extent.
+            let bytes = read().unwrap_or_default();
+            let is_intact = extent.verify(segment, &bytes).is_some();
+            (bytes, is_intact)
+        });
     }
 
     /// Keeps it until `wanted_bytes` are taken. False if there is no room: evicting others would waste
@@ -126,7 +152,7 @@ impl Extents {
 #[test]
 fn an_extent_keeps_its_room_until_it_is_taken_or_old() {
     let (extents, segment) = (Extents::new(200), SegmentId(1));
-    let [first, second] = [(0, 60), (60, 120)].map(Extent::new);
+    let [first, second] = [(0, 60), (60, 120)].map(|it| Extent::new(&[it]));
     assert!(extents.keep(segment, &first, 50));
     let fits_after = |bytes| {
         extents.take(segment, &first, bytes);

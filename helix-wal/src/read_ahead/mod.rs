@@ -124,7 +124,7 @@ fn cover(shared: &WalShared, segment: &Segment, mut frames: Vec<Piece>) -> Vec<(
             None if bytes < LARGE_BYTES => thin.extend(together),
             // Its reader checks the length first.
             None if bytes > MAX_CALL_BYTES => {}
-            None => extents.push((Extent::new((position, together[count - 1].1)), bytes)),
+            None => extents.push((Extent::new(together), bytes)),
         }
         rest = &rest[count..];
     }
