@@ -35,12 +35,14 @@ use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::coordinator::transactions::state::Member;
 use crate::env::clock::Time;
+use crate::env::relay::Gathering;
 use crate::ops::mirror_fields::is_tagged;
 use crate::partition::append_request::{
     Acks, AppendError, AppendRequest, AppendResult, Role, append_replies,
 };
 use crate::partition::batch::{BatchError, BatchHeader, InvalidRecord, ProduceRules, ValidBatch};
 use crate::partition::producers::SentBatch;
+use crate::partition::slices::SMALL_CHUNK_BYTES;
 use crate::partition::transactions::TransactionRefusal;
 use crate::partition::view::PartitionView;
 use crate::security::acl::{Operation, ResourceKind};
@@ -180,6 +182,7 @@ async fn append(
     let (replies, outcome) = append_replies(if role.is_ok() { ready.len() } else { 0 }, admission.permits);
     match role {
         Ok(role) => {
+            let _gathering = Gathering::begin();
             for (Ready { topic, view, batch, .. }, reply) in ready.into_iter().zip(replies) {
                 // It may have been adopted while the request waited.
                 if topic.name == internal_topics::SCHEMAS_TOPIC && services.schemas.owns_topic() {
@@ -321,9 +324,10 @@ async fn validate(
 }
 
 /// Copies records that are a small part of their request. Partitions keep recent records in memory, and would
-/// keep the whole request with them.
+/// keep the whole request with them. The smallest are copied anyway, when they become an entry.
 fn detach(data: &mut PartitionProduceData, request_bytes: usize) {
-    if let Some(records) = data.records.as_mut().filter(|records| records.len() < request_bytes / 4) {
+    let sizes = SMALL_CHUNK_BYTES..request_bytes / 4;
+    if let Some(records) = data.records.as_mut().filter(|records| sizes.contains(&records.len())) {
         *records = Bytes::copy_from_slice(records);
     }
 }

@@ -10,12 +10,12 @@ use super::Broker;
 use crate::entry::ToWal;
 use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Stored, Wanted};
-use crate::partition::slices::Slice;
+use crate::partition::slices::{SMALL_CHUNK_BYTES, Slice};
 use crate::partition::transactions::Aborted;
 use crate::partition::view::PartitionView;
 
 /// Chunks of this average size cost less to send than to copy together.
-const SMALL_CHUNK_BYTES: usize = 2048;
+const UNGATHERED_BYTES: usize = SMALL_CHUNK_BYTES / 2;
 
 /// Why stored records could not be read.
 #[derive(Debug, Error)]
@@ -213,7 +213,7 @@ impl Reading {
         });
         self.bytes += result.as_ref().map_or(0, |slice| slice.bytes);
         self.results.push(
-            result.map(|it| if it.bytes < it.chunks.len() * SMALL_CHUNK_BYTES { it.gathered() } else { it }),
+            result.map(|it| if it.bytes < it.chunks.len() * UNGATHERED_BYTES { it.gathered() } else { it }),
         );
     }
 

@@ -12,6 +12,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk_meter;
+pub(crate) mod doorbell;
 pub(crate) mod memory;
 mod metered_disk;
 mod observe;

@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -37,6 +38,8 @@ struct Round {
     /// 0 outside of a round.
     turns_left: usize,
     woken: VecDeque<Arc<Runner>>,
+    /// While a [`Gathering`] lasts: the woken tasks that are left to tokio.
+    gathered: Option<Vec<Arc<Runner>>>,
 }
 
 struct Runner {
@@ -61,6 +64,25 @@ pub(crate) fn release() {
     });
     for runner in woken {
         runner.own.wake();
+    }
+}
+
+/// Until it is dropped, the tasks that this thread wakes don't start. Another thread would otherwise take the
+/// first of many messages alone, and spend a round and a system call on it. Never held across an `await`.
+pub(crate) struct Gathering(PhantomData<*const ()>);
+
+impl Gathering {
+    pub(crate) fn begin() -> Self {
+        ROUND.with_borrow_mut(|round| _ = round.gathered.get_or_insert_default());
+        Self(PhantomData)
+    }
+}
+
+impl Drop for Gathering {
+    fn drop(&mut self) {
+        for runner in ROUND.with_borrow_mut(|round| round.gathered.take()).into_iter().flatten() {
+            runner.own.wake();
+        }
     }
 }
 
@@ -151,11 +173,15 @@ impl Runner {
     fn schedule(self: &Arc<Self>) {
         let joins = |round: &RefCell<Round>| {
             let mut round = round.borrow_mut();
-            round.turns_left = round.turns_left.checked_sub(1).filter(|_| round.node == self.node)?;
-            round.woken.push_back(Arc::clone(self));
+            if round.turns_left > 0 && round.node == self.node && self.is_quick.load(Ordering::Relaxed) {
+                round.turns_left -= 1;
+                round.woken.push_back(Arc::clone(self));
+            } else {
+                round.gathered.as_mut()?.push(Arc::clone(self));
+            }
             Some(())
         };
-        if !self.is_quick.load(Ordering::Relaxed) || ROUND.try_with(joins) != Ok(Some(())) {
+        if ROUND.try_with(joins) != Ok(Some(())) {
             self.own.wake();
         }
     }
@@ -223,6 +249,20 @@ mod tests {
         assert!(tasks.remove(1).await.unwrap_err().is_panic());
         drop(first);
         tasks.remove(0).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_starts_once_the_gathering_ends() {
+        let (first, mut tasks, last) = chain(&[1]);
+        let _task = tokio::spawn(tasks.remove(0));
+        tokio::task::yield_now().await;
+        let gathering = Gathering::begin();
+        first.send(1).unwrap();
+        tokio::task::yield_now().await;
+        assert!(last.is_empty());
+        drop(gathering);
+        tokio::task::yield_now().await;
+        assert_eq!(last.len(), 1);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -14,7 +14,7 @@ const LENGTH_PREFIX_BYTES: usize = 12;
 const PEEK_BYTES: usize = 27;
 /// Shorter chunks are copied together, because each chunk needs extra memory and an entry in the system call
 /// that writes it.
-const SMALL_CHUNK_BYTES: usize = 4096;
+pub(crate) const SMALL_CHUNK_BYTES: usize = 4096;
 
 /// Record batches for one partition of a fetch response.
 #[derive(Debug, Default, Clone)]
