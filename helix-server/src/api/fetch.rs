@@ -273,6 +273,8 @@ async fn wait_and_read(
                 () = &mut interrupted => true,
             };
             let joined = plan.extend().await;
+            // A topic was deleted, or a right revoked.
+            let is_over = is_over || !joined.iter().all(PlannedPartition::exists);
             watches.extend(views(joined).map(|view| view.watch(&notify)));
             baseline.0.extend(Baseline::of(joined, options.read_committed).0);
             missing_bytes = still_missing(broker, joined, missing_bytes, options).await;

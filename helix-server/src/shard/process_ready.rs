@@ -241,7 +241,7 @@ impl Shard {
                 drop(permits);
                 match result {
                     Ok(()) => {
-                        shards.send_waking(&waking, shard_of, ShardMessage::Stored { positions, durability })
+                        shards.send_waking(&waking, shard_of, ShardMessage::Stored { positions, durability });
                     }
                     Err(error) => on_append_error(&shards, &fatal, positions, &error),
                 }

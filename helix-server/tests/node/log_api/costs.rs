@@ -145,5 +145,13 @@ async fn a_session_looks_only_at_partitions_with_news() {
     assert_eq!(tokio::join!(next(3000, &[]), three).0.len(), 3, "their bytes add up");
     assert_eq!(delete_records(&mut other, 1).await, (0, 1));
     assert_eq!(next(0, &[(1, 2), (2, 2), (3, 2), (9, 0)]).await, [(0, 1, false), (9, 0, true)]);
+
+    assert_eq!(next(0, &[(9, 1)]).await, []);
+    let delete = kafka_protocol::messages::DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name()])
+        .with_timeout_ms(TIMEOUT_MS);
+    let deleting = call(&mut other, ApiKey::DeleteTopics, 5, &delete);
+    let (gone, _): (_, kafka_protocol::messages::DeleteTopicsResponse) = tokio::join!(next(1, &[]), deleting);
+    assert!(!gone.is_empty(), "a deletion ends the wait");
     node.end().await;
 }
