@@ -21,18 +21,28 @@ pub(super) struct CheckpointQueue {
     allowance_bytes: u64,
     /// In this round, and beyond the allowances of earlier ones.
     spent_bytes: u64,
+    /// A segment was filled since the last tick.
+    is_busy: bool,
 }
 
 impl CheckpointQueue {
     /// These groups have new entries.
     pub(super) fn begin_round(&mut self, groups: Vec<GroupId>, allowance_bytes: u64) {
         self.round += 1;
+        self.is_busy |= !groups.is_empty();
         self.allowance_bytes = allowance_bytes;
         self.spent_bytes =
             self.spent_bytes.saturating_sub(allowance_bytes).min(MAX_WAITED_ROUNDS * allowance_bytes);
         self.waiting.extend(
             groups.into_iter().filter(|group| self.listed.insert(*group)).map(|group| (group, self.round)),
         );
+    }
+
+    /// Without a new segment since the last call, the disk has time, and all are due.
+    pub(super) fn tick(&mut self) {
+        if !std::mem::take(&mut self.is_busy) {
+            self.round += MAX_WAITED_ROUNDS;
+        }
     }
 
     pub(super) fn take_due(&mut self) -> Option<GroupId> {
@@ -63,4 +73,15 @@ fn checkpoints_take_turns_within_the_allowance_and_never_wait_long() {
         counts
     };
     assert_eq!([10, 20, 100, 1_000_000].map(counts), [[120; 3], [60; 3], [12; 3], [4, 3, 3]]);
+}
+
+#[test]
+fn a_quiet_node_catches_up() {
+    let mut queue = CheckpointQueue::default();
+    queue.begin_round((0..3).map(GroupId).collect(), 0);
+    let due = [(); 2].map(|()| {
+        queue.tick();
+        std::iter::from_fn(|| queue.take_due()).count()
+    });
+    assert_eq!(due, [0, 3]);
 }

@@ -57,6 +57,7 @@ impl Shard {
             self.forget_deleted_leaders();
         }
         if self.ticks.is_multiple_of(CHECKPOINT_TICKS) {
+            self.checkpoints.tick();
             self.checkpoint_in_turn(Vec::new());
         }
         if self.ticks.is_multiple_of(RECONCILE_TICKS) {
