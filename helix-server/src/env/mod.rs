@@ -12,7 +12,6 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk_meter;
-pub(crate) mod doorbell;
 pub(crate) mod memory;
 mod metered_disk;
 mod observe;

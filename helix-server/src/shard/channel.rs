@@ -3,31 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, mpsc};
-
-use crate::env::doorbell::Doorbell;
 
 #[derive(Debug)]
 pub(super) struct Sender<T> {
     queue: mpsc::UnboundedSender<T>,
     arrived: Arc<Notify>,
-    doorbell: Option<Arc<Doorbell>>,
 }
 
 pub(crate) struct Receiver<T> {
     queue: mpsc::UnboundedReceiver<T>,
     arrived: Arc<Notify>,
-    doorbell: Option<Arc<Doorbell>>,
-}
-
-/// How a message wakes its receiver.
-pub(super) enum Waking {
-    AtOnce,
-    /// Only if this has ended.
-    After(Nap),
-    /// For a thread outside of the runtime. It costs an idle runtime less, but a busy one notices it later.
-    Doorbell,
 }
 
 /// Lasts until the receiver next takes messages. The first message sent with it doesn't wake the receiver.
@@ -43,21 +29,15 @@ impl Nap {
 
 pub(super) fn channel<T>() -> (Sender<T>, Receiver<T>) {
     let ((sender, queue), arrived) = (mpsc::unbounded_channel(), Arc::default());
-    let doorbell = Doorbell::new().map(Arc::new);
-    (
-        Sender { queue: sender, arrived: Arc::clone(&arrived), doorbell: doorbell.clone() },
-        Receiver { queue, arrived, doorbell },
-    )
+    (Sender { queue: sender, arrived: Arc::clone(&arrived) }, Receiver { queue, arrived })
 }
 
 impl<T> Sender<T> {
     /// False if the receiver is gone.
-    pub(super) fn send(&self, message: T, waking: &Waking) -> bool {
+    pub(super) fn send(&self, message: T, nap: Option<&Nap>) -> bool {
         let is_sent = self.queue.send(message).is_ok();
-        match waking {
-            Waking::After(nap) if !nap.end() => {}
-            Waking::Doorbell if self.doorbell.as_ref().is_some_and(|it| it.ring()) => {}
-            _ => self.arrived.notify_one(),
+        if nap.is_none_or(Nap::end) {
+            self.arrived.notify_one();
         }
         is_sent
     }
@@ -67,11 +47,7 @@ impl<T> Receiver<T> {
     pub(super) async fn arrival(&self) {
         tokio::task::coop::consume_budget().await;
         while self.queue.is_empty() {
-            tokio::select! {
-                biased;
-                () = self.arrived.notified() => {}
-                Some(()) = OptionFuture::from(self.doorbell.as_deref().map(Doorbell::rung)) => {}
-            }
+            self.arrived.notified().await;
         }
     }
 
@@ -88,25 +64,11 @@ async fn only_a_message_during_its_nap_wakes_nobody() {
     let ((sender, mut receiver), mut messages) = (channel(), Vec::new());
     let [late, early] = [Nap::default(), Nap::default()];
     receiver.take(Some(late.clone()), &mut messages, 9);
-    for (waking, wakes) in
-        [(Waking::After(late), true), (Waking::After(early), false), (Waking::AtOnce, true)]
-    {
+    for (nap, wakes) in [(Some(&late), true), (Some(&early), false), (None, true)] {
         let mut arrival = Box::pin(receiver.arrival());
-        assert!(futures_util::poll!(&mut arrival).is_pending() && sender.send(wakes, &waking));
+        assert!(futures_util::poll!(&mut arrival).is_pending() && sender.send(wakes, nap));
         assert_eq!(futures_util::poll!(arrival).is_ready(), wakes);
         receiver.take(None, &mut messages, 9);
     }
     assert_eq!(messages, [true, false, true]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_doorbell_wakes_for_each_message() {
-    let ((sender, mut receiver), mut messages) = (channel(), Vec::new());
-    for number in 0..1000 {
-        let mut arrival = Box::pin(receiver.arrival());
-        assert!(futures_util::poll!(&mut arrival).is_pending() && sender.send(number, &Waking::Doorbell));
-        arrival.await;
-        receiver.take(None, &mut messages, 9);
-    }
-    assert!(messages.into_iter().eq(0..1000));
 }

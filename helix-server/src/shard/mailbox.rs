@@ -18,7 +18,7 @@ use helix_wal::Offset;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::channel::{Receiver, Sender, Waking, channel};
+use super::channel::{Nap, Receiver, Sender, channel};
 use super::entries::Unreadable;
 use super::given_up_file::GivenUpFile;
 use crate::config::topic::TopicConfig;
@@ -322,13 +322,13 @@ impl Shards {
         self.send_to(self.shard_of(group), message);
     }
 
-    /// Like [`Self::send`], with another way to wake the shard.
-    pub(super) fn send_waking(&self, waking: &Waking, group: GroupId, message: ShardMessage) {
-        self.mailboxes[self.shard_of(group)].send(message, waking);
+    /// Like [`Self::send`], for a message that can wait for the end of this nap.
+    pub(super) fn send_during(&self, nap: Option<&Nap>, group: GroupId, message: ShardMessage) {
+        self.mailboxes[self.shard_of(group)].send(message, nap);
     }
 
     fn send_to(&self, shard: usize, message: ShardMessage) {
-        if !self.mailboxes[shard].send(message, &Waking::AtOnce) {
+        if !self.mailboxes[shard].send(message, None) {
             tracing::debug!(shard, "dropping a message to a stopped shard");
         }
     }

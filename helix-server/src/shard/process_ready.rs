@@ -21,9 +21,7 @@ use crate::env::relay::Gathering;
 use crate::ops::fatal::Fatal;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::Head;
-use crate::partition::slices::SMALL_CHUNK_BYTES;
 use crate::shard::Shards;
-use crate::shard::channel::Waking;
 use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_head};
 use crate::shard::core::Shard;
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_wal};
@@ -231,7 +229,11 @@ impl Shard {
             let (positions, durability) = (run.positions, run.durability);
             let wal_durability = to_wal(durability);
             let shard_of = positions[0].0;
-            let waking = self.waking(&positions, &run.records);
+            // The response of a follower will wake the shard.
+            let nap = positions
+                .iter()
+                .all(|(group, index, _)| self.awaits_follower(*group, *index))
+                .then(|| self.nap.get_or_insert_default().clone());
             if planted("acknowledged-before-written") {
                 self.context
                     .shards
@@ -240,27 +242,16 @@ impl Shard {
             self.context.wal.append(run.records, wal_durability, move |result| {
                 drop(permits);
                 match result {
-                    Ok(()) => {
-                        shards.send_waking(&waking, shard_of, ShardMessage::Stored { positions, durability });
-                    }
+                    Ok(()) => shards.send_during(
+                        nap.as_ref(),
+                        shard_of,
+                        ShardMessage::Stored { positions, durability },
+                    ),
                     Err(error) => on_append_error(&shards, &fatal, positions, &error),
                 }
             });
         }
         self.sync(writes.syncs);
-    }
-
-    /// How the shard learns that these records are stored.
-    fn waking(&mut self, positions: &[(GroupId, Index, Term)], records: &[Record]) -> Waking {
-        if positions.iter().all(|(group, index, _)| self.awaits_follower(*group, *index)) {
-            // The response of a follower will wake it.
-            Waking::After(self.nap.get_or_insert_default().clone())
-        } else if matches!(records, [only] if only.payload.len() < SMALL_CHUNK_BYTES) {
-            // A busy shard would have more to write.
-            Waking::Doorbell
-        } else {
-            Waking::AtOnce
-        }
     }
 
     fn awaits_follower(&mut self, group: GroupId, index: Index) -> bool {
