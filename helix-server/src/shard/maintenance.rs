@@ -38,6 +38,7 @@ impl Shard {
             self.publish_status();
             self.publish_digests();
             self.write_refused_starts();
+            self.context.throttle.observe();
             self.trim_history();
         } else if !self.newly_led.is_empty() {
             self.publish_newly_led();

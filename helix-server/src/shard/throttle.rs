@@ -122,15 +122,22 @@ impl Throttle {
         of_receivers.into_iter().chain(self.config.get().move_send_rate()).min()
     }
 
+    /// Learns how long producers wait without moves.
+    pub(super) fn observe(&self) {
+        self.pace.lock().observe(Instant::now(), self.metrics.produce_totals(), false);
+    }
+
     fn yielding(&self, limit_bytes_per_s: u64) -> u64 {
         let mut pace = self.pace.lock();
-        pace.observe(Instant::now(), self.metrics.produce_totals());
+        pace.observe(Instant::now(), self.metrics.produce_totals(), true);
         pace.rate(limit_bytes_per_s)
     }
 
     /// How much to read at a time. At a low rate, other partitions would wait long after a large read.
     pub(crate) fn read_bytes(&self) -> usize {
-        self.send_rate().map_or(MAX_READ_BYTES, |rate| (rate / 8).clamp(1, MAX_READ_BYTES)) as usize
+        let Some(rate) = self.send_rate() else { return MAX_READ_BYTES as usize };
+        let is_yielding = self.pace.lock().rate(rate) < rate;
+        (rate / 8).clamp(1, if is_yielding { MAX_READ_BYTES / 4 } else { MAX_READ_BYTES }) as usize
     }
 
     /// Waits until these bytes may be sent.
