@@ -17,6 +17,7 @@ pub mod config;
 mod console;
 pub mod controller;
 mod coordinator;
+mod cpu_time;
 mod decoding;
 pub mod durable;
 pub mod entry;

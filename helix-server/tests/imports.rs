@@ -38,6 +38,7 @@ const LAYERS: &[&[&str]] = &[
         "ids",
         "levels",
         "log_limit",
+        "cpu_time",
         "long_work",
         "manual",
         "ordered",

@@ -91,7 +91,7 @@ impl RegistryPort {
             body,
             ..RestRequest::new(method, head.uri.path_and_query().map_or("/", |it| it.as_str()), "")
         };
-        let RestResponse { status, body } = viewer.ask_registry(request).await;
+        let RestResponse { status, body } = viewer.ask_registry(request.sent_by(client(&head.headers))).await;
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if body.len() <= CHUNK_BYTES {
             return Ok((status, body).into_response());
@@ -159,4 +159,10 @@ impl RegistryPort {
         verified.insert(hash, (user.clone(), Instant::now()));
         Ok(user.principal)
     }
+}
+
+/// Libraries differ in how they number Protobuf's messages.
+fn client(headers: &HeaderMap) -> &str {
+    let header = ["confluent-client-version", "user-agent"].into_iter().find_map(|it| headers.get(it));
+    header.and_then(|it| it.to_str().ok()).unwrap_or_default()
 }

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::oneshot;
 
 use super::groups::consumer::call::{Matched, Matching};
 use crate::budget::Budget;
+use crate::cpu_time::cpu_time;
 use crate::env::Env;
 use crate::log_limit::LogLimit;
 use crate::pattern::{Expression, PatternError, Search};
@@ -115,11 +115,6 @@ impl Matcher {
         });
         matched.await.unwrap_or(Matched { matching, topics: Err(PatternError::Busy) })
     }
-}
-
-/// Unlike the time of day, it does not make a busy machine refuse patterns.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]

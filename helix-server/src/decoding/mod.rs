@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::coordinator::{groups, transactions};
 use crate::partition::batch::codec::Record;
-use crate::schemas::Framed;
+use crate::schemas::{Framed, ID_HEADERS};
 
 /// The JSON of an internal record is built as a tree, which is many times as large.
 const MAX_INTERNAL_BYTES: usize = 256 << 10;
@@ -51,12 +51,14 @@ impl Side {
         }
     }
 
+    /// The subject that serializers use by default.
+    pub(crate) fn subject(self, topic: &str) -> String {
+        [topic, self.name()].join("-")
+    }
+
     /// The header in which Confluent's serializers can put the id of the schema.
     pub(crate) const fn schema_header(self) -> &'static str {
-        match self {
-            Self::Key => "__key_schema_id",
-            Self::Value => "__value_schema_id",
-        }
+        ID_HEADERS[self as usize]
     }
 }
 

@@ -7,6 +7,7 @@ use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::findings::{Findings, Verdict};
+use super::protobuf::{Client, Indexes, Leniency};
 use super::source::{SchemaError, Source};
 use super::{avro, json, protobuf};
 
@@ -58,8 +59,7 @@ impl Definition {
                 of_json(documents.root.to_string(), json::check(&documents).err(), Model::Json(documents))
             }
             Kind::Protobuf => {
-                let text = protobuf::to_text(text, references)?;
-                let file = protobuf::Compiled::parse(&text, references)?;
+                let (file, text) = protobuf::Compiled::of_any(text, references)?;
                 Ok(Self {
                     text,
                     normal_form: file.normal_form()?,
@@ -85,6 +85,38 @@ impl Definition {
     /// What the normal form leaves out, although the records of some clients depend on it.
     pub(crate) fn layout(&self) -> String {
         if let Model::Protobuf(file) = &self.model { file.layout() } else { String::new() }
+    }
+
+    /// The same for all that clients and other registries make of it. Nothing stored depends on it.
+    pub(crate) fn lenient_form(&self, leniency: Leniency) -> Result<String, SchemaError> {
+        match &self.model {
+            Model::Avro(schema) => Ok(avro::Essence::of(schema).form),
+            Model::Protobuf(file) => file.lenient_form(leniency),
+            Model::Json(_) => Ok(self.normal_form.clone()),
+        }
+    }
+
+    /// Whether it says something that the lenient form leaves out.
+    pub(crate) fn has_extras(&self) -> bool {
+        matches!(&self.model, Model::Avro(schema) if avro::Essence::of(schema).is_partial)
+    }
+
+    pub(crate) const fn is_descriptor(&self) -> bool {
+        matches!(&self.model, Model::Protobuf(file) if file.is_descriptor)
+    }
+
+    pub(crate) const fn has_lost_options(&self) -> bool {
+        matches!(&self.model, Model::Protobuf(file) if file.has_lost_options)
+    }
+
+    pub(crate) fn indexes(&self) -> Indexes {
+        if let Model::Protobuf(file) = &self.model { file.indexes.clone() } else { Indexes::default() }
+    }
+
+    /// Another text, if some clients would not read this one as its producer means it.
+    pub(crate) fn text_for(&self, client: Client, normalizes: bool) -> Result<Option<String>, SchemaError> {
+        let Model::Protobuf(file) = &self.model else { return Ok(None) };
+        Ok(Some(file.text_for(&self.text, client, normalizes)?).filter(|it| *it != self.text))
     }
 
     /// A Protobuf file as a descriptor in Base64. Other formats have only their text.

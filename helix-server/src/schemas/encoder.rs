@@ -52,6 +52,25 @@ impl Encoder {
         (read == wanted && found.as_deref() == message).then_some(record)
     }
 
+    /// Whether a record would change on its way through JSON.
+    pub(crate) fn would_lose(&self, stored: Framed<'_>) -> bool {
+        // Encoding sorts the keys of maps.
+        let sorted = |mut bytes: Vec<u8>| {
+            bytes.sort_unstable();
+            bytes
+        };
+        let mut json = Vec::new();
+        match &self.format {
+            Format::Protobuf(schema) => {
+                schema.hides_fields(&[stored.in_header.unwrap_or_default(), stored.payload].concat())
+            }
+            Format::Avro(schema) if schema.write_json(stored.payload, &mut json).is_ok() => self
+                .encode(&json)
+                .is_ok_and(|again| sorted(again) != sorted([&self.prefix(), stored.payload].concat())),
+            _ => false,
+        }
+    }
+
     /// A whole key or value. An error names the field.
     pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, SchemaError> {
         serde_json::from_slice::<IgnoredAny>(json).map_err(|error| {

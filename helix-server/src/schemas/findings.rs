@@ -3,9 +3,11 @@
 use std::fmt::Display;
 
 use super::source::SchemaError;
+use crate::cpu_time::CpuDeadline;
 
 const MAX_REASONS: usize = 10;
 const MAX_STEPS: usize = 1_000_000;
+const UNTIMED_STEPS: usize = 1000;
 const MAX_DEPTH: usize = 128;
 /// So many bytes of names or values cost as much as a step.
 const STEP_BYTES: usize = 64;
@@ -18,11 +20,31 @@ pub(crate) struct Findings {
     pub(crate) reasons: Vec<String>,
     pub(crate) steps: usize,
     depth: usize,
+    deadline: CpuDeadline,
+    /// When the clock was last read.
+    timed_steps: usize,
 }
 
 impl Findings {
+    pub(crate) fn until(deadline: CpuDeadline) -> Self {
+        Self { deadline, ..Self::default() }
+    }
+
+    pub(crate) fn check_time(&mut self) -> Result<(), SchemaError> {
+        self.timed_steps = self.steps;
+        if self.deadline.has_passed() {
+            return Err(SchemaError::new(
+                "comparing it takes too long: simplify it, or use a level that is NONE or not transitive",
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn step(&mut self, bytes: usize) -> Result<(), SchemaError> {
         self.steps += 1 + bytes / STEP_BYTES;
+        if self.steps > self.timed_steps + UNTIMED_STEPS {
+            self.check_time()?;
+        }
         if self.steps > MAX_STEPS || self.depth > MAX_DEPTH {
             return Err(SchemaError::new("it is too complex to compare: simplify it, or use the level NONE"));
         }

@@ -11,13 +11,17 @@ use base64::engine::general_purpose::STANDARD;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cost::MAX_PARSED_BYTES;
 use super::encoder::Encoder;
 use super::framing::SchemaId;
-use super::rest::{CONTENT_TYPE, MAX_RESPONSE_BYTES, RestRequest, RestResponse, Transport, encoded};
+use super::names::{context_of, qualified};
+use super::rest::{
+    CONTENT_TYPE, MAX_RESPONSE_BYTES, RestRequest, RestResponse, SubjectRights, Transport, encoded,
+};
 use super::schema::Schema;
 use super::source::{SchemaError, Source, check_size};
 use crate::config::{BrokerConfig, RegistryUrl};
@@ -36,6 +40,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 const MAX_FAILURES: usize = 100;
 /// Schemas that are fetched, or wait for the parser, at once.
 const MAX_LOADING: usize = 16;
+const DENIED: &str = "this needs the right Read on a topic whose subject has this schema";
 const MAX_SUBJECT_BYTES: usize = 4 << 10;
 /// The cache counts the memory of schemas, and at least this for each id.
 const MIN_ENTRY_BYTES: usize = 16 << 10;
@@ -43,7 +48,8 @@ const MIN_ENTRY_BYTES: usize = 16 << 10;
 const MIN_CACHE_BYTES: usize = 2 * MAX_PARSED_BYTES;
 const MAX_CACHE_BYTES: usize = 512 << 20;
 
-type Key = (Option<Arc<str>>, SchemaId);
+/// A user, an id, and the subject that tells its context.
+type Key = (Option<Arc<str>>, SchemaId, String);
 type Found = Result<Arc<Schema>, SchemaError>;
 
 /// A registry. It is asked once for each schema.
@@ -53,6 +59,7 @@ pub struct Registry {
     transport: Option<Transport>,
     /// Whose rights the transport has. Users share no entries of the cache.
     user: Option<Arc<str>>,
+    rights: Option<SubjectRights>,
     /// `USER:PASSWORD`.
     user_info: Option<String>,
     /// A file with the same, read for each request.
@@ -79,6 +86,16 @@ struct Stored {
     kind: Option<String>,
     schema: String,
     references: Option<Vec<Reference>>,
+    subject: Option<String>,
+    #[serde(rename = "helixRival")]
+    rival: Option<String>,
+}
+
+/// Where a GUID is used.
+#[derive(Deserialize)]
+struct Use {
+    context: String,
+    id: u32,
 }
 
 #[derive(Deserialize)]
@@ -98,9 +115,17 @@ impl Stored {
         self.schema.len() + self.references.iter().flatten().map(of_reference).sum::<usize>()
     }
 
-    /// Its references, the first one last.
+    fn context(&self) -> &str {
+        context_of(self.subject.as_deref().filter(|it| it.len() <= MAX_SUBJECT_BYTES).unwrap_or_default())
+    }
+
+    /// Its references, the first one last. They are in its context, unless they name another.
     fn take_references(&mut self) -> impl Iterator<Item = Reference> + use<> {
-        self.references.take().unwrap_or_default().into_iter().rev()
+        let (context, all) = (self.context().to_owned(), self.references.take().unwrap_or_default());
+        all.into_iter().rev().map(move |it| match it.subject.starts_with(":.") {
+            true => it,
+            false => Reference { subject: qualified(&context, &it.subject), ..it },
+        })
     }
 }
 
@@ -123,6 +148,7 @@ impl Registry {
             url: None,
             transport,
             user: None,
+            rights: None,
             user_info: None,
             credentials_file: None,
             cache: Cache::shared(MAX_CACHE_BYTES),
@@ -149,14 +175,20 @@ impl Registry {
         self.url.is_some()
     }
 
-    /// It shares the memory and the threads of this one.
-    pub(crate) fn for_user(&self, user: &str, transport: Transport) -> Self {
+    /// It shares the memory and the threads of this one. The built-in registry needs a transport.
+    pub(crate) fn for_user(
+        &self,
+        user: &str,
+        transport: Option<Transport>,
+        rights: Option<SubjectRights>,
+    ) -> Self {
         Self {
-            url: None,
-            transport: Some(transport),
+            url: self.url.clone(),
+            transport,
             user: Some(user.into()),
-            user_info: None,
-            credentials_file: None,
+            rights,
+            user_info: self.user_info.clone(),
+            credentials_file: self.credentials_file.clone(),
             cache: Arc::clone(&self.cache),
             loading: Arc::clone(&self.loading),
             parser: Arc::clone(&self.parser),
@@ -164,8 +196,8 @@ impl Registry {
         }
     }
 
-    fn key(&self, id: SchemaId) -> Key {
-        (self.user.clone(), id)
+    fn key(&self, id: SchemaId, subject: &str) -> Key {
+        (self.user.clone(), id, subject.to_owned())
     }
 
     /// Parses on the blocking threads of this environment.
@@ -175,11 +207,11 @@ impl Registry {
 
     /// What [`Self::schema`] would return without asking the registry, if anything.
     pub fn cached(&self, id: u32) -> Option<Found> {
-        self.cached_by(SchemaId::Number(id))
+        self.cached_by(SchemaId::Number(id), "")
     }
 
-    pub(crate) fn cached_by(&self, id: SchemaId) -> Option<Found> {
-        self.cache.lock().get(&self.key(id))
+    pub(crate) fn cached_by(&self, id: SchemaId, subject: &str) -> Option<Found> {
+        self.cache.lock().get(&self.key(id, subject))
     }
 
     /// The schema with this id. The registry gets three seconds, and is not asked while it is down.
@@ -187,27 +219,25 @@ impl Registry {
     /// # Errors
     /// If the registry doesn't send it, or it is not valid.
     pub async fn schema(&self, id: u32) -> Found {
-        self.schema_by(SchemaId::Number(id)).await
+        self.schema_by(SchemaId::Number(id), "").await
     }
 
-    pub(crate) async fn schema_by(&self, id: SchemaId) -> Found {
-        if let Some(found) = self.cached_by(id) {
+    /// For a record that would usually have this subject.
+    pub(crate) async fn schema_by(&self, id: SchemaId, subject: &str) -> Found {
+        if let Some(found) = self.cached_by(id, subject) {
             return found;
         }
         let busy = |_| SchemaError::new("many other schemas are loading; try again");
         let _loading = timeout(TIME_LIMIT, self.loading.acquire()).await.map_err(busy)?;
-        if let Some(found) = self.cached_by(id) {
+        if let Some(found) = self.cached_by(id, subject) {
             return found;
         }
-        let path = match id {
-            SchemaId::Number(_) => format!("schemas/ids/{id}"),
-            SchemaId::Guid(_) => format!("schemas/guids/{id}"),
-        };
+
         // JSON can be read without its schema.
-        match self.fetch(&path, |root| root.kind() != "JSON").await {
-            Ok((root, references)) => self.parse(id, root, references).await,
+        match self.fetch(self.with_id(id, subject), |root| root.kind() != "JSON").await {
+            Ok((root, references)) => self.parse(id, subject, root, references).await,
             Err(Missing::Unusable(reason)) => {
-                self.cache.lock().insert(self.key(id), Err(unusable(id, reason)))
+                self.cache.lock().insert(self.key(id, subject), Err(unusable(id, reason)))
             }
             Err(Missing::Outage(reason)) => {
                 let error = self.outage(&reason);
@@ -221,12 +251,16 @@ impl Registry {
     pub(crate) async fn encoder(&self, subject: &str, version: Option<u32>) -> Result<Encoder, SchemaError> {
         let failed =
             |reason: &dyn fmt::Display| SchemaError::new(format_args!("subject {subject:.100}: {reason}"));
+        if self.rights.as_ref().is_some_and(|sees| !sees(subject)) {
+            return Err(failed(&DENIED));
+        }
         let version = version.map_or("latest".to_owned(), |number| number.to_string());
         let path = format!("subjects/{}/versions/{version}", encoded(subject));
-        let (root, references) = self.fetch(&path, |_| true).await.map_err(|missing| match missing {
-            Missing::Outage(reason) => self.outage(&reason),
-            Missing::Unusable(reason) => failed(&reason),
-        })?;
+        let (root, references) =
+            self.fetch(self.get(&path), |_| true).await.map_err(|missing| match missing {
+                Missing::Outage(reason) => self.outage(&reason),
+                Missing::Unusable(reason) => failed(&reason),
+            })?;
         let id = root.id.ok_or_else(|| failed(&"the registry sends no id"))?;
         let turn = Arc::clone(&self.parser).lock_owned().await;
         let parsing = self.env.spawn_blocking(move || {
@@ -242,28 +276,78 @@ impl Registry {
     }
 
     /// The work holds the turn and fills the cache, so a caller that leaves causes no second parse.
-    async fn parse(&self, id: SchemaId, root: Stored, references: Vec<Source>) -> Found {
+    async fn parse(&self, id: SchemaId, subject: &str, root: Stored, references: Vec<Source>) -> Found {
         let turn = Arc::clone(&self.parser).lock_owned().await;
-        if let Some(found) = self.cache.lock().entry(&self.key(id)) {
+        if let Some(found) = self.cache.lock().entry(&self.key(id, subject)) {
             return found;
         }
-        let (cache, key) = (Arc::clone(&self.cache), self.key(id));
+        let (cache, key) = (Arc::clone(&self.cache), self.key(id, subject));
         let parsing = self.env.spawn_blocking(move || {
             let _turn = turn;
             let parsed = Schema::parse(root.kind(), &root.schema, &references);
-            cache.lock().insert(key, parsed.map(Arc::new).map_err(|error| unusable(id, error)))
+            cache.lock().insert(
+                key,
+                parsed.map(|it| Arc::new(it.with_rival(root.rival))).map_err(|error| unusable(id, error)),
+            )
         });
-        parsing.await.unwrap_or_else(|error| self.cache.lock().insert(self.key(id), Err(unusable(id, error))))
+        parsing
+            .await
+            .unwrap_or_else(|error| self.cache.lock().insert(self.key(id, subject), Err(unusable(id, error))))
+    }
+
+    async fn with_id(&self, id: SchemaId, subject: &str) -> Result<Stored, Missing> {
+        let path = match id {
+            SchemaId::Number(_) => format!("schemas/ids/{id}"),
+            SchemaId::Guid(_) => format!("schemas/guids/{id}"),
+        };
+        let in_subject = format!("{path}?subject={}&helixRival=true", encoded(subject));
+        let root: Stored = match id {
+            SchemaId::Number(_) if self.url.is_none() || subject.starts_with(":.") => {
+                self.get(&in_subject).await?
+            }
+            // Registries without contexts name no subject, and some fail if the schema has another one.
+            SchemaId::Number(_) if !subject.is_empty() => match self.get::<Stored>(&path).await {
+                Ok(root) if root.subject.is_none() => root,
+                Err(outage @ Missing::Outage(_)) => return Err(outage),
+                plain => match self.get(&in_subject).await {
+                    Err(Missing::Unusable(_)) => plain?,
+                    found => found?,
+                },
+            },
+            _ => self.get(&path).await?,
+        };
+        self.check_rights(id, &root).await.map(|()| root)
+    }
+
+    async fn check_rights(&self, id: SchemaId, root: &Stored) -> Result<(), Missing> {
+        let Some(sees) = self.rights.as_ref().filter(|sees| !root.subject.as_deref().is_some_and(sees))
+        else {
+            return Ok(());
+        };
+        let uses = match id {
+            SchemaId::Number(id) => vec![Use { context: root.context().to_owned(), id }],
+            SchemaId::Guid(guid) => self.get(&format!("schemas/guids/{guid}/ids")).await?,
+        };
+        for Use { context, id } in uses {
+            let scope =
+                if context == "." { String::new() } else { format!("&subject=:{}:", encoded(&context)) };
+            let subjects: Vec<String> =
+                self.get(&format!("schemas/ids/{id}/subjects?deleted=true{scope}")).await?;
+            if subjects.iter().any(|it| sees(it)) {
+                return Ok(());
+            }
+        }
+        Err(Missing::Unusable(DENIED.to_owned()))
     }
 
     async fn fetch(
         &self,
-        path: &str,
+        root: impl Future<Output = Result<Stored, Missing>>,
         needs_references: fn(&Stored) -> bool,
     ) -> Result<(Stored, Vec<Source>), Missing> {
         let (deadline, seconds) = (Instant::now() + TIME_LIMIT, TIME_LIMIT.as_secs());
         let silent = |_| Missing::Outage(format!("no response in {seconds} seconds"));
-        let mut root = timeout_at(deadline, self.get(path)).await.map_err(silent)??;
+        let mut root = timeout_at(deadline, root).await.map_err(silent)??;
         if !needs_references(&root) {
             return Ok((root, Vec::new()));
         }
@@ -285,7 +369,7 @@ impl Registry {
             } else if names.insert(reference.name.clone()) {
                 // Records outlive the soft deletion of their schemas.
                 let (subject, version) = (encoded(&reference.subject), reference.version);
-                let mut stored =
+                let mut stored: Stored =
                     self.get(&format!("subjects/{subject}/versions/{version}?deleted=true")).await?;
                 bytes += stored.bytes();
                 let indirect = stored.take_references();
@@ -296,7 +380,7 @@ impl Registry {
         Ok(references)
     }
 
-    async fn get(&self, path: &str) -> Result<Stored, Missing> {
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Missing> {
         let Some(url) = &self.url else {
             let response = self.send(RestRequest::get(path)).await.map_err(Missing::Outage)?;
             return response.read().map_err(|it| {
@@ -460,6 +544,7 @@ mod tests {
             "/subjects/of%2Fb.C/versions/1?deleted=true" => {
                 Ok(json!({"schema": r#"{"type":"enum","name":"b.C","symbols":["X"]}"#}).to_string())
             }
+            "/schemas/ids/1/subjects?deleted=true" => Ok(r#"["x","a-value"]"#.to_owned()),
             "/schemas/ids/3" => Ok(" ".repeat(1_100_000)),
             "/schemas/ids/4" => Err(StatusCode::UNPROCESSABLE_ENTITY),
             "/schemas/ids/5" => Ok(holder("A", &"b".repeat(70_000))),
@@ -482,6 +567,20 @@ mod tests {
         assert_eq!(json, br#"{"it":{"it":"X"}}"#);
         let refused = Registry::new(url, None).schema(1).await.unwrap_err();
         assert!(refused.to_string().contains("user and password"), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn a_user_gets_only_the_schemas_of_their_subjects() {
+        let (listener, url) = listen().await;
+        tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+        let node = Registry::new(url, Some("a:b".to_owned()));
+        let [allowed, denied] =
+            ["a", "b"].map(|user| node.for_user(user, None, Some(Box::new(move |it| it.starts_with(user)))));
+        allowed.schema(1).await.unwrap();
+        for error in [denied.schema(1).await.unwrap_err(), denied.encoder("a-value", None).await.unwrap_err()]
+        {
+            assert!(error.to_string().ends_with(DENIED), "{error}");
+        }
     }
 
     #[tokio::test]
@@ -515,11 +614,11 @@ mod tests {
         let schema = Arc::new(Schema::parse("PROTOBUF", &text, &[]).unwrap());
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in 0..200 {
-            cache.insert((None, SchemaId::Number(id)), Ok(Arc::clone(&schema))).unwrap();
+            cache.insert((None, SchemaId::Number(id), String::new()), Ok(Arc::clone(&schema))).unwrap();
         }
         assert!(
-            cache.get(&(None, SchemaId::Number(0))).is_none()
-                && cache.get(&(None, SchemaId::Number(199))).is_some()
+            cache.get(&(None, SchemaId::Number(0), String::new())).is_none()
+                && cache.get(&(None, SchemaId::Number(199), String::new())).is_some()
         );
     }
 
@@ -538,15 +637,22 @@ mod tests {
     async fn the_cache_and_the_requests_for_unknown_ids_are_bounded() {
         let mut cache = Cache { max_bytes: MIN_CACHE_BYTES, ..Cache::default() };
         for id in (0..5000).flat_map(|id| [id, id]) {
-            cache.insert((None, SchemaId::Number(id)), Err(SchemaError::too_large())).unwrap_err();
+            cache
+                .insert((None, SchemaId::Number(id), String::new()), Err(SchemaError::too_large()))
+                .unwrap_err();
         }
         assert_eq!([cache.entries.len(), cache.order.len()], [MIN_CACHE_BYTES / MIN_ENTRY_BYTES; 2]);
         assert!(
-            !cache.entries.contains_key(&(None, SchemaId::Number(0)))
-                && cache.entries.contains_key(&(None, SchemaId::Number(4999)))
+            !cache.entries.contains_key(&(None, SchemaId::Number(0), String::new()))
+                && cache.entries.contains_key(&(None, SchemaId::Number(4999), String::new()))
         );
         assert!(
-            cache.get(&(None, SchemaId::Number(5000))).unwrap().unwrap_err().to_string().contains("many ids")
+            cache
+                .get(&(None, SchemaId::Number(5000), String::new()))
+                .unwrap()
+                .unwrap_err()
+                .to_string()
+                .contains("many ids")
         );
     }
 }

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The tagged field of DescribeCluster that carries a request, or its response.
 pub(crate) const REGISTRY_TAG: i32 = 0x4860;
+/// The port tells the leader in this parameter which library has sent a request.
+pub(crate) const CLIENT_PARAMETER: &str = "helixClient";
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 20;
 pub(crate) const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// The defaults come first.
@@ -36,6 +38,9 @@ pub(crate) struct RestResponse {
 pub(crate) type Transport =
     Box<dyn Fn(RestRequest) -> BoxFuture<'static, Result<RestResponse, String>> + Send + Sync>;
 
+/// Whether a user may read a subject of another registry, which knows only the login of the node.
+pub(crate) type SubjectRights = Box<dyn Fn(&str) -> bool + Send + Sync>;
+
 /// The first three digits of the code are the status.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RestError {
@@ -46,6 +51,15 @@ pub(crate) struct RestError {
 impl RestRequest {
     pub(crate) fn new(method: &str, path: impl Display, body: impl Display) -> Self {
         Self { method: method.to_owned(), path: path.to_string(), body: body.to_string() }
+    }
+
+    /// Names the client of a request that may have a schema. If it is named already, that counts.
+    pub(crate) fn sent_by(mut self, client: &str) -> Self {
+        if self.method == "POST" && !self.path.contains(&format!("?{CLIENT_PARAMETER}=")) {
+            let (path, query) = self.path.split_once('?').unwrap_or((&self.path, ""));
+            self.path = format!("{path}?{CLIENT_PARAMETER}={}&{query}", encoded(&format!("{client:.40}")));
+        }
+        self
     }
 
     pub(crate) fn get(path: impl Display) -> Self {
@@ -67,6 +81,7 @@ impl RestResponse {
         };
         match self.status {
             200 => serde_json::from_str(&self.body).map_err(strange),
+            204 => serde_json::from_str("null").map_err(strange),
             _ => Err(serde_json::from_str(&self.body).unwrap_or_else(strange)),
         }
     }

@@ -8,7 +8,11 @@ use super::source::{Remarks, SchemaError, Source, check_size};
 
 /// A schema that is ready to decode.
 #[derive(Debug)]
-pub struct Schema(Format);
+pub struct Schema {
+    format: Format,
+    /// A subject of the same topic in another context, in which its id means something else.
+    rival: Option<String>,
+}
 
 #[derive(Debug)]
 enum Format {
@@ -25,18 +29,23 @@ impl Schema {
     /// If it is not valid, lacks a reference, or would take too much memory or time.
     pub fn parse(kind: &str, text: &str, references: &[Source]) -> Result<Self, SchemaError> {
         check_size(references.len(), references.iter().fold(text.len(), |sum, one| sum + one.text.len()))?;
-        Ok(Self(match kind {
+        let format = match kind {
             "AVRO" => Format::Avro(Avro::parse(text, references)?),
             "PROTOBUF" => Format::Protobuf(Protobuf::parse(text, references)?),
             "JSON" => Format::Json,
             other => return Err(SchemaError::unknown_kind(other)),
-        }))
+        };
+        Ok(Self { format, rival: None })
+    }
+
+    pub(super) fn with_rival(self, rival: Option<String>) -> Self {
+        Self { rival, ..self }
     }
 
     /// An upper estimate of the memory that it holds.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        match &self.0 {
+        match &self.format {
             Format::Avro(schema) => schema.memory_bytes,
             Format::Protobuf(schema) => schema.memory_bytes,
             Format::Json => 0,
@@ -46,7 +55,7 @@ impl Schema {
     /// The name of its format.
     #[must_use]
     pub fn format(&self) -> &'static str {
-        match self.0 {
+        match self.format {
             Format::Avro(_) => "Avro",
             Format::Protobuf(_) => "Protobuf",
             Format::Json => "JSON Schema",
@@ -67,10 +76,12 @@ impl Schema {
     /// The same wherever the id is.
     pub(crate) fn decode(&self, framed: Framed<'_>, out: &mut Vec<u8>) -> Result<Remarks, SchemaError> {
         out.clear();
-        match &self.0 {
+        let remarks = match &self.format {
             Format::Avro(schema) => schema.write_json(framed.payload, out).map(|()| Remarks::default()),
             Format::Protobuf(schema) => schema.write_json(framed, out),
             Format::Json => json::write_compact(framed.payload, out).map(|()| Remarks::default()),
-        }
+        }?;
+        let rival = self.rival.as_ref().map(|it| format!("of the subject {it:.200}, which has this id too"));
+        Ok(Remarks { rival: rival.or(remarks.rival), ..remarks })
     }
 }

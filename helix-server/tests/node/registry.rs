@@ -77,6 +77,55 @@ async fn a_topic_refuses_records_without_an_id_of_its_subject() {
 }
 
 #[tokio::test]
+async fn validation_and_readers_find_the_context_and_ids_in_headers() {
+    let cluster = start(&[]).await;
+    cluster.run("topics create orders --partitions 1 --config confluent.value.schema.validation=true").ok();
+    register(&cluster, "other", "\"int\"").ok();
+    register(&cluster, ":.eu:order", ORDER).ok();
+    register(&cluster, "other", "\"long\"").ok();
+    register(&cluster, ":.eu:orders-value --reference Order=order:1", "\"Order\"").ok();
+    cluster.run_with("produce orders --value-subject :.eu:orders-value", r#"{"n":4711}"#).ok();
+    let write = |subject: &str| {
+        let guid = cluster.run(&format!("schemas get {subject} --version 1 --json")).json()["guid"].take();
+        let id = [&[1], &guid.as_str().unwrap().parse::<uuid::Uuid>().unwrap().as_bytes()[..]].concat();
+        let headers = json!([{ "name": "__value_schema_id", "value_base64": STANDARD.encode(id) }]);
+        cluster.run_with(
+            "produce orders --input json",
+            &json!({ "value": "\u{2}", "headers": headers }).to_string(),
+        )
+    };
+    write(":.eu:orders-value").ok();
+    assert_has(write("other").failure(), "is not in the subject");
+    let both = "{\"n\":4711}\n{\"n\":1}\n";
+    assert_eq!(cluster.run("consume orders").ok(), both);
+    until("a decoded message", async || {
+        let page = ask_console(&cluster.node.http, "messages", &json!({ "topic": "orders" }), &[]).await;
+        page.body.contains(":4711}").then_some(())
+    })
+    .await;
+    cluster.run("schemas ambiguous").ok();
+    register(&cluster, "orders-value", "\"long\"").ok();
+    assert_has(cluster.run("schemas ambiguous").failure(), "1 version may be misread");
+    assert_has(cluster.run("consume orders --json").ok(), "of the subject :.eu:orders-value");
+    assert_eq!(cluster.run("consume orders --schema-context eu").ok(), both);
+    assert_has(cluster.run("schemas delete :.eu:").failure(), "not empty");
+    cluster.run("schemas delete :.eu:orders-value").ok();
+    until("a refusal", async || (!write(":.eu:orders-value").succeeded).then_some(())).await;
+}
+
+#[tokio::test]
+async fn an_edit_that_changes_the_variant_of_a_union_gets_a_warning() {
+    let cluster = start(&[]).await;
+    cluster.run("topics create t").ok();
+    register(&cluster, "t-value", r#"["int","long"]"#).ok();
+    let edit = |stored: &str| {
+        let line = json!({ "value": format!("\0\0\0\0\u{1}{stored}"), "value_decoded": 5 });
+        cluster.run_with("produce t --input json --value-subject t-value", &line.to_string())
+    };
+    assert_eq!(["\0\u{2}", "\u{2}\u{2}"].map(|it| edit(it).errors.contains("records lose")), [false, true]);
+}
+
+#[tokio::test]
 async fn a_topic_of_another_registry_is_left_alone_until_it_is_adopted() {
     let cluster = start(&[]).await;
     cluster.run("topics create _schemas --partitions 1").ok();

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::commands::output::Warnings;
 use crate::decoding::{Content, Decoding, Decodings, Part, guess};
+use crate::schemas::names::context_named;
 use crate::schemas::rest::RestRequest;
 use crate::schemas::{Framed, Registry, Remarks, SchemaId};
 
@@ -13,6 +14,8 @@ pub(super) struct Decoder {
     warnings: Warnings,
     /// The registry was named, or is known to be in use.
     is_wanted: bool,
+    /// What subjects begin with.
+    prefix: String,
 }
 
 /// What is known of a key or value.
@@ -51,7 +54,11 @@ impl Decoder {
     pub(super) fn new(decodings: Decodings, registry: Option<Registry>) -> Self {
         let is_wanted =
             registry.as_ref().is_some_and(Registry::has_url) || decodings.0.contains(&Decoding::Schema);
-        Self { decodings, registry, is_wanted, warnings: Warnings::default() }
+        Self { decodings, registry, is_wanted, prefix: String::new(), warnings: Warnings::default() }
+    }
+
+    pub(super) fn in_context(self, name: Option<&str>) -> Self {
+        Self { prefix: name.map_or(String::new(), |it| format!(":{}:", context_named(it))), ..self }
     }
 
     pub(super) async fn decode(&mut self, topic: &str, part: Part<'_>) -> Decoded {
@@ -67,7 +74,7 @@ impl Decoder {
             }
             // JSON has line ends and tabs only between its tokens.
             Ok(Content::Json(json)) => Decoded::of(json.replace(['\n', '\r', '\t'], " "), true),
-            Ok(Content::Schema(framed)) => self.with_schema(part, framed).await,
+            Ok(Content::Schema(framed)) => self.with_schema(topic, part, framed).await,
             Err(error) => {
                 let side = part.side.name();
                 self.warnings.once(side, format_args!("some {side}s are printed undecoded: {error}"));
@@ -76,7 +83,7 @@ impl Decoder {
         }
     }
 
-    async fn with_schema(&mut self, part: Part<'_>, framed: Framed<'_>) -> Decoded {
+    async fn with_schema(&mut self, topic: &str, part: Part<'_>, framed: Framed<'_>) -> Decoded {
         let (id, long, mut json) = (framed.id, self.decodings.rival_long(part), Vec::new());
         let undecoded = |error| {
             let labelled = match long {
@@ -92,7 +99,8 @@ impl Decoder {
             self.registry.take_if(|_| !self.is_wanted);
         }
         let Some(registry) = &self.registry else { return undecoded(None) };
-        match registry.schema_by(id).await.and_then(|schema| schema.decode(framed, &mut json)) {
+        let subject = self.prefix.clone() + &part.side.subject(topic);
+        match registry.schema_by(id, &subject).await.and_then(|schema| schema.decode(framed, &mut json)) {
             Ok(Remarks { message, rival }) => {
                 let side = part.side.name();
                 let hint = if rival.is_none() {

@@ -69,6 +69,9 @@ pub struct ConsumeArgs {
     /// from HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
+    /// The context of the schema ids [default: the one whose subject TOPIC-key or TOPIC-value has the id]
+    #[arg(long, value_name = "NAME")]
+    schema_context: Option<String>,
     /// How to read keys. auto decodes those with a schema, and the internal topics
     #[arg(long, value_name = "HOW", value_enum, default_value = "auto")]
     key_decoder: Decoding,
@@ -94,7 +97,8 @@ impl ConsumeArgs {
         let decoder = Decoder::new(
             Decodings([self.key_decoder, self.value_decoder]),
             Some(self.connection.registry(self.schema_registry.as_ref())?),
-        );
+        )
+        .in_context(self.schema_context.as_deref());
         let printer = Printer::new(self.connection.json, &self.print, &self.null, decoder);
         if let Some(group) = &self.share_group {
             let (consumer, left) = (ShareConsumer::new(group, &self.topics), self.count.unwrap_or(u64::MAX));

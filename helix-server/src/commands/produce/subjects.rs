@@ -1,6 +1,7 @@
 //! Encodes keys and values with the schemas of a registry.
 
 use std::collections::BTreeMap;
+use std::sync::Once;
 
 use bytes::Bytes;
 use clap::Args;
@@ -12,7 +13,7 @@ use crate::commands::output::warn;
 use crate::config::RegistryUrl;
 use crate::decoding::{Part, Side};
 use crate::partition::batch::codec::Record;
-use crate::schemas::{Encoder, TYPE_FIELD};
+use crate::schemas::{Encoder, Framed, TYPE_FIELD};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct SubjectArgs {
@@ -60,10 +61,8 @@ impl SubjectArgs {
         let mut encoders = Vec::new();
         for (side, name) in Side::BOTH.into_iter().zip([self.key_subject.clone(), of_values]) {
             let Some(name) = name else { continue };
-            if name.starts_with(":.") {
-                warn(
-                    "a record doesn't tell the context of its id: readers in another one, like `consume`, take a wrong schema",
-                );
+            if name.starts_with(":.") && !name.split(':').any(|it| it == side.subject(topic)) {
+                warn("this subject is not named after the topic, so consumers must be told its context");
             }
             let (subject, version) = name
                 .rsplit_once(':')
@@ -104,7 +103,10 @@ impl Encoders {
                 (_, stored, Some(it)) => {
                     match stored.and_then(|stored| encoder.reuse(stored, &it.json, it.message.as_deref())) {
                         Some(unchanged) => Ok(unchanged),
-                        None => encoder.encode(it.typed().as_ref().unwrap_or(&it.json).as_bytes()),
+                        None => {
+                            stored.inspect(|it| warn_of_loss(encoder, *it));
+                            encoder.encode(it.typed().as_ref().unwrap_or(&it.json).as_bytes())
+                        }
                     }
                 }
             };
@@ -115,5 +117,14 @@ impl Encoders {
             record.headers.retain(|(name, _)| name != side.schema_header());
         }
         Ok(())
+    }
+}
+
+fn warn_of_loss(encoder: &Encoder, edited: Framed<'_>) {
+    static WARNED: Once = Once::new();
+    if !WARNED.is_completed() && encoder.would_lose(edited) {
+        WARNED.call_once(|| {
+            warn("edited records lose what their JSON doesn't tell: unknown fields, or a union's variant")
+        });
     }
 }

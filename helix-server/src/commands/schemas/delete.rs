@@ -7,6 +7,7 @@ use super::api::{Api, failure};
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
+use crate::schemas::names::split;
 use crate::schemas::rest::encoded;
 
 /// The errors for a subject, and for a version, that is deleted already.
@@ -14,7 +15,7 @@ const SOFT_DELETED: [u32; 2] = [40404, 40406];
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct DeleteArgs {
-    /// The subject
+    /// A subject, or an empty context as :.NAME:
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: String,
     /// Only this version
@@ -29,6 +30,12 @@ pub(super) struct DeleteArgs {
 
 impl DeleteArgs {
     pub(super) async fn run(&self, api: &Api, output: &mut Output) -> Result<(), Failure> {
+        if let ((context, ""), None) = (split(&self.subject), self.version) {
+            let name = format!("context {context}");
+            self.confirmation.ask(&format!("This deletes the {name} with its settings."))?;
+            api.call("DELETE", &format!("/contexts/{}", encoded(&self.subject)), "").await?;
+            return Ok(output.changes(&[Change { name, text: "deleted".to_owned() }])?);
+        }
         let (mut path, mut name) =
             (format!("/subjects/{}", encoded(&self.subject)), format!("subject {}", self.subject));
         if let Some(version) = self.version {

@@ -1,5 +1,6 @@
 //! `helix-server schemas`.
 
+mod ambiguous;
 pub(super) mod api;
 mod config;
 mod delete;
@@ -38,7 +39,9 @@ enum Action {
     Register(register::SchemaArgs),
     /// Fail with the reasons if a schema is incompatible
     Check(register::SchemaArgs),
-    /// Delete a subject or a version
+    /// List the versions whose records some consumers may misread, and fail if there are any
+    Ambiguous,
+    /// Delete a subject, a version or an empty context
     Delete(delete::DeleteArgs),
     /// Show or set the compatibility level and the mode
     Config(config::ConfigArgs),
@@ -57,6 +60,7 @@ impl SchemasArgs {
             Action::Get(args) => args.run(api, output).await,
             Action::Register(args) => args.register(api, output).await,
             Action::Check(args) => args.check(api, output).await,
+            Action::Ambiguous => ambiguous::run(api, output).await,
             Action::Delete(args) => args.run(api, output).await,
             Action::Config(args) => args.run(api, output).await,
             Action::Adopt(args) => args.run(api, output).await,

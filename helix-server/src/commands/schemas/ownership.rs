@@ -24,6 +24,9 @@ impl AdoptArgs {
             .call("POST", &format!("/helix/adopt?dryRun={}&force={}", self.dry_run, self.force), "")
             .await?;
         items(&found["problems"]).iter().filter_map(Value::as_str).for_each(warn);
+        if !self.dry_run {
+            super::ambiguous::warn_of_any(api).await;
+        }
         let verb = match (found["was_owned"] == true, self.dry_run) {
             (true, _) => "belongs to Helix",
             (false, true) => "would be adopted",

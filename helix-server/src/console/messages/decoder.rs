@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::decoding::{Content, Decodings, Part};
+use crate::decoding::{Content, Decodings, Part, Side};
 use crate::env::Env;
 use crate::schemas::{Framed, Registry, Remarks, Schema, SchemaId};
 
@@ -35,6 +35,7 @@ impl Undecoded {
     }
 }
 
+type Wanted = (SchemaId, Side);
 type Found = Result<Arc<Schema>, Undecoded>;
 
 pub(super) struct Decoded<'a> {
@@ -49,8 +50,8 @@ pub(super) struct Decoder {
     pub(super) decodings: Decodings,
     registry: Option<Arc<Registry>>,
     /// Neighbouring records mostly have the same schemas: one for the key, one for the value.
-    recent: [Option<(SchemaId, Found)>; 2],
-    lacking: BTreeSet<SchemaId>,
+    recent: [Option<(Wanted, Found)>; 2],
+    lacking: BTreeSet<Wanted>,
     json: Vec<u8>,
     /// It decodes nothing more.
     pub(super) is_late: bool,
@@ -65,12 +66,12 @@ impl Decoder {
         self.decodings.read(&self.topic, part)
     }
 
-    pub(super) fn decode(&mut self, framed: Framed<'_>) -> Result<Decoded<'_>, Undecoded> {
-        let id = framed.id;
+    pub(super) fn decode(&mut self, side: Side, framed: Framed<'_>) -> Result<Decoded<'_>, Undecoded> {
+        let id = (framed.id, side);
         if self.is_late {
             return Err(Undecoded::TooSlow);
         }
-        let is_wanted = |slot: &Option<(SchemaId, _)>| slot.as_ref().is_some_and(|(known, _)| *known == id);
+        let is_wanted = |slot: &Option<(Wanted, _)>| slot.as_ref().is_some_and(|(known, _)| *known == id);
         if !is_wanted(&self.recent[0]) {
             self.recent.swap(0, 1);
         }
@@ -85,8 +86,9 @@ impl Decoder {
         Ok(Decoded { format: schema.format(), json: &self.json, remarks })
     }
 
-    fn look_up(&mut self, id: SchemaId) -> Found {
-        let cached = self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached_by(id);
+    fn look_up(&mut self, id: Wanted) -> Found {
+        let cached =
+            self.registry.as_ref().ok_or(Undecoded::NoRegistry)?.cached_by(id.0, &id.1.subject(&self.topic));
         if cached.is_none() && self.lacking.len() < MAX_LACKING {
             self.lacking.insert(id);
         }
@@ -95,7 +97,7 @@ impl Decoder {
 
     /// Frees its memory, and keeps only what it lacks.
     pub(super) fn emptied(self) -> Self {
-        Self { lacking: self.lacking, registry: self.registry, ..Self::default() }
+        Self { lacking: self.lacking, topic: self.topic, registry: self.registry, ..Self::default() }
     }
 
     pub(super) fn lacks_schemas(&self) -> bool {
@@ -104,9 +106,12 @@ impl Decoder {
 
     /// Loads the schemas that it has lacked. After `patience` they go on loading for the next question.
     pub(super) async fn load_lacking(self, env: &Env, patience: Duration) {
-        let Self { registry: Some(registry), lacking, .. } = self else { return };
-        let loading =
-            env.spawn(async move { drop(join_all(lacking.iter().map(|id| registry.schema_by(*id))).await) });
+        let Self { registry: Some(registry), lacking, topic, .. } = self else { return };
+        let subjects = Side::BOTH.map(|side| side.subject(&topic));
+        let loading = env.spawn(async move {
+            join_all(lacking.iter().map(|(id, side)| registry.schema_by(*id, &subjects[*side as usize])))
+                .await;
+        });
         let _late = tokio::time::timeout(patience, loading).await;
     }
 }

@@ -85,7 +85,7 @@ impl Workspace {
             Ok(Content::Number(text)) => return test(Seen::Text(text.as_bytes())),
             Ok(Content::Uuid(uuid)) => return test(Seen::Text(uuid.to_string().as_bytes())),
             Ok(Content::Json(json)) => return test(Seen::Json(json.as_bytes())),
-            Ok(Content::Schema(framed)) => match self.decoder.decode(framed) {
+            Ok(Content::Schema(framed)) => match self.decoder.decode(side, framed) {
                 Ok(decoded) => match (test(Seen::Json(decoded.json))?, decoded.remarks.rival) {
                     (false, Some(rival)) => {
                         return Err(Undecoded::Failed(format!("it could be {rival}").into()));

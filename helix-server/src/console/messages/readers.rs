@@ -41,12 +41,15 @@ impl Readers {
         if question.is_search() { &self.searches } else { &self.lists }
     }
 
-    /// The configured registry, or else the built-in one with the rights of this user.
+    /// The configured registry, or else the built-in one, with the rights of this user.
     pub(in crate::console) fn registry(&self, viewer: &Viewer) -> Option<Arc<Registry>> {
-        if self.registry.has_url() {
-            return Some(Arc::clone(&self.registry));
-        }
         let (services, sender) = (Arc::clone(&viewer.services), viewer.as_sender());
+        if self.registry.has_url() {
+            let own = |rights| Arc::new(self.registry.for_user(&format!("{sender:?}"), None, Some(rights)));
+            return Some(
+                sender.subject_rights(viewer.broker()).map_or_else(|| Arc::clone(&self.registry), own),
+            );
+        }
         // Another topic, or one that was adopted again, may have other schemas.
         let topic = viewer.image.topic_named(SCHEMAS_TOPIC)?;
         let user = format!("{sender:?} {} {}", topic.topic_id, topic.registry_gaps()?);
@@ -54,7 +57,7 @@ impl Readers {
             let (services, sender) = (Arc::clone(&services), sender.clone());
             Box::pin(async move { Ok(services.schemas.ask(sender, request).await) })
         });
-        Some(Arc::new(self.registry.for_user(&user, transport)))
+        Some(Arc::new(self.registry.for_user(&user, Some(transport), None)))
     }
 
     pub(super) fn decoder(&self, viewer: &Viewer, question: &MessagesQuestion) -> Decoder {

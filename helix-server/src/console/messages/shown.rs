@@ -141,7 +141,7 @@ fn show_decoded(side: Side, record: &Record, cut: Cut, decoder: &mut Decoder) ->
 
 fn show_framed(part: Part<'_>, framed: Framed<'_>, cut: Cut, decoder: &mut Decoder) -> Shown {
     let (id, long) = (framed.id, decoder.decodings.rival_long(part));
-    match decoder.decode(framed) {
+    match decoder.decode(part.side, framed) {
         Ok(decoded) => Shown {
             size: part.bytes.len(),
             schema: Some(SchemaNote {

@@ -19,7 +19,7 @@ const SLOW_TIME: Duration = Duration::from_secs(30);
 
 impl SchemaRegistry {
     pub(crate) async fn ask(&self, sender: Sender, request: RestRequest) -> RestResponse {
-        Box::pin(self.forward(sender, request)).await.unwrap_or_else(RestResponse::from)
+        Box::pin(self.forward(sender, request.sent_by("helix"))).await.unwrap_or_else(RestResponse::from)
     }
 
     async fn forward(&self, sender: Sender, request: RestRequest) -> Outcome<RestResponse> {
@@ -51,8 +51,8 @@ impl SchemaRegistry {
                     Some(Some(response)) if response.status != unknown_outcome().status() => {
                         return Ok(response);
                     }
-                    // A first change is decided several times, which is no waiting for a leader.
-                    Some(None) if work == Work::Change => {
+                    // A request may be decided several times, which is no waiting for a leader.
+                    Some(None) if work != Work::Quick => {
                         until = (until + begun.elapsed()).min(arrived + SLOW_TIME);
                     }
                     Some(None) => {}

@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use helix_raft::planted;
-
 use super::sender::{Forwarded, Sender, SenderRights};
 use super::service::SchemaRegistry;
-use crate::budget::Permit;
+use super::turns::Decided;
 use crate::config::WriteDurability;
 use crate::coordinator::machine::{LogRecord, WriteError};
 use crate::coordinator::node_call::CALL_BACKOFF;
 use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, unknown_outcome};
 use crate::coordinator::subjects::machine::{Call, Revision};
-use crate::coordinator::subjects::question::{Decision, Parsed, Question, Rights};
+use crate::coordinator::subjects::question::{Decision, Parsed, Rights};
 use crate::coordinator::subjects::routes::{self, Work};
-use crate::coordinator::subjects::state::State;
-use crate::schemas::rest::{RestError, RestResponse};
+use crate::schemas::Client;
+use crate::schemas::rest::RestResponse;
 use crate::security::acl::Operation;
 
 /// What a request takes besides its texts.
 const OVERHEAD_BYTES: usize = 4 << 10;
+/// So many fit into a batch.
+const OPENING_RECORDS: usize = 500;
 const NOT_OWNED: &str = "the topic _schemas may belong to another registry: stop that one, promote the topic if it is a mirror, and run `helix-server schemas adopt`";
 
 /// `None` if nothing has changed, and the request should be repeated.
@@ -34,7 +34,7 @@ impl SchemaRegistry {
         }
         let (path, bytes) =
             (request.path.clone(), OVERHEAD_BYTES + 32 * request.path.len() + 3 * request.body.len());
-        let request = Arc::new(Parsed::new(request).ok()?);
+        let request = Arc::new(Parsed::new(request.sent_by(Client::UNTOLD)).ok()?);
         let work = routes::work_of(&request);
         let _memory = if work == Work::Quick { None } else { Some(self.requests.try_acquire(bytes)?) };
         let audit = || {
@@ -95,15 +95,11 @@ impl SchemaRegistry {
         if has_topic && self.coordinators.call_confirmed("", Call::Snapshot).await.is_err() {
             return Ok(None);
         }
-        let turn = match work {
-            Work::Slow => Some(Arc::new(self.slow_reads.acquire(1).await)),
-            Work::Change if !planted("two-changes-at-once") => Some(Arc::new(self.changes.acquire(1).await)),
-            _ => None,
+        let Some(Decided { decision: Decision { response, records }, revision, is_open, turn: _turn }) =
+            self.decide(sender, request, work, has_topic).await?
+        else {
+            return Ok(None);
         };
-        let snapshot = if has_topic { self.snapshot().await } else { Some(Default::default()) };
-        let Some((state, revision)) = snapshot else { return Ok(None) };
-        let is_open = self.is_open(&state, revision);
-        let Decision { response, records } = self.decide(sender, request, state, turn.clone()).await?;
         if records.is_empty() {
             Ok(Some(response))
         } else if !has_topic {
@@ -115,38 +111,10 @@ impl SchemaRegistry {
         }
     }
 
-    async fn snapshot(&self) -> Option<(Arc<State>, Revision)> {
-        self.coordinators.call("", Call::Snapshot).await.ok()
-    }
-
-    /// With a turn, on a thread that keeps it even if the caller leaves.
-    async fn decide(
-        &self,
-        sender: &Sender,
-        request: &Arc<Parsed>,
-        state: Arc<State>,
-        turn: Option<Arc<Permit>>,
-    ) -> Outcome<Decision> {
-        let (broker, request) = (self.broker(), Arc::clone(request));
-        let (rights, limit) = (SenderRights::new(broker, sender), broker.config().registry_limit());
-        let decide =
-            move || routes::decide(&Question { request: &request, state: &state, rights: &rights, limit });
-        let Some(turn) = turn else { return decide() };
-        let decided = broker.env().spawn_blocking(move || (decide(), turn).0).await;
-        decided
-            .map_err(|error| RestError::new(422, format_args!("Helix can't handle this request: {error}")))?
-    }
-
-    fn is_open(&self, state: &State, revision: Revision) -> bool {
-        revision.writes > 0
-            && self.with_unnoted_loss().is_none()
-            && self.topic().and_then(|it| it.registry_gaps()).is_some_and(|due| state.gaps >= Some(due))
-    }
-
     /// Before its first change, a leader makes sure that it still owns the topic, and knows of all losses. Its
     /// write also reveals records of another registry that were on their way.
     async fn open(&self) -> Outcome<bool> {
-        let Some((state, revision)) = self.snapshot().await else { return Ok(false) };
+        let Some((state, mut revision)) = self.snapshot().await else { return Ok(false) };
         self.note_loss().await?;
         self.refresh_metadata().await?;
         let is_synced =
@@ -156,10 +124,15 @@ impl SchemaRegistry {
         };
         let records = state.opening_records(gaps);
         drop(state);
-        match self.write(revision, records).await {
-            Err(error) if error.status() == unknown_outcome().status() => Ok(false),
-            written => written,
+        // The last record says that the gaps are made. If it is lost, some ids only skip twice.
+        for part in records.chunks(OPENING_RECORDS) {
+            match self.write(revision, part.to_vec()).await {
+                Ok(true) => revision.writes += 1,
+                Err(error) if error.status() != unknown_outcome().status() => return Err(error),
+                _ => return Ok(false),
+            }
         }
+        Ok(true)
     }
 
     async fn write(&self, revision: Revision, records: Vec<LogRecord>) -> Outcome<bool> {

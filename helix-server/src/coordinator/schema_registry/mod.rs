@@ -6,6 +6,7 @@ mod lead;
 mod ownership;
 mod sender;
 mod service;
+mod turns;
 mod valid_ids;
 
 pub(crate) use ownership::note_possible_loss;

@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::controller::image::ClusterImage;
 use crate::coordinator::subjects::question::Rights;
-use crate::schemas::rest::RestRequest;
+use crate::schemas::rest::{RestRequest, SubjectRights};
 use crate::security::acl::{AccessRequest, CLUSTER, Operation, ResourceKind};
 use crate::security::authorizer::{self, Decision};
 use crate::security::principal::Principal;
@@ -22,6 +22,12 @@ pub(crate) enum Sender {
 }
 
 impl Sender {
+    /// Which subjects it may read; `None` if all, because it may read `_schemas`.
+    pub(crate) fn subject_rights(&self, broker: &Arc<Broker>) -> Option<SubjectRights> {
+        let rights = Some(SenderRights::new(broker, self)).filter(|it| !it.has(Operation::Alter, None))?;
+        Some(Box::new(move |subject| rights.sees(subject)))
+    }
+
     pub(super) fn name(&self) -> Option<&str> {
         if let Self::User { name, .. } = self { Some(name) } else { None }
     }

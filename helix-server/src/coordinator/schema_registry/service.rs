@@ -15,20 +15,30 @@ use crate::controller::later_commands::Command;
 use crate::coordinator::registry::Coordinators;
 use crate::coordinator::subjects::errors::{Outcome, unavailable};
 use crate::coordinator::subjects::machine::Subjects;
+use crate::schemas::SchemaId;
 
 /// How long a request waits for a leader, or for the metadata.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// For the requests that a leader holds.
 const REQUEST_BYTES: usize = 32 << 20;
 
+pub(super) struct ValidIds {
+    pub(super) ids: BTreeSet<SchemaId>,
+    pub(super) known_at: Instant,
+    /// When the registry was last asked, perhaps in vain.
+    pub(super) asked_at: Instant,
+}
+
 pub(crate) struct SchemaRegistry {
     pub(crate) coordinators: Arc<Coordinators<Subjects>>,
     pub(super) requests: Budget,
-    /// One change is decided at a time, and one slow read beside it.
+    /// One request of each kind is decided at a time. Those that take long continue as `costly` ones.
     pub(super) changes: Budget,
     pub(super) slow_reads: Budget,
-    /// By subject: its ids, and since when they are known.
-    pub(super) valid_ids: Mutex<HashMap<String, (BTreeSet<u32>, Instant)>>,
+    pub(super) checks: Budget,
+    pub(super) costly: Budget,
+    /// By subject.
+    pub(super) valid_ids: Mutex<HashMap<String, ValidIds>>,
     /// Everything that the metadata had before this time is in the node's image.
     current_since: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -49,6 +59,8 @@ impl SchemaRegistry {
             requests: Budget::new(REQUEST_BYTES),
             changes: Budget::new(1),
             slow_reads: Budget::new(1),
+            checks: Budget::new(1),
+            costly: Budget::new(1),
             valid_ids: Mutex::default(),
             current_since: tokio::sync::Mutex::default(),
         }

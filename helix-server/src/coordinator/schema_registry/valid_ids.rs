@@ -6,35 +6,41 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::sender::Sender;
-use super::service::SchemaRegistry;
+use super::service::{SchemaRegistry, ValidIds};
+use crate::schemas::SchemaId;
 use crate::schemas::rest::{RestRequest, encoded};
 
 /// For so long, a topic may still accept the id of a deleted version.
+const FRESH_TIME: Duration = Duration::from_secs(1);
+/// The same while the registry doesn't answer.
 const CACHE_TIME: Duration = Duration::from_secs(60);
+/// How long a batch with known ids waits for it.
+const REFRESH_TIME: Duration = Duration::from_millis(100);
 
 impl SchemaRegistry {
     /// Those of the ids that the subject lacks; `None` if the registry doesn't tell in time.
     pub(crate) async fn unknown_ids(
         &self,
         subject: String,
-        ids: BTreeSet<u32>,
+        ids: BTreeSet<SchemaId>,
         until: Instant,
-    ) -> Option<BTreeSet<u32>> {
-        let asked = Instant::now();
-        if self
-            .valid_ids
-            .lock()
-            .get(&subject)
-            .is_some_and(|(valid, since)| asked < *since + CACHE_TIME && ids.is_subset(valid))
-        {
-            return Some(BTreeSet::new());
-        }
-        let request = RestRequest::get(format_args!("/helix/ids/{}", encoded(&subject)));
-        let valid: BTreeSet<u32> =
-            timeout_at(until, self.ask(Sender::Node, request)).await.ok()?.read().ok()?;
-        let (unknown, mut cache) = (&ids - &valid, self.valid_ids.lock());
-        if cache.insert(subject, (valid, asked)).is_none() && cache.len().is_power_of_two() {
-            cache.retain(|_, (_, since)| since.elapsed() < CACHE_TIME);
+    ) -> Option<BTreeSet<SchemaId>> {
+        let now = Instant::now();
+        let is_usable = |it: &&mut ValidIds| now < it.known_at + CACHE_TIME && ids.is_subset(&it.ids);
+        let were_valid = match self.valid_ids.lock().get_mut(&subject).filter(is_usable) {
+            Some(known) if now < known.asked_at + FRESH_TIME => return Some(BTreeSet::new()),
+            known => known.map(|it| it.asked_at = now).is_some(),
+        };
+        let request = RestRequest::get(format_args!("/helix/ids/{}?guids=true", encoded(&subject)));
+        let until = if were_valid { until.min(now + REFRESH_TIME) } else { until };
+        let Ok(Ok(valid)) = timeout_at(until, self.ask(Sender::Node, request)).await.map(|it| it.read())
+        else {
+            return were_valid.then(BTreeSet::new);
+        };
+        let valid = ValidIds { ids: valid, known_at: now, asked_at: now };
+        let (unknown, mut cache) = (&ids - &valid.ids, self.valid_ids.lock());
+        if cache.insert(subject, valid).is_none() && cache.len().is_power_of_two() {
+            cache.retain(|_, it| it.known_at.elapsed() < CACHE_TIME);
         }
         Some(unknown)
     }

@@ -2,11 +2,12 @@
 
 use serde::Serialize;
 
-use super::identity::{is_same, parse};
-use super::names::context_of;
+use super::identity::{Identities, parse};
 use super::records::Key;
 use super::settings::{level_of, stored, unsupported};
 use super::state::{State, target};
+use crate::cpu_time::CpuDeadline;
+use crate::schemas::names::context_of;
 
 const MAX_PROBLEMS: usize = 20;
 
@@ -34,9 +35,12 @@ pub(crate) fn survey(state: &State) -> Survey {
     let all = || state.subjects.values().flat_map(|it| it.values());
     let unreadable = (state.unreadable > 0)
         .then(|| format!("{} record(s) can't be read, and would be skipped", state.unreadable));
+    let identities = Identities::new(state, CpuDeadline::default());
     let conflicts = all().filter_map(|one| {
-        let first =
-            state.with_id(context_of(&one.subject), one.id).next().filter(|it| !is_same(state, it, one))?;
+        let first = state
+            .with_id(context_of(&one.subject), one.id)
+            .next()
+            .filter(|it| !identities.are_same(it, one))?;
         Some(format!(
             "the id {} has different schemas in {:.200} and {:.200}",
             one.id, first.subject, one.subject

@@ -3,12 +3,13 @@
 use serde_json::json;
 
 use super::errors::{Outcome, invalid_schema, no_version};
-use super::identity::{parse, requested};
+use super::identity::{Understood, hash, parse};
 use super::question::{Decision, Question};
 use super::records::Stored;
+use super::sent::Sent;
 use super::settings::level_of;
+use crate::schemas::Findings;
 use crate::schemas::rest::RestError;
-use crate::schemas::{Definition, Findings};
 
 /// For all versions together: bytes that are parsed, and steps of comparisons.
 const MAX_WORK: usize = 16 << 20;
@@ -16,7 +17,7 @@ const MAX_WORK: usize = 16 << 20;
 const VERSION_WORK: usize = 2 << 10;
 const STEP_WORK: usize = 2;
 
-pub(super) fn check(it: &Question<'_>, subject: &str, new: &Definition) -> Outcome {
+pub(super) fn check(it: &Question<'_>, subject: &str, new: &Understood) -> Outcome {
     let reasons = reasons(it, subject, new, None)?;
     if reasons.is_empty() {
         return Ok(());
@@ -39,7 +40,7 @@ pub(super) fn test(it: &Question<'_>, subject: &str, version: Option<&str>) -> O
                 .map_err(|error| if error.status() == 404 { no_version(version) } else { error })
         })
         .transpose()?;
-    let reasons = reasons(it, subject, &requested(it, subject)?.1, only)?;
+    let reasons = reasons(it, subject, &Sent::of(it, subject, false)?.parsed, only)?;
     let mut body = json!({ "is_compatible": reasons.is_empty() });
     if it.request.flag("verbose") {
         body["messages"] = json!(reasons);
@@ -51,9 +52,10 @@ pub(super) fn test(it: &Question<'_>, subject: &str, version: Option<&str>) -> O
 fn reasons(
     it: &Question<'_>,
     subject: &str,
-    new: &Definition,
+    new: &Understood,
     only: Option<&Stored>,
 ) -> Outcome<Vec<String>> {
+    let Understood { definition: new, fingerprint, .. } = new;
     if let Some(flaw) = &new.flaw {
         return Err(invalid_schema(flaw));
     }
@@ -65,7 +67,11 @@ fn reasons(
         .rev()
         .filter(|one| only.is_none_or(|only| only.version == one.version));
     for earlier in versions.take(count) {
-        if work > MAX_WORK {
+        let pair = hash(&format!("{fingerprint}{level}{}", earlier.guid));
+        if it.request.compatible.lock().contains(&pair) {
+            continue;
+        }
+        if work > MAX_WORK || it.identities.deadline.has_passed() {
             return Err(invalid_schema(
                 "comparing it with all versions takes too long: delete some, or use a level that is not transitive",
             ));
@@ -80,7 +86,7 @@ fn reasons(
         let old = parse(it.state, earlier).map_err(broken)?;
         let [new, old_side] = [(new, "the new schema"), (&old.definition, name.as_str())];
         for (reader, writer, opposite) in [(new, old_side, "FORWARD"), (old_side, new, "BACKWARD")] {
-            let mut findings = Findings::default();
+            let mut findings = Findings::until(it.identities.deadline);
             if !level.starts_with(opposite)
                 && !reader.0.reads(writer.0, &mut findings).map_err(invalid_schema)?
             {
@@ -95,6 +101,7 @@ fn reasons(
         if !reasons.is_empty() {
             break;
         }
+        it.request.compatible.lock().insert(pair);
         work += old.text_bytes.max(new.0.text.len()).max(VERSION_WORK);
     }
     Ok(reasons)

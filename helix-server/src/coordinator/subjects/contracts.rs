@@ -3,18 +3,18 @@
 use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 
+use super::contract_shape::{METADATA, RULE_SET};
 use super::errors::{Outcome, invalid_schema};
 use super::records::Stored;
-use super::state::MAX_SETTINGS_BYTES;
+use crate::schemas::rest::RestError;
 
 /// With this property, a client asks for a certain version; with 0, for the next one.
 const VERSION: &str = "/properties/confluent:version";
 
 /// Metadata and rules, without empty parts: clients differ in which of those they send.
 pub(super) fn of(stored: &Stored) -> [Value; 2] {
-    [&stored.metadata, &stored.rule_set].map(|it| match it.as_ref().map(|it| it.get()) {
-        Some(text) if text.len() > MAX_SETTINGS_BYTES => text.into(),
-        text => text.and_then(|it| serde_json::from_str(it).ok()).map(pruned).unwrap_or_default(),
+    [(&stored.metadata, METADATA), (&stored.rule_set, RULE_SET)].map(|(text, shape)| {
+        text.as_ref().map_or(Value::Null, |it| shape.read(it.get()).map_or_else(|_| it.get().into(), pruned))
     })
 }
 
@@ -30,13 +30,18 @@ fn pruned(value: Value) -> Value {
 }
 
 pub(super) fn check(new: &Stored) -> Outcome {
-    let is_valid = |text: &str| {
-        text.len() <= MAX_SETTINGS_BYTES && serde_json::from_str::<serde_json::Map<_, _>>(text).is_ok()
-    };
-    new.contract_texts()
-        .all(is_valid)
-        .then_some(())
-        .ok_or_else(|| invalid_schema("metadata and ruleSet must be objects of at most 64 KiB"))
+    check_from(new, "")
+}
+
+fn check_from(new: &Stored, advice: &str) -> Outcome {
+    for (name, code, text, shape) in
+        [("metadata", 42201, &new.metadata, METADATA), ("ruleSet", 42210, &new.rule_set, RULE_SET)]
+    {
+        if let Some(Err(error)) = text.as_ref().map(|it| shape.read(it.get())) {
+            return Err(RestError::new(code, format_args!("Invalid schema: {name}{error}{advice}")));
+        }
+    }
+    Ok(())
 }
 
 /// Whether a request means this version. What it leaves out matches anything.
@@ -61,6 +66,7 @@ pub(super) fn inherit(new: &mut Stored, previous: Option<&Stored>, config: &Valu
     }
     new.metadata = new.metadata.take().or_else(|| previous?.metadata.clone());
     new.rule_set = new.rule_set.take().or_else(|| previous?.rule_set.clone());
+    check_from(new, ". It is inherited from the latest version: send a valid one")?;
     let [metadata, rules] = of(new);
     [new.metadata, new.rule_set] = [(metadata, "Metadata"), (rules, "RuleSet")].map(|(own, kind)| {
         let [mut all, overrides] =
@@ -69,7 +75,7 @@ pub(super) fn inherit(new: &mut Stored, previous: Option<&Stored>, config: &Valu
         all.pointer_mut(VERSION).into_iter().for_each(|it| *it = new.version.to_string().into());
         to_raw_value(&all).ok().filter(|_| !all.is_null())
     });
-    check(new)
+    check_from(new, ". It has defaults or overrides from the configuration: correct those")
 }
 
 fn merge(base: &mut Value, over: Value) {

@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::errors::Outcome;
-use super::names::context_of;
 use super::question::{Decision, Question};
 use super::records::{Key, Number, Stored};
 use super::settings::check_writable;
 use crate::coordinator::machine::LogRecord;
+use crate::schemas::names::context_of;
 use crate::schemas::rest::RestError;
 
 pub(super) fn subject(it: &Question<'_>, subject: &str) -> Outcome<Decision> {

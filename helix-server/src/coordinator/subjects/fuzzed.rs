@@ -2,10 +2,11 @@
 
 use super::adoption::survey;
 use super::question::{Parsed, Question, Rights};
-use super::routes::decide;
+use super::routes::{MAX_CPU_TIME, decide};
 use super::state::State;
 use crate::config::BrokerConfig;
 use crate::coordinator::machine::LogRecord;
+use crate::cpu_time::CpuDeadline;
 use crate::schemas::rest::{RestRequest, RestResponse};
 use crate::security::acl::Operation;
 
@@ -15,6 +16,7 @@ use crate::security::acl::Operation;
 pub struct LocalRegistry {
     pub(super) state: State,
     pub(super) log: Vec<LogRecord>,
+    pub(super) time_limit: Option<std::time::Duration>,
 }
 
 struct Everything;
@@ -49,8 +51,15 @@ impl LocalRegistry {
 
     pub(super) fn ask_with(&mut self, rights: &dyn Rights, request: RestRequest) -> RestResponse {
         let limit = BrokerConfig::default().registry_limit();
-        let decided = Parsed::new(request)
-            .and_then(|request| decide(&Question { request: &request, state: &self.state, rights, limit }));
+        let decided = Parsed::new(request).and_then(|request| {
+            decide(&Question::new(
+                &request,
+                &self.state,
+                rights,
+                limit,
+                CpuDeadline::after(self.time_limit.unwrap_or(MAX_CPU_TIME)),
+            ))
+        });
         decided.map_or_else(RestResponse::from, |decision| {
             let unreadable = self.state.unreadable;
             self.append(decision.records);

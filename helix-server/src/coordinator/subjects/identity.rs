@@ -1,6 +1,8 @@
 //! Parses schemas with their references, and tells whether two are the same.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::json;
@@ -8,17 +10,14 @@ use uuid::Uuid;
 
 use super::contracts;
 use super::errors::{Outcome, invalid_schema};
-use super::question::Question;
-use super::records::Stored;
+use super::records::{Stored, Traits};
 use super::state::{State, target};
+use crate::cpu_time::CpuDeadline;
 use crate::ordered::CollectOrdered;
-use crate::schemas::rest::RestError;
-use crate::schemas::{Definition, Source};
-use crate::security::acl::Operation;
+use crate::schemas::{Definition, Kind, Leniency, Source};
 
-const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// Indirect ones count too.
-const MAX_REFERENCES: usize = 256;
+pub(super) const MAX_REFERENCES: usize = 256;
 const MAX_REFERENCED_BYTES: usize = 8 << 20;
 const MAX_REFERENCE_NAME_BYTES: usize = 1024;
 
@@ -34,36 +33,83 @@ pub(super) fn parse(state: &State, stored: &Stored) -> Outcome<Understood> {
     closure.visit(stored, stored)?;
     let definition =
         Definition::parse(stored.schema_type, &stored.schema, &closure.sources).map_err(invalid_schema)?;
-    let references =
-        stored.references.iter().map(|it| (&it.name, target(stored, it), it.version)).collect_set();
-    let fingerprint = hash(&format!("{}{}", json!([stored.schema_type, references]), definition.normal_form));
+
+    let fingerprint =
+        hash(&format!("{}{}", json!([stored.schema_type, references(stored)]), definition.normal_form));
     Ok(Understood { definition, fingerprint, text_bytes: stored.schema.len() + closure.bytes })
 }
 
-fn hash(text: &str) -> Uuid {
+pub(super) fn hash(text: &str) -> Uuid {
     Uuid::from_bytes(*digest(&SHA256, text.as_bytes()).as_ref().first_chunk().expect("it has 32 bytes"))
 }
 
-fn fingerprint(state: &State, stored: &Stored) -> Option<Uuid> {
-    *stored.computed_fingerprint.get_or_init(|| parse(state, stored).ok().map(|it| it.fingerprint))
+impl Understood {
+    pub(super) fn likeness(&self, leniency: Leniency) -> Outcome<Uuid> {
+        Ok(hash(&self.definition.lenient_form(leniency).map_err(invalid_schema)?))
+    }
+
+    pub(super) fn traits(&self) -> Outcome<Traits> {
+        Ok(Traits {
+            fingerprint: self.fingerprint,
+            likeness: self.likeness(Leniency::default())?,
+            normalized: self.likeness(Leniency { enum_order: true, ..Leniency::default() })?,
+            indexes: self.definition.indexes(),
+        })
+    }
 }
 
-/// Apart from metadata and rules.
-pub(super) fn has_same_text(state: &State, one: &Stored, other: &Stored) -> bool {
-    one.helix_fingerprint
-        .zip(other.helix_fingerprint)
-        .map_or_else(|| has_same_form(state, one, other), |(one, other)| one == other)
+pub(super) fn references(stored: &Stored) -> BTreeSet<(&String, String, i32)> {
+    stored.references.iter().map(|it| (&it.name, target(stored, it), it.version)).collect_set()
 }
 
-/// Also apart from the layout, which other registries and Java's serializer don't keep.
-pub(super) fn has_same_form(state: &State, one: &Stored, other: &Stored) -> bool {
-    one.schema_type == other.schema_type
-        && (one.schema == other.schema && one.references == other.references
-            || fingerprint(state, one).is_some_and(|it| fingerprint(state, other) == Some(it)))
+/// Compares stored schemas. Each is parsed at most once, and none after the deadline.
+pub(super) struct Identities<'a> {
+    state: &'a State,
+    pub(super) deadline: CpuDeadline,
+    /// Some were not parsed for lack of time, so no answer counts.
+    pub(super) is_incomplete: Cell<bool>,
 }
 
-pub(super) fn is_same(state: &State, one: &Stored, other: &Stored) -> bool {
-    has_same_text(state, one, other) && contracts::of(one) == contracts::of(other)
+impl<'a> Identities<'a> {
+    pub(super) fn new(state: &'a State, deadline: CpuDeadline) -> Self {
+        Self { state, deadline, is_incomplete: Cell::new(false) }
+    }
+
+    /// `None` if it can't be parsed.
+    pub(super) fn traits<'b>(&self, stored: &'b Stored) -> Option<&'b Traits> {
+        if stored.traits.get().is_none() && self.deadline.has_passed() {
+            self.is_incomplete.set(true);
+            return None;
+        }
+        stored
+            .traits
+            .get_or_init(|| parse(self.state, stored).and_then(|it| it.traits()).ok().map(Arc::new))
+            .as_deref()
+    }
+
+    /// A message whose index depends on the client.
+    pub(super) fn ambiguous<'b>(&self, stored: &'b Stored) -> Option<&'b str> {
+        let may_be = stored.schema_type == Kind::Protobuf
+            && ["map", "group"].iter().any(|it| stored.schema.contains(it));
+        may_be.then(|| self.traits(stored))??.indexes.ambiguous.as_deref()
+    }
+
+    /// Apart from metadata and rules.
+    pub(super) fn have_same_text(&self, one: &Stored, other: &Stored) -> bool {
+        let computed = |stored| self.traits(stored).map(|it| it.fingerprint);
+        match one.helix_fingerprint.zip(other.helix_fingerprint) {
+            Some((one, other)) => one == other,
+            None => {
+                one.schema_type == other.schema_type
+                    && (one.schema == other.schema && one.references == other.references
+                        || computed(one).is_some_and(|it| computed(other) == Some(it)))
+            }
+        }
+    }
+
+    pub(super) fn are_same(&self, one: &Stored, other: &Stored) -> bool {
+        self.have_same_text(one, other) && contracts::of(one) == contracts::of(other)
+    }
 }
 
 /// It is the same in every cluster, and changes with what the references contain.
@@ -71,50 +117,8 @@ pub(super) fn new_guid(state: &State, new: &Stored) -> Uuid {
     let referenced = BTreeSet::from_iter(
         new.references.iter().filter_map(|it| Some(state.version(&target(new, it), it.version)?.guid)),
     );
-    hash(&json!([new.helix_fingerprint, referenced, contracts::of(new)]).to_string())
-}
-
-/// The schema in a request, with its text as it would be stored.
-pub(super) fn requested(it: &Question<'_>, subject: &str) -> Outcome<(Stored, Definition)> {
-    let mut new = Stored { subject: subject.into(), deleted: false, ..it.request.read()? };
-    contracts::check(&new)?;
-    if new.schema.trim().is_empty() {
-        // Only the metadata or rules change.
-        let latest =
-            it.state.versions(subject, false).next_back().filter(|_| new.contract_texts().count() > 0);
-        let latest = latest.ok_or_else(|| RestError::new(42201, "Empty schema"))?.clone();
-        (new.schema, new.schema_type, new.references) =
-            (latest.schema, latest.schema_type, latest.references);
-    }
-    check_size(&new.schema)?;
-    for at in 0..new.references.len().min(MAX_REFERENCES + 1) {
-        let subject = target(&new, &new.references[at]);
-        it.check(&subject, Operation::Read)?;
-        if let Some(latest) =
-            it.state.versions(&subject, false).next_back().filter(|_| new.references[at].version == -1)
-        {
-            new.references[at].version = latest.version;
-        }
-    }
-    let Understood { definition, fingerprint, .. } = parse(it.state, &new)?;
-    check_size(&definition.text)?;
-    Ok((
-        Stored {
-            schema: definition.text.as_str().into(),
-            helix_fingerprint: Some(hash(&format!("{fingerprint}{}", definition.layout()))),
-            computed_fingerprint: Some(fingerprint).into(),
-            ..new
-        },
-        definition,
-    ))
-}
-
-fn check_size(text: &str) -> Outcome {
-    if text.len() > MAX_SCHEMA_BYTES {
-        Err(RestError::new(42209, "the schema has more than 1 MiB: split it into references"))
-    } else {
-        Ok(())
-    }
+    let fingerprint = new.helix_fingerprint.unwrap_or_else(|| hash(&new.schema));
+    hash(&json!([fingerprint, referenced, contracts::of(new)]).to_string())
 }
 
 /// Gathers references, each after those that it refers to. A direct one overrides others of its name.

@@ -2,19 +2,28 @@
 //! response and new records.
 
 pub(super) mod adoption;
+mod ambiguity;
+#[cfg(test)]
+mod client_tests;
 mod compatibility;
+mod contexts;
+mod contract_shape;
 mod contracts;
 mod delete;
 pub(super) mod errors;
 pub(crate) mod fuzzed;
+mod guid;
 mod identity;
+#[cfg(test)]
+mod index_tests;
+mod lookup;
 pub(super) mod machine;
-mod names;
 pub(super) mod question;
 mod reads;
 mod records;
 mod register;
 pub(super) mod routes;
+mod sent;
 mod settings;
 pub(super) mod state;
 #[cfg(test)]

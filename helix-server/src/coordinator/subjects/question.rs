@@ -1,19 +1,26 @@
 //! A request with all that decides it: its parts, the state, and the rights of its sender.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use uuid::Uuid;
 
 use super::errors::{Outcome, no_subject, no_version, not_permitted};
-use super::names::{DEFAULT_CONTEXT, qualified, split, topic_of};
+use super::identity::Identities;
 use super::records::Stored;
 use super::state::State;
 use crate::config::state_limits::Limit;
 use crate::coordinator::machine::LogRecord;
+use crate::cpu_time::CpuDeadline;
 use crate::ordered::CollectOrdered;
-use crate::schemas::rest::{MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, RestError, RestRequest, RestResponse};
+use crate::schemas::Client;
+use crate::schemas::names::{DEFAULT_CONTEXT, context_named, qualified, topic_of};
+use crate::schemas::rest::{
+    CLIENT_PARAMETER, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, RestError, RestRequest, RestResponse,
+};
 use crate::security::acl::Operation;
 
 const MAX_PATH_BYTES: usize = 8 << 10;
@@ -25,6 +32,10 @@ pub(crate) trait Rights {
 
     /// The same, but the log tells of a denial.
     fn demand(&self, operation: Operation, topic: Option<&str>) -> bool;
+
+    fn sees(&self, subject: &str) -> bool {
+        [Operation::Read, Operation::Write].into_iter().any(|it| self.has(it, topic_of(subject)))
+    }
 
     fn check(&self, operation: Operation, topic: Option<&str>) -> Outcome {
         if self.demand(operation, topic) {
@@ -45,7 +56,9 @@ pub(crate) struct Parsed {
     segments: Vec<String>,
     pub(super) context: String,
     parameters: BTreeMap<String, String>,
-    pub(super) body: String,
+    pub(crate) body: String,
+    /// The comparisons that have passed. A request may be decided several times.
+    pub(super) compatible: Mutex<BTreeSet<Uuid>>,
 }
 
 impl Parsed {
@@ -59,13 +72,11 @@ impl Parsed {
         let mut segments = segments.map_err(|_| RestError::new(400, "the path is not UTF-8"))?;
         let mut context = DEFAULT_CONTEXT.to_owned();
         if segments.len() > 2 && segments[0] == "contexts" {
-            context.push_str(
-                split(&format!(":.{}", segments[1].trim_start_matches([':', '.']))).0.trim_start_matches('.'),
-            );
+            context = context_named(&segments[1]);
             segments.drain(..2);
         }
         let parameters = url::form_urlencoded::parse(query.as_bytes()).into_owned().collect_map();
-        Ok(Self { method, segments, context, parameters, body })
+        Ok(Self { method, segments, context, parameters, body, compatible: Mutex::default() })
     }
 
     pub(crate) fn segments(&self) -> Vec<&str> {
@@ -74,6 +85,10 @@ impl Parsed {
 
     pub(super) fn parameter(&self, name: &str) -> Option<&str> {
         self.parameters.get(name).map(String::as_str).filter(|it| !it.is_empty())
+    }
+
+    pub(super) fn client(&self) -> Client {
+        Client::named(self.parameter(CLIENT_PARAMETER).unwrap_or_default())
     }
 
     pub(crate) fn flag(&self, name: &str) -> bool {
@@ -147,11 +162,22 @@ pub(crate) struct Question<'a> {
     pub(crate) state: &'a State,
     pub(crate) rights: &'a dyn Rights,
     pub(crate) limit: Limit,
+    pub(super) identities: Identities<'a>,
 }
 
 impl<'a> Question<'a> {
+    pub(crate) fn new(
+        request: &'a Parsed,
+        state: &'a State,
+        rights: &'a dyn Rights,
+        limit: Limit,
+        deadline: CpuDeadline,
+    ) -> Self {
+        Self { request, state, rights, limit, identities: Identities::new(state, deadline) }
+    }
+
     pub(super) fn sees(&self, subject: &str) -> bool {
-        [Operation::Read, Operation::Write].into_iter().any(|it| self.rights.has(it, topic_of(subject)))
+        self.rights.sees(subject)
     }
 
     /// The subject of this name, if the sender has the right. Writers may read too.

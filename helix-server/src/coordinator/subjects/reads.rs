@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::errors::{Outcome, no_schema};
+
 use super::identity::parse;
-use super::names::{DEFAULT_CONTEXT, context_of, split};
 use super::question::{Decision, Question};
 use super::records::Stored;
 use super::settings::{level_of, mode_of};
 use super::state::By;
 use crate::ordered::CollectOrdered;
-use crate::schemas::Kind;
+use crate::schemas::names::{DEFAULT_CONTEXT, context_of, split};
 use crate::schemas::rest::RestError;
+use crate::schemas::{Client, Kind};
 use crate::security::acl::Operation;
 
 const ALL_CONTEXTS: &str = ":*:";
@@ -130,6 +131,12 @@ pub(super) fn referrers(it: &Question<'_>, of: &Stored) -> Outcome<Decision> {
 
 pub(super) fn schema(it: &Question<'_>, stored: &Stored) -> Outcome<Decision> {
     let mut decision = Decision::of(&formatted(it, stored)?);
+    if let Some(name) = it.request.parameter("subject").filter(|_| it.request.flag("helixRival"))
+        && let Some(rival) =
+            it.state.meanings(name, stored.id).find(|one| one.guid != stored.guid && it.sees(name))
+    {
+        decision.response.body.insert_str(1, &format!(r#""helixRival":{},"#, json!(rival.subject)));
+    }
     if it.request.flag("fetchMaxId") {
         let highest = it.state.highest_id(context_of(&stored.subject));
         decision.response.body.insert_str(1, &format!(r#""maxId":{highest},"#));
@@ -144,11 +151,31 @@ pub(super) fn text(it: &Question<'_>, stored: &Stored) -> Outcome<Decision> {
 fn formatted(it: &Question<'_>, stored: &Stored) -> Outcome<Stored> {
     match (stored.schema_type, it.request.parameter("format")) {
         (Kind::Protobuf, Some("serialized")) => {
-            Ok(Stored { schema: parse(it.state, stored)?.definition.serialized().into(), ..stored.shown() })
+            Ok(Stored { schema: descriptor(it, stored)?.into(), ..stored.shown() })
         }
         (Kind::Avro, Some("resolved")) if !stored.references.is_empty() => {
             Err(RestError::new(422, "Helix lacks format=resolved: fetch the references"))
         }
         _ => Ok(stored.shown()),
     }
+}
+
+/// Confluent's registry puts the entries of maps last, so those of its schemas stay there.
+fn descriptor(it: &Question<'_>, stored: &Stored) -> Outcome<String> {
+    let definition = parse(it.state, stored)?.definition;
+    let is_foreign = stored.helix_fingerprint.is_none() && !definition.indexes().spells_entries;
+    match is_foreign.then(|| definition.text_for(Client::Java, false)) {
+        Some(Ok(Some(text))) => {
+            Ok(parse(it.state, &Stored { schema: text.into(), ..stored.clone() })?.definition.serialized())
+        }
+        _ => Ok(definition.serialized()),
+    }
+}
+
+/// What a topic with validation accepts: the ids of its subject in any context, and their GUIDs.
+pub(super) fn valid_ids(it: &Question<'_>, subject: &str) -> Outcome<Decision> {
+    let all = it.state.versions(subject, false).chain(it.state.namesakes(subject).filter(|one| !one.deleted));
+    // Earlier releases take only numbers.
+    let guids = |one: &Stored| if it.request.flag("guids") { one.guids.clone() } else { Vec::new() };
+    it.request.page(all.flat_map(|one| guids(one).into_iter().map(|it| json!(it)).chain([json!(one.id)])))
 }

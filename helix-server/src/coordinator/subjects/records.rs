@@ -3,14 +3,13 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::coordinator::machine::LogRecord;
-use crate::schemas::Kind;
+use crate::schemas::{Indexes, Kind};
 
 pub(super) type Name = Arc<str>;
 
@@ -124,9 +123,26 @@ pub(super) struct Stored {
     /// needs another name for this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) helix_fingerprint: Option<Uuid>,
-    /// The same without the layout, once it is needed; `None` if it can't be parsed.
+    /// The GUID in Base64, where Confluent's registry can't derive it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) md5: Option<String>,
+    /// All that name it, once it is in the state.
     #[serde(skip)]
-    pub(super) computed_fingerprint: OnceLock<Option<Uuid>>,
+    pub(super) guids: Vec<Uuid>,
+    /// Once they are needed; `None` if it can't be parsed.
+    #[serde(skip)]
+    pub(super) traits: OnceLock<Option<Arc<Traits>>>,
+}
+
+/// What lookups need to know of a parsed schema.
+#[derive(Debug)]
+pub(super) struct Traits {
+    /// Of format, normal form and references.
+    pub(super) fingerprint: Uuid,
+    /// Of its lenient form, without and with `normalize=true`.
+    pub(super) likeness: Uuid,
+    pub(super) normalized: Uuid,
+    pub(super) indexes: Indexes,
 }
 
 fn or_default<'de, D: serde::Deserializer<'de>, T: Default + Deserialize<'de>>(
@@ -150,21 +166,11 @@ impl Stored {
 
     /// As clients get it.
     pub(super) fn shown(&self) -> Self {
-        Self { helix_fingerprint: None, ..self.clone() }
+        Self { helix_fingerprint: None, md5: None, ..self.clone() }
     }
 
     pub(super) fn contract_texts(&self) -> impl Iterator<Item = &str> {
         self.metadata.iter().chain(&self.rule_set).map(|it| it.get())
-    }
-
-    /// Older records have no GUID. Confluent derives it like this, if there are no metadata or rules.
-    pub(super) fn derived_guid(&self) -> Uuid {
-        let mut hash = Md5::new_with_prefix(&*self.schema);
-        for it in &self.references {
-            hash.update([it.name.as_bytes(), it.subject.as_bytes(), &it.version.to_be_bytes()].concat());
-        }
-        self.contract_texts().for_each(|it| hash.update(it));
-        Uuid::from_bytes(hash.finalize().into())
     }
 
     /// With its entries in the indexes.

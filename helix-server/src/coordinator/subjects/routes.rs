@@ -2,12 +2,15 @@
 
 use serde_json::json;
 
-use super::errors::Outcome;
+use super::errors::{Outcome, unavailable};
 use super::question::{Decision, Parsed, Question};
-use super::{compatibility, delete, reads, register, settings};
+use super::{ambiguity, compatibility, contexts, delete, lookup, reads, register, settings};
 use crate::ids::ClusterId;
 use crate::schemas::rest::RestError;
 use crate::security::acl::Operation::{Delete, Read, Write};
+
+/// A decision begins no further step after this.
+pub(crate) const MAX_CPU_TIME: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Work {
@@ -15,6 +18,8 @@ pub(crate) enum Work {
     Quick,
     /// Parses schemas, or makes a list.
     Slow,
+    /// Compares schemas. No producer or consumer waits for it.
+    Check,
     Change,
 }
 
@@ -25,7 +30,8 @@ pub(crate) fn work_of(request: &Parsed) -> Work {
         {
             Work::Quick
         }
-        ("GET", _) | ("POST", ["compatibility", ..] | ["subjects", _]) => Work::Slow,
+        ("GET", _) | ("POST", ["subjects", _]) => Work::Slow,
+        ("POST", ["compatibility", ..]) => Work::Check,
         _ => Work::Change,
     }
 }
@@ -57,6 +63,14 @@ pub(crate) fn constant(
 }
 
 pub(crate) fn decide(it: &Question<'_>) -> Outcome<Decision> {
+    let decided = route(it);
+    if it.identities.is_incomplete.get() {
+        return Err(unavailable("the registry is still parsing its schemas: try again"));
+    }
+    decided
+}
+
+fn route(it: &Question<'_>) -> Outcome<Decision> {
     let with_deleted = it.request.flag("deleted");
     match (it.request.method.as_str(), &it.request.segments()[..]) {
         ("GET", ["contexts"]) => reads::contexts(it),
@@ -76,7 +90,10 @@ pub(crate) fn decide(it: &Question<'_>) -> Outcome<Decision> {
         ("GET", ["schemas", "guids", guid, "ids"]) => reads::ids_among(it, &reads::with_guid(it, guid)?),
         ("GET", ["subjects", name, "versions"]) => reads::versions(it, &it.subject(name, Read)?),
         ("GET", ["subjects", name, "versions", version, part @ ..]) => {
-            let found = it.version(&it.subject(name, Read)?, version, with_deleted)?;
+            let (subject, find) =
+                (it.subject(name, Read)?, |subject: &str| it.version(subject, version, with_deleted));
+            let is_known = it.state.versions(&subject, true).next().is_some();
+            let found = if is_known { find(&subject) } else { contexts::search(it, &subject, find) }?;
             match part {
                 [] => reads::schema(it, found),
                 ["schema"] => reads::text(it, found),
@@ -84,7 +101,7 @@ pub(crate) fn decide(it: &Question<'_>) -> Outcome<Decision> {
                 _ => Err(unknown_path()),
             }
         }
-        ("POST", ["subjects", name]) => register::look_up(it, &it.subject(name, Read)?),
+        ("POST", ["subjects", name]) => lookup::look_up(it, &it.subject(name, Read)?),
         ("POST", ["subjects", name, "versions"]) => register::register(it, &it.subject(name, Write)?),
         ("DELETE", ["subjects", name]) => delete::subject(it, &it.subject(name, Delete)?),
         ("DELETE", ["subjects", name, "versions", version]) => {
@@ -102,9 +119,9 @@ pub(crate) fn decide(it: &Question<'_>) -> Outcome<Decision> {
             }
         }
         ("GET", ["helix", "subjects"]) => reads::summaries(it),
-        ("GET", ["helix", "ids", name]) => {
-            it.request.page(it.state.versions(&it.subject(name, Read)?, false).map(|it| it.id))
-        }
+        ("GET", ["helix", "ids", name]) => reads::valid_ids(it, &it.subject(name, Read)?),
+        ("GET", ["helix", "ambiguous"]) => ambiguity::list(it),
+        ("DELETE", ["contexts", name]) => contexts::delete(it, name),
         _ => Err(unknown_path()),
     }
 }

@@ -2,11 +2,12 @@
 
 use serde_json::{Map, Value, json};
 
+use super::contract_shape::{MAX_SETTINGS_BYTES, METADATA, RULE_SET, Shape};
 use super::errors::{Outcome, no_subject, not_permitted};
-use super::names::{scopes, topic_of};
 use super::question::{Decision, Question};
 use super::records::{Key, Name};
-use super::state::{MAX_SETTINGS_BYTES, State};
+use super::state::State;
+use crate::schemas::names::{scopes, topic_of};
 use crate::schemas::rest::{LEVELS, MODES, RestError};
 use crate::security::acl::Operation;
 
@@ -14,7 +15,13 @@ pub(super) const IMPORT: &str = "IMPORT";
 const OVERRIDE: &str = "READONLY_OVERRIDE";
 
 const LEVEL: &str = "compatibilityLevel";
-const CONTRACTS: [&str; 4] = ["defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet"];
+const SHAPES: [(&str, Shape); 5] = [
+    ("defaultMetadata", METADATA),
+    ("overrideMetadata", METADATA),
+    ("defaultRuleSet", RULE_SET),
+    ("overrideRuleSet", RULE_SET),
+    ("normalize", Shape::Flag),
+];
 
 type Fields = Map<String, Value>;
 
@@ -144,16 +151,9 @@ fn changes(asked: &Value) -> Outcome<Fields> {
     if let Some(name) = asked.as_object().and_then(unsupported) {
         return Err(RestError::new(422, format_args!("Helix lacks the setting {name}: leave it out")));
     }
-    for name in CONTRACTS.into_iter().chain(["normalize"]) {
-        match &asked[name] {
-            Value::Null => {}
-            value
-                if value.is_boolean() == (name == "normalize") && value.is_object() != value.is_boolean() =>
-            {
-                changed.insert(name.to_owned(), value.clone());
-            }
-            _ => return Err(RestError::new(422, format_args!("{name} has the wrong type"))),
-        }
+    for (name, shape) in SHAPES.into_iter().filter(|(name, _)| !asked[name].is_null()) {
+        let value = changed.entry(name).or_insert(asked[name].clone());
+        shape.conform(value).map_err(|error| RestError::new(422, format_args!("{name}{error}")))?;
     }
     if changed.is_empty() {
         Err(RestError::new(42203, "the request has no setting, such as compatibility"))

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::names::{DEFAULT_CONTEXT, context_of, qualified};
+use super::contract_shape::MAX_SETTINGS_BYTES;
+use super::guid;
 use super::records::{Key, Name, Number, Reference, Stored};
 use crate::coordinator::machine::LogRecord;
+use crate::schemas::names::{DEFAULT_CONTEXT, context_of, qualified, split};
 
 /// New ids skip so many where the log may lack its newest records.
 const GAP_IDS: i32 = 100_000;
-/// The highest id of each stays for good, and one batch must hold them all.
+/// Of those with subjects. A lookup may search them all.
 const MAX_CONTEXTS: usize = 1000;
-/// For settings, and for metadata with rules. Their trees take far more memory than their texts.
-pub(super) const MAX_SETTINGS_BYTES: usize = 64 << 10;
 
 /// What versions are found by.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +25,8 @@ pub(super) enum By {
     Guid(Uuid),
     Fingerprint(Option<Uuid>),
     Reference(Name, i32),
+    /// The subject without its context, and the id.
+    Use(Name, i32),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,8 @@ pub(crate) struct State {
     /// Deleted keys that would return, because one of their spellings has no tombstone.
     undead: BTreeSet<Key>,
     highest_ids: BTreeMap<Name, i32>,
+    /// Those that have a record of their own.
+    written_ids: BTreeMap<Name, i32>,
     /// `None` unless Helix has owned this log.
     pub(crate) gaps: Option<i32>,
     pub(crate) memory_bytes: usize,
@@ -63,7 +67,7 @@ impl State {
         match key {
             Key::Schema(subject, version) => {
                 let stored = serde_json::from_slice(value).ok().filter(|it: &Stored| it.id > 0)?;
-                let guid = if stored.guid.is_nil() { stored.derived_guid() } else { stored.guid };
+                let guid = if stored.guid.is_nil() { guid::derived(&stored) } else { stored.guid };
                 self.remove(key);
                 self.insert(Stored { subject: Arc::clone(subject), version: *version, guid, ..stored });
             }
@@ -84,14 +88,18 @@ impl State {
                 self.memory_bytes += value.len();
                 self.settings.insert(key.clone(), value.into());
             }
-            Key::HighestId(context) => self.raise_id(context, number()?),
+            Key::HighestId(context) => {
+                self.raise_id(context, number()?);
+                self.written_ids.insert(Arc::clone(context), number()?);
+            }
             Key::Gaps => self.gaps = Some(number()?.max(0)),
             Key::NoOp => {}
         }
         Some(())
     }
 
-    fn insert(&mut self, stored: Stored) {
+    fn insert(&mut self, mut stored: Stored) {
+        stored.guids = guid::all(&stored);
         self.raise_id(context_of(&stored.subject), stored.id);
         self.memory_bytes += stored.memory_bytes();
         self.index.extend(index_entries(&stored));
@@ -171,10 +179,35 @@ impl State {
         self.find(By::Reference(Arc::clone(&of.subject), of.version))
     }
 
+    /// The versions in other contexts whose subjects have this name of the default one.
+    pub(super) fn namesakes<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Stored> {
+        let entries = self.index.range((By::Use(name.into(), i32::MIN), Name::default(), i32::MIN)..);
+        let named = entries.take_while(move |(by, ..)| matches!(by, By::Use(it, _) if **it == *name));
+        named
+            .filter(move |it| *it.1 != *name)
+            .filter_map(|(_, subject, version)| self.version(subject, *version))
+    }
+
+    /// What an id may mean to a consumer that knows no context. It gets the first.
+    pub(super) fn meanings<'a>(&'a self, name: &str, id: i32) -> impl Iterator<Item = &'a Stored> + use<'a> {
+        let (name, by) = (Name::from(name), By::Use(name.into(), id));
+        let own = self.index.range((by.clone(), name.clone(), i32::MIN)..=(by.clone(), name, i32::MAX));
+        own.filter_map(|(_, subject, version)| self.version(subject, *version)).chain(self.find(by))
+    }
+
+    pub(super) fn is_in_use(&self, context: &str) -> bool {
+        let prefix = Name::from(qualified(context, ""));
+        self.subjects.range(Arc::clone(&prefix)..).next().is_some_and(|(name, _)| name.starts_with(&*prefix))
+    }
+
     pub(super) fn has_room_for(&self, context: &str) -> bool {
-        self.highest_ids.len() < MAX_CONTEXTS
-            || context == DEFAULT_CONTEXT
-            || self.highest_ids.contains_key(context)
+        let first_from =
+            |from: String| self.subjects.range(Name::from(from)..).next().map(|(name, _)| context_of(name));
+        // `;` follows the `:` that ends a context.
+        let used = std::iter::successors(first_from(":.".to_owned()), |last| first_from(format!(":{last};")));
+        context == DEFAULT_CONTEXT
+            || self.is_in_use(context)
+            || used.take(MAX_CONTEXTS).take_while(|it| *it != DEFAULT_CONTEXT).count() < MAX_CONTEXTS
     }
 
     /// The log may have lost a whole context, so new ones have the gaps too.
@@ -191,7 +224,8 @@ impl State {
         let (made, mut records) = (self.gaps.unwrap_or(0), Vec::new());
         let skipped = GAP_IDS.saturating_mul(gaps.max(made) - made);
         for (context, id) in &self.highest_ids {
-            if skipped > 0 || self.with_id(context, *id).next().is_none() {
+            let is_written = self.written_ids.get(context) == Some(id);
+            if skipped > 0 || !is_written && self.with_id(context, *id).next().is_none() {
                 let number = self.highest_id(context).saturating_add(skipped);
                 records.push(Key::HighestId(Arc::clone(context)).with(&Number { number }));
             }
@@ -209,6 +243,11 @@ pub(super) fn target(referrer: &Stored, reference: &Reference) -> String {
 
 fn index_entries(stored: &Stored) -> impl Iterator<Item = (By, Name, i32)> {
     let references = stored.references.iter().map(|it| By::Reference(target(stored, it).into(), it.version));
-    let own = [By::Id(stored.id), By::Guid(stored.guid), By::Fingerprint(stored.helix_fingerprint)];
-    references.chain(own).map(|by| (by, Arc::clone(&stored.subject), stored.version))
+    let name = Some(split(&stored.subject).1).filter(|it| it.len() < stored.subject.len());
+    let in_use = By::Use(name.map_or_else(|| Arc::clone(&stored.subject), Name::from), stored.id);
+    let own = [By::Id(stored.id), By::Fingerprint(stored.helix_fingerprint), in_use];
+    references
+        .chain(own)
+        .chain(stored.guids.iter().copied().map(By::Guid))
+        .map(|by| (by, Arc::clone(&stored.subject), stored.version))
 }

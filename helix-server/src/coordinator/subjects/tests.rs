@@ -10,25 +10,25 @@ use crate::security::acl::Operation::{self, Alter, AlterConfigs, Delete, Read, W
 
 impl LocalRegistry {
     /// The body, or the error code.
-    fn call(&mut self, line: &str, body: &Value) -> Value {
+    pub(super) fn call(&mut self, line: &str, body: &Value) -> Value {
         let (method, path) = line.split_once(' ').unwrap();
         let (status, body) = self.ask(method, path, &body.to_string());
         let body: Value = serde_json::from_str(&body).unwrap();
         if status == 200 { body } else { body["error_code"].clone() }
     }
 
-    fn run(&mut self, line: &str) -> Value {
+    pub(super) fn run(&mut self, line: &str) -> Value {
         self.call(line, &Value::Null)
     }
 
     /// The id, or the error code.
-    fn register(&mut self, subject: &str, body: &Value) -> Value {
+    pub(super) fn register(&mut self, subject: &str, body: &Value) -> Value {
         let response = self.call(&format!("POST /subjects/{subject}/versions"), body);
         response.get("id").unwrap_or(&response).clone()
     }
 
     /// After a compaction of the first records.
-    fn compacted(&self, end: usize) -> Self {
+    pub(super) fn compacted(&self, end: usize) -> Self {
         let last: BTreeMap<_, _> =
             self.log.iter().take(end).enumerate().map(|(at, it)| (&it.key, at)).collect();
         let kept = self
@@ -42,16 +42,16 @@ impl LocalRegistry {
     }
 }
 
-fn record(name: &str, fields: &Value) -> Value {
+pub(super) fn record(name: &str, fields: &Value) -> Value {
     json!({ "schema": json!({ "type": "record", "name": name, "fields": fields }).to_string() })
 }
 
 /// All of these are compatible.
-fn numbered(number: i32) -> Value {
+pub(super) fn numbered(number: i32) -> Value {
     record("R", &json!([{ "name": "a", "type": "int", "default": number }]))
 }
 
-fn with(mut body: Value, name: &str, value: impl Into<Value>) -> Value {
+pub(super) fn with(mut body: Value, name: &str, value: impl Into<Value>) -> Value {
     body[name] = value.into();
     body
 }
@@ -117,8 +117,8 @@ fn a_map_that_shifts_nested_messages_makes_another_schema() {
         |parts| json!({ "schemaType": "PROTOBUF", "schema": format!("message M {{ {} }}", parts.concat()) }),
     );
     assert_eq!(
-        [it.register("s", &one), it.call("POST /subjects/s", &other)["id"].take(), it.register("s", &other)],
-        [1, 1, 2]
+        [it.register("s", &one), it.call("POST /subjects/s", &other), it.register("s", &other)],
+        [1, 40403, 2]
     );
 }
 
@@ -260,7 +260,7 @@ fn each_route_needs_its_right() {
         ("DELETE subjects/t-key,DELETE subjects/t-key/versions/1", on_topic(&[Delete])),
         ("PUT config/t-key,PUT mode/t", on_topic(&[AlterConfigs])),
         (
-            "PUT config,DELETE config,PUT config/:.eu:,DELETE mode,PUT contexts/eu/mode",
+            "PUT config,DELETE config,PUT config/:.eu:,DELETE mode,PUT contexts/eu/mode,DELETE contexts/eu",
             vec![(AlterConfigs, None)],
         ),
         ("PUT mode/t", vec![(Alter, None)]),

@@ -70,6 +70,14 @@ pub(super) struct Content {
 /// The most records and headers of a batch. Each takes far longer to check than to unpack.
 pub(super) const MAX_ITEMS: usize = 64 << 20;
 
+/// A name or a value may come in several of these.
+#[derive(Clone, Copy)]
+pub(super) enum HeaderPart<'a> {
+    Name(&'a [u8]),
+    Value(&'a [u8]),
+    End { has_value: bool },
+}
+
 /// Checks a record from its key on. `key` gets the key, in parts. The record and its headers count against
 /// `items_left`.
 #[inline(always)]
@@ -77,22 +85,28 @@ pub(super) fn check_content(
     record: &mut impl Source,
     key: impl FnMut(&[u8]),
     value: impl FnMut(&[u8]),
+    header: impl FnMut(HeaderPart<'_>),
     items_left: &mut usize,
 ) -> Result<Content, &'static str> {
     let content = Content { has_key: record.field(key)?, has_value: record.field(value)? };
-    check_headers(record, items_left)?;
+    check_headers(record, header, items_left)?;
     if record.is_at_end() { Ok(content) } else { Err("length does not match the record's content") }
 }
 
 #[inline(always)]
-pub(super) fn check_headers(record: &mut impl Source, items_left: &mut usize) -> Result<(), &'static str> {
+pub(super) fn check_headers(
+    record: &mut impl Source,
+    mut see: impl FnMut(HeaderPart<'_>),
+    items_left: &mut usize,
+) -> Result<(), &'static str> {
     let headers = usize::try_from(record.varint()?).map_err(|_| "negative header count")?;
     *items_left = items_left.checked_sub(1 + headers).ok_or("the batch has too many records and headers")?;
     for _ in 0..headers {
-        if !record.field(|_| ())? {
+        if !record.field(|part| see(HeaderPart::Name(part)))? {
             return Err("negative header key length");
         }
-        record.field(|_| ())?;
+        let has_value = record.field(|part| see(HeaderPart::Value(part)))?;
+        see(HeaderPart::End { has_value });
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ impl<'a> StoredRecord<'a> {
         let StreamedRecord { offset, timestamp_ms, front } = record;
         let mut rest = Cursor { rest: &encoded[front.bytes..] };
         let (key, value, encoded_headers) = (rest.nullable()?, rest.nullable()?, rest.rest);
-        records::check_headers(&mut rest, &mut { records::MAX_ITEMS })?;
+        records::check_headers(&mut rest, |_| (), &mut { records::MAX_ITEMS })?;
         Ok(Self { offset, key, is_tombstone: value.is_none(), value, timestamp_ms, encoded, encoded_headers })
     }
 

@@ -113,24 +113,25 @@ impl<'a> RecordStream<'a> {
     /// Checks all lengths in the record. `key` gets its key, in parts.
     #[inline]
     pub(super) fn check(&mut self, front: Front, key: impl FnMut(&[u8])) -> Result<Content, BatchError> {
-        self.check_both(front, key, |_| ())
+        self.check_all(front, key, |_| (), |_| ())
     }
 
-    /// The same with its value.
+    /// The same with its value and headers.
     #[inline]
-    pub(super) fn check_both(
+    pub(super) fn check_all(
         &mut self,
         front: Front,
         key: impl FnMut(&[u8]),
         value: impl FnMut(&[u8]),
+        header: impl FnMut(records::HeaderPart<'_>),
     ) -> Result<Content, BatchError> {
         let mut items_left = self.items_left;
         let checked = if self.is_buffered() {
             let rest = &self.consume(self.left_bytes)[front.bytes..];
-            records::check_content(&mut Cursor { rest }, key, value, &mut items_left)
+            records::check_content(&mut Cursor { rest }, key, value, header, &mut items_left)
         } else {
             self.consume(front.bytes);
-            records::check_content(self, key, value, &mut items_left)
+            records::check_content(self, key, value, header, &mut items_left)
         };
         self.items_left = items_left;
         checked.map_err(|reason| self.malformed(reason))

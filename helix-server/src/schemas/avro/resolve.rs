@@ -36,6 +36,12 @@ pub(super) fn simple_name(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }
 
+pub(super) fn java_double(text: &str) -> Option<f64> {
+    let is_word = matches!(text.trim_start_matches(['+', '-']), "NaN" | "Infinity");
+    let number = text.trim().trim_end_matches(['d', 'D', 'f', 'F']).parse().ok();
+    number.filter(|it: &f64| it.is_finite() || is_word)
+}
+
 fn lacks(whose: &str, key: &str) -> SchemaError {
     SchemaError::new(format_args!("{whose} lacks a valid \"{key}\""))
 }
@@ -124,7 +130,12 @@ impl Resolved {
         match kind(&schema) {
             "record" => self.fields(&mut schema, &name, namespace)?,
             "enum" => self.symbols(&schema, &name)?,
-            _ if schema["size"].is_u64() => {}
+            _ if schema["size"].is_u64() => {
+                self.need(
+                    schema["size"].as_u64() < Some(1 << 31),
+                    format_args!("the size of {name} must be below 2 GiB"),
+                );
+            }
             _ => return Err(lacks(&name, "size")),
         }
         schema["name"] = json!(name);
@@ -140,6 +151,7 @@ impl Resolved {
             )?;
             field["type"] = self.any(field["type"].take(), namespace)?;
             self.aliases(field, "")?;
+            self.check_field(field);
             if field["order"] == "ascending"
                 && let Some(field) = field.as_object_mut()
             {
@@ -148,6 +160,20 @@ impl Resolved {
         }
         self.distinct(name, fields.iter().filter_map(|it| it["name"].as_str()));
         Ok(())
+    }
+
+    /// Java's parser fails on these, whatever its settings.
+    fn check_field(&mut self, field: &Value) {
+        let name = &field["name"];
+        let order = field.get("order").map(|it| it.as_str().unwrap_or_default().to_lowercase());
+        let is_known = order.is_none_or(|it| ["ascending", "descending", "ignore"].contains(&it.as_str()));
+        self.need(is_known, format_args!("the order of {name} must be ascending, descending or ignore"));
+        let default =
+            field["default"].as_str().filter(|_| matches!(kind(&field["type"]), "float" | "double"));
+        self.need(
+            default.is_none_or(|it| java_double(it).is_some()),
+            format_args!("the default of {name} must be a number"),
+        );
     }
 
     fn symbols(&mut self, schema: &Value, name: &str) -> Outcome<()> {

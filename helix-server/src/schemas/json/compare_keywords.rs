@@ -146,6 +146,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn matches(&mut self, of: Node<'a>, pattern: &str, name: &str) -> Verdict {
+        self.findings.check_time()?;
         let found = of.outline.documents.matches(pattern, name, &mut self.matching);
         found.map_err(|_| SchemaError::new(format_args!("Helix can't compare the patternProperties {pattern:.100}: simplify them, or use the level NONE")))
     }

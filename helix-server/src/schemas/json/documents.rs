@@ -18,6 +18,9 @@ const MAX_PATTERNS: usize = 64;
 const MATCH_CACHE_BYTES: usize = 128 << 10;
 /// At worst, each byte of a text visits each state of a pattern, which takes about so much memory.
 const STATE_BYTES: usize = 32;
+/// To ignore case, the library looks up each character of a class, up to a million. That counts as so much work.
+const FOLDING_BYTES: usize = 1 << 20;
+const MAX_FOLDED_CLASSES: usize = 24;
 
 #[derive(Debug)]
 pub(in crate::schemas) struct Documents {
@@ -73,6 +76,7 @@ impl Documents {
                 patterns.clear();
             }
             let refused = || Invalid::unchecked(format_args!("Helix can't use the pattern {pattern}"));
+            work.step(folded_classes(pattern) * FOLDING_BYTES, 0)?;
             patterns.insert(pattern.to_owned(), compile(pattern).ok_or_else(refused)?);
             work.step(MATCH_CACHE_BYTES + patterns[pattern].memory_usage(), 0)?;
         }
@@ -86,10 +90,26 @@ fn compile(pattern: &str) -> Option<Regex> {
     let classes = [(r"\d", "[0-9]"), (r"\D", "[^0-9]"), (r"\w", "[[:word:]]"), (r"\W", "[[:^word:]]")];
     let narrow =
         |part: &str| classes.iter().fold(part.to_owned(), |part, (wide, ascii)| part.replace(wide, ascii));
-    let parts = Some(pattern).filter(|it| it.len() <= MAX_PATTERN_BYTES)?.split(r"\\");
+    let parts = Some(pattern)
+        .filter(|it| it.len() <= MAX_PATTERN_BYTES && folded_classes(it) <= MAX_FOLDED_CLASSES)?
+        .split(r"\\");
     let limits = Regex::config()
         .nfa_size_limit(Some(MAX_COMPILED_BYTES))
         .onepass(false)
         .hybrid_cache_capacity(MATCH_CACHE_BYTES);
     Regex::builder().configure(limits).build(&Vec::from_iter(parts.map(narrow)).join(r"\\")).ok()
+}
+
+/// An upper bound of the large classes whose case is ignored.
+fn folded_classes(pattern: &str) -> usize {
+    let has_flag = |rest: &str| rest.chars().take_while(char::is_ascii_alphabetic).any(|it| it == 'i');
+    let is_wide = |rest: &str| rest.starts_with(['D', 'P', 'S', 'U', 'W', 'p', 'u', 'x']);
+    let may_be_large = !pattern.is_ascii()
+        || pattern.rfind('^') > pattern.find('[')
+        || pattern.split('\\').skip(1).any(is_wide);
+    let operands = [("[", 1), (r"\p", 1), (r"\P", 1), ("&&", 2), ("--", 2), ("~~", 2)];
+    match may_be_large && pattern.split('?').skip(1).any(has_flag) {
+        true => operands.iter().map(|(sign, count)| count * pattern.matches(sign).count()).sum(),
+        false => 0,
+    }
 }

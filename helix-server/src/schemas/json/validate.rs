@@ -93,7 +93,9 @@ impl<'a> Validator<'a> {
             ("$dynamicRef" | "$recursiveRef", ..)
             | ("unevaluatedProperties", _, Value::Object(_))
             | ("unevaluatedItems", _, Value::Array(_)) => {
-                return Err(Invalid::unchecked(format_args!("Helix doesn't know {keyword}")));
+                return Err(Invalid::unchecked(format_args!(
+                    "Helix doesn't know {keyword}; write it with a client's serializer"
+                )));
             }
             _ => return values::check(schema, (keyword, rule), value, &mut self.work),
         };

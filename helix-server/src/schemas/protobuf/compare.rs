@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use prost_reflect::{Cardinality, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
+use super::indexes::is_placeholder_name;
 use crate::schemas::findings::{Findings, Verdict};
 
 pub(in crate::schemas) fn reads(
@@ -16,6 +17,9 @@ pub(in crate::schemas) fn reads(
     }
     let (mut declared, mut pairs, mut seen) = (Vec::from_iter(writer.messages()), Vec::new(), HashSet::new());
     while let Some(written) = declared.pop() {
+        if is_placeholder_name(written.name()) && written.fields().len() == 0 {
+            continue;
+        }
         let read = reader.parent_pool().get_message_by_name(written.full_name());
         findings.need(read.is_some(), written.full_name(), "the reader lacks this message");
         declared.extend(written.child_messages().filter(|it| !it.is_map_entry()));

@@ -3,10 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, Value};
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
 
-use super::descriptor_text::{Order, print};
+use super::descriptor_text::{Leniency, Order, print};
 use super::files::{self, Detail, ROOT};
+use super::indexes::{Client, Counted, Indexes, arranged};
 use super::{syntax, tree};
 use crate::schemas::cost::{Cost, MAX_SYNTAX_BYTES};
 use crate::schemas::source::{SchemaError, Source};
@@ -20,16 +21,16 @@ pub(in crate::schemas) struct Compiled {
     pub(in crate::schemas) flaw: Option<SchemaError>,
     /// Then its text stands for the rest.
     unresolved: String,
+    pub(in crate::schemas) indexes: Indexes,
+    pub(in crate::schemas) is_descriptor: bool,
+    /// Its descriptor had options that no import defines, so its text lacks them.
+    pub(in crate::schemas) has_lost_options: bool,
 }
 
-/// Turns a descriptor into text. The library gets only that text: it trusts descriptors.
-pub(in crate::schemas) fn to_text(given: &str, references: &[Source]) -> Outcome<String> {
-    let Ok(bytes) = STANDARD.decode(given.trim()) else { return Ok(given.to_owned()) };
-    let neither =
-        |error| SchemaError::new(format_args!("it is neither a .proto file nor a descriptor: {error}"));
-    let plain = print(&decode(&bytes, &DescriptorPool::global()).map_err(neither)?, Order::Declared)?;
-    // Custom options are known only once their definitions are compiled.
-    print(&decode(&bytes, Compiled::parse(&plain, references)?.file.parent_pool())?, Order::Declared)
+fn has_unknown_options(descriptor: &DynamicMessage) -> bool {
+    let has_unknown =
+        |options: &DynamicMessage| tree::has(options, &|it| it.unknown_fields().next().is_some());
+    tree::has(descriptor, &|it| it.descriptor().name().ends_with("Options") && has_unknown(it))
 }
 
 fn decode(bytes: &[u8], pool: &DescriptorPool) -> Outcome<DynamicMessage> {
@@ -42,6 +43,45 @@ fn decode(bytes: &[u8], pool: &DescriptorPool) -> Outcome<DynamicMessage> {
 }
 
 impl Compiled {
+    /// Takes a text or a descriptor, and returns the text too. The library gets only that: it trusts descriptors.
+    pub(in crate::schemas) fn of_any(given: &str, references: &[Source]) -> Outcome<(Self, String)> {
+        let Ok(bytes) = STANDARD.decode(given.trim()) else {
+            return Ok((Self::parse(given, references)?, given.to_owned()));
+        };
+        let neither =
+            |error| SchemaError::new(format_args!("it is neither a .proto file nor a descriptor: {error}"));
+        let plain = print(&decode(&bytes, &DescriptorPool::global()).map_err(neither)?, Order::Declared)?;
+        // Custom options are known only once their definitions are compiled.
+        let whole = decode(&bytes, Self::parse(&plain, references)?.file.parent_pool())?;
+        let text = print(&whole, Order::Declared)?;
+        let this = Self::parse(&text, references)?;
+        let has_lost_options = this.flaw.is_none()
+            && this.file.package_name() != "google.protobuf"
+            && has_unknown_options(&whole);
+        Ok((Self { is_descriptor: true, has_lost_options, ..this }, text))
+    }
+
+    /// Its `text`, such that all clients can parse it, and find each message where this producer does.
+    pub(in crate::schemas) fn text_for(
+        &self,
+        text: &str,
+        client: Client,
+        normalizes: bool,
+    ) -> Outcome<String> {
+        let Some(counted) = Counted::by(client, normalizes, self.is_descriptor, &self.indexes) else {
+            return Ok(text.to_owned());
+        };
+        // Go's parser refuses entries that are spelled out.
+        if self.indexes.spells_entries && self.unresolved.is_empty() {
+            return Ok(arranged(&print(&self.descriptor, Order::Declared)?, counted));
+        }
+        Ok(arranged(text, counted))
+    }
+
+    pub(in crate::schemas) fn lenient_form(&self, leniency: Leniency) -> Outcome<String> {
+        Ok(print(&self.descriptor, Order::Lenient(leniency))? + &self.unresolved)
+    }
+
     pub(in crate::schemas) fn parse(text: &str, references: &[Source]) -> Outcome<Self> {
         let cost = || Cost::up_to(MAX_SYNTAX_BYTES);
         let (file, flaw, unresolved) = match files::compile(text, references, Detail::Whole) {
@@ -66,12 +106,25 @@ impl Compiled {
                 "dependency",
                 Value::List(written.dependency.into_iter().map(Value::String).collect()),
             );
-            descriptor.set_field_by_name(
-                "public_dependency",
-                Value::List(written.public_dependency.into_iter().map(Value::I32).collect()),
-            );
+            for (name, places) in [
+                ("public_dependency", written.public_dependency),
+                ("weak_dependency", written.weak_dependency),
+            ] {
+                descriptor.set_field_by_name(name, Value::List(places.into_iter().map(Value::I32).collect()));
+            }
         }
-        Ok(Self { file, descriptor, flaw, unresolved })
+        let has_hash =
+            text.contains('#') && syntax::TOKEN.find_iter(text).any(|it| it.as_str().starts_with('#'));
+        let flaw = flaw.or(has_hash.then(|| SchemaError::new("clients can't read a comment with #: use //")));
+        Ok(Self {
+            file,
+            descriptor,
+            flaw,
+            unresolved,
+            indexes: Indexes::of(text),
+            is_descriptor: false,
+            has_lost_options: false,
+        })
     }
 
     pub(in crate::schemas) fn normal_form(&self) -> Outcome<String> {

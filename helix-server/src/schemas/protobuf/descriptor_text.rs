@@ -7,6 +7,7 @@ use std::fmt::Display;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{DynamicMessage, Value};
 
+use super::indexes::is_placeholder_name;
 use super::option_text::{options, quoted};
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::schemas::cost::Cost;
@@ -22,6 +23,17 @@ pub(super) enum Order {
     Declared,
     /// Imports, fields and reservations are sorted.
     Sorted,
+    /// So are extensions, and placeholders are left out.
+    Lenient(Leniency),
+}
+
+/// What else a lookup disregards.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Leniency {
+    /// The order of an enum's values, which `normalize=true` sorts.
+    pub(crate) enum_order: bool,
+    /// Confluent's registry drops them from a descriptor, except for its own.
+    pub(crate) custom_options: bool,
 }
 
 /// A part of a descriptor. Only the dynamic form keeps custom options.
@@ -97,7 +109,10 @@ impl<'a> Scope<'a> {
             (is_map || field.is_group()).then(|| Some((field.text("name"), plain.remove_entry(at)?)))?
         };
         let implied =
-            of.parts("field").into_iter().chain(of.parts("extension")).filter_map(implied).collect();
+            Vec::from_iter(of.parts("field").into_iter().chain(of.parts("extension")).filter_map(implied));
+        // A text has them in the order of their fields.
+        let places = implied.iter().map(|(_, (at, _))| *at).collect_set();
+        let implied = implied.into_iter().zip(places).map(|((name, (_, it)), at)| (name, (at, it))).collect();
         Self { plain, implied }
     }
 }
@@ -124,15 +139,15 @@ pub(super) fn print(file: &DynamicMessage, order: Order) -> Outcome<String> {
     if !file.text("package").is_empty() {
         printer.line(format_args!("package {};", file.text("package")))?;
     }
-    let public: HashSet<_> = file.values("public_dependency").iter().filter_map(Value::as_i32).collect();
+    let [public, weak]: [HashSet<_>; 2] = ["public_dependency", "weak_dependency"]
+        .map(|it| file.values(it).iter().filter_map(Value::as_i32).collect());
+    let kind = |at| match order {
+        _ if public.contains(&at) => "public ",
+        Order::Declared if weak.contains(&at) => "weak ",
+        _ => "",
+    };
     let imports = (0..).zip(file.values("dependency").iter().filter_map(Value::as_str));
-    printer.lines(
-        imports
-            .map(|(at, name)| {
-                format!("import {}{};", if public.contains(&at) { "public " } else { "" }, quoted(name))
-            })
-            .collect(),
-    )?;
+    printer.lines(imports.map(|(at, name)| format!("import {}{};", kind(at), quoted(name))).collect())?;
     printer.options(file)?;
     printer.definitions(file, Scope::new(file, "message_type"))?;
     for service in file.parts("service") {
@@ -150,7 +165,7 @@ impl Printer {
     }
 
     fn lines(&mut self, mut lines: Vec<String>) -> Outcome {
-        if self.order == Order::Sorted {
+        if self.order != Order::Declared {
             lines.sort_unstable();
         }
         lines.iter().try_for_each(|it| self.line(it))
@@ -168,12 +183,20 @@ impl Printer {
         self.block(&format!("{kind} {}", of.text("name")), |this| this.options(of).and_then(|()| body(this)))
     }
 
+    fn assignments(&mut self, of: Part<'_>) -> Outcome<Vec<String>> {
+        let mut all = options(of.0, &mut self.cost)?;
+        if matches!(self.order, Order::Lenient(it) if it.custom_options) {
+            all.retain(|it| !it.starts_with('(') || it.starts_with("(confluent."));
+        }
+        Ok(all)
+    }
+
     fn options(&mut self, of: Part<'_>) -> Outcome {
-        options(of.0, &mut self.cost)?.iter().try_for_each(|it| self.line(format_args!("option {it};")))
+        self.assignments(of)?.iter().try_for_each(|it| self.line(format_args!("option {it};")))
     }
 
     fn bracketed(&mut self, mut all: Vec<String>, of: Part<'_>) -> Outcome<String> {
-        all.extend(options(of.0, &mut self.cost)?);
+        all.extend(self.assignments(of)?);
         Ok(if all.is_empty() { String::new() } else { format!(" [{}]", all.join(", ")) })
     }
 
@@ -182,7 +205,11 @@ impl Printer {
         for it in of.parts("enum_type") {
             self.named("enum", it, |this| this.symbols(it))?;
         }
-        for field in of.parts("extension") {
+        let mut extensions = of.parts("extension");
+        if matches!(self.order, Order::Lenient(_)) {
+            extensions.order_by_key(|it| (it.text("extendee"), it.number("number")));
+        }
+        for field in extensions {
             self.block(&format!("extend {}", field.text("extendee")), |this| this.field(field, &mut scope))?;
         }
         Ok(())
@@ -191,7 +218,11 @@ impl Printer {
     fn messages_before(&mut self, place: usize, scope: &mut Scope<'_>) -> Outcome {
         while let Some(first) = scope.plain.first_entry().filter(|it| *it.key() < place) {
             let message = first.remove();
-            self.named("message", message, |this| this.members(message))?;
+            let is_placeholder =
+                is_placeholder_name(message.text("name")) && message.values("field").is_empty();
+            if !(is_placeholder && matches!(self.order, Order::Lenient(_))) {
+                self.named("message", message, |this| this.members(message))?;
+            }
         }
         Ok(())
     }
@@ -199,7 +230,7 @@ impl Printer {
     fn members(&mut self, message: Part<'_>) -> Outcome {
         let (mut fields, oneofs) = (message.parts("field"), message.parts("oneof_decl"));
         let mut scope = Scope::new(message, "nested_type");
-        if self.order == Order::Sorted {
+        if self.order != Order::Declared {
             fields.order_by_key(|it| it.number("number"));
         }
         let mut members = HashMap::<_, Vec<_>>::new();
@@ -254,7 +285,11 @@ impl Printer {
     }
 
     fn symbols(&mut self, of: Part<'_>) -> Outcome {
-        for value in of.parts("value") {
+        let mut values = of.parts("value");
+        if matches!(self.order, Order::Lenient(it) if it.enum_order) {
+            values.order_by_key(|it| (it.number("number"), it.text("name")));
+        }
+        for value in values {
             let options = self.bracketed(Vec::new(), value)?;
             self.line(format_args!("{} = {}{options};", value.text("name"), value.number("number")))?;
         }

@@ -6,10 +6,12 @@ mod compiled;
 mod descriptor_text;
 mod encode;
 mod files;
+mod indexes;
 mod option_text;
 mod pool_cost;
 mod print;
 mod special;
+mod statements;
 mod syntax;
 mod tree;
 mod whole_syntax;
@@ -24,7 +26,9 @@ use super::input::{Checked, Input};
 use super::source::{MAX_DEPTH, Remarks, SchemaError, Source, max_json_bytes, take_long};
 use crate::ordered::OrderBy;
 pub(super) use compare::reads;
-pub(super) use compiled::{Compiled, to_text};
+pub(super) use compiled::Compiled;
+pub(crate) use descriptor_text::Leniency;
+pub(crate) use indexes::{Client, Indexes};
 use print::Printer;
 
 const MAX_RECORD_BYTES: usize = 512 << 10;
@@ -50,6 +54,13 @@ impl Protobuf {
         encode::write(&self.file, input, out)
     }
 
+    /// Whether the JSON of a record, which begins with its path, leaves fields out.
+    pub(super) fn hides_fields(&self, mut payload: &[u8]) -> bool {
+        let cost = Cost::up_to(MAX_RECORD_BYTES * TREE_GROWTH);
+        let decoded = take_path(&mut payload).and_then(|path| self.decode(&path, payload, cost));
+        decoded.is_ok_and(|(message, _)| tree::hides_fields(&message))
+    }
+
     pub(super) fn write_json(&self, framed: Framed<'_>, out: &mut Vec<u8>) -> Result<Remarks, SchemaError> {
         let mut payload = framed.payload;
         if payload.len() > MAX_RECORD_BYTES {
@@ -67,6 +78,7 @@ impl Protobuf {
         let of = message.descriptor();
         Ok(Remarks {
             message: (!matches!(path[..], [] | [0])).then(|| of.full_name().to_owned()),
+
             rival: rival
                 .map(|rival| format!("the message {} instead of {}", rival.full_name(), of.full_name())),
         })

@@ -122,3 +122,20 @@ fn unpack(message: &DynamicMessage, level: usize, cost: &mut Cost) -> Outcome {
         single => visit(single),
     })
 }
+
+/// Whether it has unknown fields or extensions, at any depth.
+pub(super) fn hides_fields(message: &DynamicMessage) -> bool {
+    has(message, &|it| it.unknown_fields().next().is_some() || it.extensions().next().is_some())
+}
+
+/// Whether this holds for a message, or for any in it.
+pub(super) fn has(message: &DynamicMessage, test: &dyn Fn(&DynamicMessage) -> bool) -> bool {
+    let visit = |value: &Value| value.as_message().is_some_and(|inner| has(inner, test));
+    let mut values = message.fields().map(|it| it.1).chain(message.extensions().map(|it| it.1));
+    test(message)
+        || values.any(|value| match value {
+            Value::List(values) => values.iter().any(visit),
+            Value::Map(entries) => entries.values().any(visit),
+            single => visit(single),
+        })
+}

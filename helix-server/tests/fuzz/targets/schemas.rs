@@ -15,7 +15,7 @@ const MAX_EXPANDED_BYTES: usize = 2 << 20;
 
 /// Repeats what stands between two `REPEAT`, so that short inputs reach the limits. Its first byte says how
 /// often, and `$` becomes the number of the copy.
-fn expanded(input: &[u8]) -> Vec<u8> {
+pub(super) fn expanded(input: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     for (at, part) in input.split(|byte| *byte == REPEAT).enumerate() {
         match part {

@@ -1,0 +1,23 @@
+//! Limits work by the CPU time of its thread. Unlike the time of day, that does not make a busy machine refuse it.
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+pub(crate) fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// Valid on the thread that has made it. By default there is none.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct CpuDeadline(Option<Duration>);
+
+impl CpuDeadline {
+    pub(crate) fn after(time: Duration) -> Self {
+        Self(Some(cpu_time() + time))
+    }
+
+    pub(crate) fn has_passed(self) -> bool {
+        self.0.is_some_and(|end| cpu_time() >= end)
+    }
+}
