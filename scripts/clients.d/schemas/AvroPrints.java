@@ -48,7 +48,7 @@ public class AvroPrints {
                 case 1, 2 -> unnamed(primitive) + of("", ",'logicalType':'timestamp-millis'", ",'logicalType':'decimal','precision':4" + of("", ",'scale':0")) + "}";
                 case 3 -> named("enum") + ",'symbols':['B','A']" + of("", ",'default':'A'", ",'default':null") + "}";
                 case 4 -> named("fixed") + ",'size':2}";
-                case 5 -> of("'%s'", "{'type':'%s','own':1}").formatted(defined.get(random.nextInt(defined.size())).substring(2 * random.nextInt(2)));
+                case 5 -> "'%s'".formatted(defined.get(random.nextInt(defined.size())).substring(2 * random.nextInt(2)));
                 case 6 -> unnamed("array") + ",'items':" + type(depth + 1) + "}";
                 case 7 -> unnamed("map") + ",'values':" + type(depth + 1) + "}";
                 case 8 -> of("['null',%s]", "[%s,'null']").formatted(type(3));

@@ -26,6 +26,9 @@ pub(super) struct SchemaArgs {
     /// A type, import or $ref that another subject has; can be repeated
     #[arg(long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
     reference: Vec<Value>,
+    /// Send normalize=true. Protobuf producers in JavaScript, or in Java with normalize.schemas, need that
+    #[arg(long)]
+    normalize: bool,
 }
 
 fn reference(text: &str) -> Result<Value, &'static str> {
@@ -66,14 +69,24 @@ impl SchemaArgs {
 
     pub(super) async fn register(&self, api: &Api, output: &mut Output) -> Result<(), Failure> {
         let stored = api
-            .call("POST", &format!("/subjects/{}/versions", encoded(&self.subject)), &self.body()?)
+            .call(
+                "POST",
+                &format!("/subjects/{}/versions?normalize={}", encoded(&self.subject), self.normalize),
+                &self.body()?,
+            )
             .await?;
         Ok(if output.is_json() { output.json(&stored) } else { output.text(&format!("{}\n", stored["id"])) }?)
     }
 
     pub(super) async fn check(&self, api: &Api, output: &mut Output) -> Result<(), Failure> {
         let path = format!("/subjects/{}/versions", encoded(&self.subject));
-        let verdict = api.call("POST", &format!("/compatibility{path}?verbose=true"), &self.body()?).await?;
+        let verdict = api
+            .call(
+                "POST",
+                &format!("/compatibility{path}?verbose=true&normalize={}", self.normalize),
+                &self.body()?,
+            )
+            .await?;
         if output.is_json() {
             output.json(&verdict)?;
         }

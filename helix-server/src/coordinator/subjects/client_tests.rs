@@ -94,6 +94,7 @@ fn what_clients_cannot_read_is_refused_and_not_inherited() {
         (with(numbered(1), "schemaTagsToAdd", json!([{}])), 42201),
         (record("R", &json!([{ "name": "f", "type": "int", "order": "up" }])), 42201),
         (record("R", &json!([{ "name": "f", "type": "float", "default": "" }])), 42201),
+        (record("R", &json!([{ "name": "f", "type": { "type": "R" } }])), 42201),
         (proto("# note\nmessage M {}"), 42201),
     ] {
         assert_eq!(LocalRegistry::default().register("s", &body), code, "{body}");

@@ -121,6 +121,8 @@ fn all_clients_read_the_message_that_any_client_has_written() {
     assert!(shifted > 10, "{shifted}");
 }
 
+const MAP_LAST: &str =
+    "syntax = 'proto3'; message A { message A1 {} message A2 {} map<string, bool> m = 1; }";
 const SOURCE: &str = "syntax = 'proto3'; message A { map<string, bool> m = 1; message A1 {} message A2 {} }";
 
 #[test]
@@ -154,8 +156,7 @@ fn an_import_keeps_the_indexes_of_its_records() {
 
 #[test]
 fn go_gets_the_id_of_its_original_file_or_else_one_that_is_named() {
-    let map_last = "syntax = 'proto3'; message A { message A1 {} message A2 {} map<string, bool> m = 1; }";
-    for (original, index) in [(SOURCE, 1), (map_last, 0)] {
+    for (original, index) in [(SOURCE, 1), (MAP_LAST, 0)] {
         let mut it = LocalRegistry::default();
         let mut send = |query: &str, text: &str| {
             it.call(&format!("POST /subjects/s/versions?{query}"), &body(text))["id"].take()
@@ -179,4 +180,17 @@ fn go_gets_the_id_of_its_original_file_or_else_one_that_is_named() {
             "an older producer goes on"
         );
     }
+}
+
+#[test]
+fn neither_go_nor_a_reader_of_a_placeholder_gets_a_guess() {
+    let mut it = LocalRegistry::default();
+    assert_eq!([SOURCE, MAP_LAST].map(|text| it.register("s", &body(text))), [1, 2]);
+    assert_eq!(it.call("POST /subjects/s?helixClient=go", &body(SOURCE)), 40403);
+    assert_eq!(it.call("POST /subjects/s/versions?helixClient=go", &body(SOURCE))["id"], 3);
+    let schema = crate::schemas::Schema::parse("PROTOBUF", &served(&mut it, &json!(1))[0], &[]).unwrap();
+    assert_eq!(
+        [0, 2].map(|index| schema.write_json(&[0, 0, 0, 0, 1, 4, 0, index], &mut Vec::new()).is_ok()),
+        [false, true]
+    );
 }

@@ -10,7 +10,7 @@ use super::sent::Sent;
 use super::settings::config_of;
 use super::{contexts, contracts, reads};
 use crate::schemas::rest::RestError;
-use crate::schemas::{Client, Leniency};
+use crate::schemas::{Client, Indexes, Leniency};
 
 /// A request is compared with so many versions that differ only in metadata or rules.
 const MAX_CONTRACTS: usize = 100;
@@ -36,12 +36,18 @@ fn in_subject<'a>(it: &Question<'a>, subject: &str) -> Outcome<&'a Stored> {
         // Only consumers ask for deleted versions too, and they write no indexes.
         found if with_deleted => Ok(found),
         // Nothing is known of its indexes.
-        found if sent.traits.indexes.ambiguous.is_some() => Ok(found),
+        _ if sent.traits.indexes.ambiguous.is_some() => search.sole(|_| true).ok_or_else(|| {
+            RestError::new(
+                40403,
+                "Schema not found: versions differ only in the order of maps and nested messages, which this \
+                 client doesn't send. Delete those that it was not generated from",
+            )
+        }),
         other => Err(RestError::new(
             40403,
             format_args!(
                 "Schema not found: version {} gives the nested messages other indexes than this client does. Register the \
-                 .proto file again: with normalize=true for JavaScript or normalize.schemas, and else without",
+                 .proto file again: with --normalize for JavaScript or normalize.schemas, and else without",
                 other.version
             ),
         )),
@@ -68,7 +74,7 @@ impl<'a, 'b> Search<'a, 'b> {
     pub(super) fn same(&self) -> Option<&'a Stored> {
         let is_vague = self.it.request.client() == Client::Go && self.sent.traits.indexes.ambiguous.is_some();
         // The original file tells what Go's text doesn't.
-        let original = || self.alike(|_, it| it.indexes.ambiguous.is_none() && !it.indexes.skips_entries);
+        let original = || self.sole(|it| it.ambiguous.is_none() && !it.skips_entries);
         is_vague
             .then(original)
             .flatten()
@@ -96,6 +102,13 @@ impl<'a, 'b> Search<'a, 'b> {
             forms_agree && sent.ambiguous.is_none() && indexes.skipped == sent.skipped
                 || self.sent.origin.text.as_ref() == Some(&one.schema)
         })
+    }
+
+    /// Unless several fit, with different indexes.
+    fn sole(&self, fits: fn(&Indexes) -> bool) -> Option<&'a Stored> {
+        let newest = self.alike(|_, it| fits(&it.indexes))?;
+        let skipped = &self.it.identities.traits(newest)?.indexes.skipped;
+        self.alike(|_, it| fits(&it.indexes) && it.indexes.skipped != *skipped).is_none().then_some(newest)
     }
 
     /// A request without references may have them inlined.

@@ -86,6 +86,11 @@ impl Resolved {
             Some(name) if PRIMITIVES.contains(&name) && object.len() > 1 => return Ok(object.into()),
             name => {
                 self.need(name.is_some(), "the \"type\" of a type must be a name");
+                let is_primitive = name.is_some_and(|it| PRIMITIVES.contains(&it));
+                self.need(
+                    is_primitive,
+                    "Java can't read a named type within {\"type\": ...}: write just its name",
+                );
                 return self.any(object.remove("type").unwrap_or_default(), namespace);
             }
         };

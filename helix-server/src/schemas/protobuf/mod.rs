@@ -111,7 +111,7 @@ impl Protobuf {
         let message = nested.iter().try_fold(self.file.messages().nth(*first)?, |outer, at| {
             outer.child_messages().filter(|one| counts_maps || special::entry_fields(one).is_none()).nth(*at)
         });
-        message.filter(|message| !message.is_map_entry())
+        message.filter(|message| !message.is_map_entry() && !indexes::is_placeholder_name(message.name()))
     }
 }
 
