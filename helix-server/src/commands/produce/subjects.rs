@@ -124,7 +124,7 @@ fn warn_of_loss(encoder: &Encoder, edited: Framed<'_>) {
     static WARNED: Once = Once::new();
     if !WARNED.is_completed() && encoder.would_lose(edited) {
         WARNED.call_once(|| {
-            warn("edited records lose what their JSON doesn't tell: unknown fields, or a union's variant")
+            warn("edited records lose what their JSON doesn't tell: unknown fields, or a union's variant");
         });
     }
 }
