@@ -1,4 +1,4 @@
-//! Limits work by the CPU time of its thread. Unlike the time of day, that does not make a busy machine refuse it.
+//! Limits work by the CPU time of its thread, so that a busy machine does not refuse it.
 
 use std::time::Duration;
 

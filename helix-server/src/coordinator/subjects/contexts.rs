@@ -10,7 +10,7 @@ use crate::schemas::names::{DEFAULT_CONTEXT, context_named, qualified};
 use crate::schemas::rest::RestError;
 use crate::security::acl::Operation;
 
-/// Tries a subject of the default context, and then those of its name in the others. They need the same rights.
+/// Tries a subject of the default context, and then those of its name in the others, with the same rights.
 pub(super) fn search<'a>(
     it: &Question<'a>,
     subject: &str,

@@ -81,7 +81,7 @@ impl<'a, 'b> Search<'a, 'b> {
             .or_else(|| self.newest(&|one| is_twin(self.it, &self.sent.stored, one)))
     }
 
-    /// No id is right for all producers of an ambiguous schema. This is the one that the client has got so far.
+    /// No id is right for all producers of an ambiguous schema. The client has got this one so far.
     pub(super) fn ambiguous(&self) -> Option<&'a Stored> {
         self.alike(|one, Traits { indexes, .. }| {
             let was_found = one.helix_fingerprint.is_some()

@@ -1,4 +1,4 @@
-//! What remains of a schema when Apache Avro for Java parses and prints it, and Confluent's registry normalizes it.
+//! What remains of a schema when Avro for Java prints it, and Confluent's registry normalizes it.
 
 use std::collections::BTreeSet;
 

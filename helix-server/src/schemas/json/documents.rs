@@ -18,7 +18,7 @@ const MAX_PATTERNS: usize = 64;
 const MATCH_CACHE_BYTES: usize = 128 << 10;
 /// At worst, each byte of a text visits each state of a pattern, which takes about so much memory.
 const STATE_BYTES: usize = 32;
-/// To ignore case, the library looks up each character of a class, up to a million. That counts as so much work.
+/// To ignore case, the library looks up each character of a class, up to a million. This is that work.
 const FOLDING_BYTES: usize = 1 << 20;
 const MAX_FOLDED_CLASSES: usize = 24;
 

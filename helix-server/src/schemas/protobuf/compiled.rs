@@ -43,7 +43,7 @@ fn decode(bytes: &[u8], pool: &DescriptorPool) -> Outcome<DynamicMessage> {
 }
 
 impl Compiled {
-    /// Takes a text or a descriptor, and returns the text too. The library gets only that: it trusts descriptors.
+    /// Takes a text or a descriptor, and returns the text. The library gets only that: it trusts descriptors.
     pub(in crate::schemas) fn of_any(given: &str, references: &[Source]) -> Outcome<(Self, String)> {
         let Ok(bytes) = STANDARD.decode(given.trim()) else {
             return Ok((Self::parse(given, references)?, given.to_owned()));

@@ -1,7 +1,7 @@
 //! Makes all clients read the same message from the indexes in a record.
 //!
 //! Each map defines a hidden message for its entries. Some clients count those, and others don't. So a stored
-//! file has its nested messages before its maps, and an empty message for each entry that the producer counts.
+//! file has nested messages before maps, and an empty message for each entry that the producer counts.
 
 use super::statements::Statement;
 
@@ -65,7 +65,7 @@ impl Counted {
 /// What a text tells about the indexes of its messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Indexes {
-    /// For a client that counts what the text spells out: the indexes that aren't those of real messages, each
+    /// For a client that counts what is spelled out: the indexes that aren't those of real messages, each
     /// after the number of real ones before it in the file.
     pub(crate) skipped: Vec<(usize, usize)>,
     /// The first message whose index depends on the client.
