@@ -65,8 +65,8 @@ impl Counted {
 /// What a text tells about the indexes of its messages.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Indexes {
-    /// For a client that counts what is spelled out: the indexes that aren't those of real messages, each
-    /// after the number of real ones before it in the file.
+    /// The placeholders and spelled-out entries. Each pair has the number of real messages before it, and
+    /// its index.
     pub(crate) skipped: Vec<(usize, usize)>,
     /// The first message whose index depends on the client.
     pub(crate) ambiguous: Option<String>,
