@@ -10,11 +10,13 @@ WORKDIR /out/share/doc/helix-server
 RUN cp /src/scripts/package.d/debian/copyright . && /src/scripts/package.d/licences >libraries && gzip libraries
 
 FROM docker.io/library/debian:bookworm-slim
+# A new volume gets the owner of its mount point. Compose files for Kafka use the directories after /data.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates curl \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 10001 --user-group --no-create-home helix \
-    && install -d -o helix -g helix /data
+    && install -d -o helix -g helix /data /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data \
+        /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /out/bin/helix-server /usr/local/bin/
 COPY --from=build /out/share/doc/helix-server/copyright /out/share/doc/helix-server/libraries.gz /usr/share/doc/helix-server/
 RUN ln -s helix-server /usr/local/bin/helix
@@ -26,5 +28,5 @@ VOLUME /data
 EXPOSE 9092 8081 9644 19092
 USER 10001
 # The address may use TLS, with a certificate for another name. The first check waits for one interval.
-HEALTHCHECK --interval=5s --retries=12 --start-period=30s CMD curl -fsk https://127.0.0.1:9644/health/ready || curl -fsS http://127.0.0.1:9644/health/ready
+HEALTHCHECK --interval=5s --retries=12 --start-period=30s CMD curl --noproxy '*' -fsk https://127.0.0.1:9644/health/ready || curl --noproxy '*' -fsS http://127.0.0.1:9644/health/ready
 ENTRYPOINT ["helix-server"]

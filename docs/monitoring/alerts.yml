@@ -113,6 +113,13 @@ groups:
           summary: A partition has needed compaction for more than an hour, and grows meanwhile
           description: Find it by `helix_compaction_state`, and read the node's log. If passes are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
 
+      - alert: HelixShareRecordsGivenUp
+        expr: increase(helix_share_records_exhausted_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A share group has given up records after too many deliveries
+          description: Find the group by `helix_share_group_records_exhausted_total`. Its page in the console and the node's log have the offsets.
+
       - alert: HelixMirrorStopped
         expr: max by (job, instance) ( helix_mirror_partitions{state="stopped"} or max_over_time(helix_mirror_errors[2m]) ) > 0
         for: 5m
@@ -127,6 +134,22 @@ groups:
         annotations:
           summary: A copier has not checked its mirrors for five minutes
           description: Read its log, and start it again. After a move, remove it from the targets of Prometheus.
+
+      - alert: HelixMirrorOld
+        expr: helix_mirror_age_seconds > 300 or ( helix_mirror_lag_offsets > 0 unless helix_mirror_age_seconds )
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A failover may lose more than five minutes of records
+          description: Find the partitions that wait with `helix-server mirror status`.
+
+      - alert: HelixMirrorDiffers
+        expr: helix_mirror_differences > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: After a failover, applications would miss topics, offsets, schemas, rights or settings
+          description: Run `helix-server mirror status --loss`.
 
       - alert: HelixMirrorStranded
         expr: helix_mirror_stranded_offsets > 0

@@ -107,7 +107,7 @@ struct Cli {
 #[derive(Debug, Args)]
 struct RunArgs {
     /// Run an empty node with a schema registry for tests, print its addresses, and delete its data at the
-    /// end. With port 0 in --listen, all ports are free ones
+    /// end. With port 0 in --listen, all ports are free ones [env: HELIX_DEV]
     #[arg(long)]
     dev: bool,
     /// Number of this node, 0 or more: the broker id that clients see [default: 1]
@@ -436,6 +436,12 @@ pub fn write_manual(directory: &Path) -> io::Result<()> {
 /// The data directory of a server without `--data-dir` and without a configuration file.
 fn default_data_dir(environment: impl IntoIterator<Item = (OsString, OsString)>) -> PathBuf {
     let mut set: HashMap<_, _> = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+    // In the image, it may be a volume that was mounted for Kafka.
+    if set.contains_key(OsStr::new(IMAGE_DATA_DIR))
+        && let Ok(config) = Gathered::read(set.clone(), None).resolve()
+    {
+        return config.data_dir;
+    }
     let found = ["HELIX_DATA_DIR", IMAGE_DATA_DIR].into_iter().find_map(|name| set.remove(OsStr::new(name)));
     found.map_or_else(|| "./helix-data".into(), PathBuf::from)
 }
@@ -443,7 +449,7 @@ fn default_data_dir(environment: impl IntoIterator<Item = (OsString, OsString)>)
 impl RunArgs {
     fn gather(self, environment: impl IntoIterator<Item = (OsString, OsString)>) -> Gathered {
         let mut gathered = Gathered::read(environment, self.config.as_deref());
-        if self.dev {
+        if self.dev || gathered.is_dev {
             gathered.dev_directory =
                 Some(std::env::temp_dir().join(format!("helix-dev-{:016x}", Env::real().random_u64())));
         }

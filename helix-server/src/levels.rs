@@ -53,8 +53,10 @@ impl Level {
     pub const DEMOTIONS: Self = Self(16);
     /// Adds history that is attached from the store.
     pub const ATTACHMENTS: Self = Self(17);
+    /// Adds ranges of hosts in ACLs, limits on connections, and retries of share groups side by side.
+    pub const RESTRICTIONS: Self = Self(18);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::ATTACHMENTS;
+    pub const NEWEST: Self = Self::RESTRICTIONS;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -94,7 +94,7 @@ feed() {
 
 start_feeding() { touch "$work/feeding" && launch input feed "$1"; }
 stop_feeding() { rm "$work/feeding" && wait "${committers[input]}" && unset 'committers[input]'; }
-start_copier() { launch copier "$server" mirror run --source "$old" -b "$new"; }
+start_copier() { launch copier "$server" mirror run --standby --source "$old" -b "$new"; }
 start_group() { launch group kcat -b "$1" -G plain -q -u -X auto.offset.reset=earliest input; }
 counts() { "$server" consume output -b "$1" 2>>"$logs/move"; }
 has_counted() { [ "$(counts "$1" | wc -l)" -ge "$2" ]; }

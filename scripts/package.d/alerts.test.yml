@@ -90,6 +90,30 @@ tests:
           - {labels: '{alertname="HelixMirrorStopped"}', value: 2}
           - {labels: '{alertname="HelixMirrorStranded"}', value: 1}
 
+  - name: a node on which a share group gives up a record, and one on which that was long ago
+    interval: 1m
+    input_series:
+      - {series: 'helix_share_records_exhausted_total{job="helix", instance="a"}', values: 0x5 1x5}
+      - {series: 'helix_share_records_exhausted_total{job="helix", instance="b"}', values: 7x10}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="HelixShareRecordsGivenUp", instance="a"}', value: 1}]
+
+  - name: an old standby, one that differs, and one that has differed briefly
+    interval: 1m
+    input_series:
+      - {series: 'helix_mirror_age_seconds{job="mirror", instance="a"}', values: 0+60x20}
+      - {series: 'helix_mirror_differences{job="mirror", instance="b"}', values: 1x20}
+      - {series: 'helix_mirror_age_seconds{job="mirror", instance="c"}', values: 5x20}
+      - {series: 'helix_mirror_differences{job="mirror", instance="c"}', values: 0x17 1 1 1}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HelixMirrorOld", instance="a"}', value: 1}
+          - {labels: '{alertname="HelixMirrorDiffers", instance="b"}', value: 1}
+
   - name: a copier that has ended, one that runs, and one that is no longer a target
     interval: 1m
     input_series:

@@ -7,6 +7,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::protocol::StrBytes;
 
 use super::errors::ApiError;
+use crate::ops::mirror_fields::is_tagged;
 use crate::security::acl::{Acl, CLUSTER, Operation, PatternKind, Permission, ResourceKind};
 use crate::security::host;
 
@@ -55,6 +56,8 @@ pub(super) struct AclFilter {
     host: Option<String>,
     operation: i8,
     permission: i8,
+    /// It has the host in its stored spelling.
+    is_of_copier: bool,
 }
 
 fn text(text: Option<&StrBytes>) -> Option<String> {
@@ -71,6 +74,7 @@ macro_rules! filter_of {
             host: text($request.host_filter.as_ref()),
             operation: $request.operation,
             permission: $request.permission_type,
+            is_of_copier: is_tagged(&$request.unknown_tagged_fields),
         }
         .checked()
     };
@@ -104,9 +108,13 @@ impl AclFilter {
         is(self.kind, acl.kind.code())
             && self.selects_name(acl)
             && is_text(&self.principal, &acl.principal)
-            && self.host.as_ref().is_none_or(|wanted| host::is_same(wanted, &acl.host))
+            && self.host.as_ref().is_none_or(|wanted| host::is_same(wanted, self.host_of(acl)))
             && is(self.operation, acl.operation.code())
             && is(self.permission, acl.permission.code())
+    }
+
+    pub(super) fn host_of<'a>(&self, acl: &'a Acl) -> &'a str {
+        if self.is_of_copier { &acl.host } else { host::as_given(&acl.host) }
     }
 
     fn selects_name(&self, acl: &Acl) -> bool {

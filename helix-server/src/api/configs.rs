@@ -196,14 +196,30 @@ fn check(
     let (image, requested) = (broker.image(), resource.requested()?);
     check_shape(&requested)?;
     if kind == GROUP {
-        return group_configs::change(broker, name, requested, replace)
+        return group_configs::change(context, name, requested, replace)
             .map(MetadataCommand::AlterGroupConfigs);
     }
     let subject = subject(broker, &image, kind, name)?;
     if let Subject::Topic(topic) = &subject {
         check_mirror(context, topic, resource.tags(), &requested, replace)?;
+    } else {
+        check_own_address(context, &requested)?;
     }
     resolve(broker, &image, &subject, &requested, replace).map(MetadataCommand::AlterConfigs)
+}
+
+fn check_own_address(context: &Context, requested: &[RequestedChange]) -> Result<(), ApiError> {
+    let changed = |name: &str| {
+        requested.iter().find(|it| it.name == name).map(|it| it.value.clone().unwrap_or_default())
+    };
+    let host = context.session.host.trim_start_matches('/');
+    if context.broker().config().connection_limits().would_refuse(host, changed) {
+        return Err(ApiError::new(
+            ResponseError::InvalidConfig,
+            format!("this would refuse your own address: allow {host} in max.connections.per.ip.overrides"),
+        ));
+    }
+    Ok(())
 }
 
 /// No change makes a mirror, and only a copier promotes one: a tool that tidies up configurations must not.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_response::AclCreationResult;
 use kafka_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 
@@ -10,6 +11,8 @@ use super::context::Context;
 use super::errors::{self, ApiError};
 use crate::controller::access::AclChange;
 use crate::controller::commands::MetadataCommand;
+use crate::levels::Level;
+use crate::ops::mirror_fields::is_tagged;
 use crate::security::acl::Acl;
 use crate::security::host;
 
@@ -20,7 +23,11 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
     let broker = context.broker();
     let read = |creation| {
         if broker.config().authorizer.is_on() {
-            acl_codec::new_acl(creation)
+            stored(
+                acl_codec::new_acl(creation)?,
+                broker.image().levels().helix(),
+                is_tagged(&request.unknown_tagged_fields),
+            )
         } else {
             Err(errors::no_authorizer())
         }
@@ -42,6 +49,20 @@ pub(super) async fn handle(context: &mut Context, request: CreateAclsRequest) ->
         }
     });
     CreateAclsResponse::default().with_results(results.collect())
+}
+
+/// A copier sends hosts in their stored spelling.
+fn stored(acl: Acl, level: Level, is_copy: bool) -> Result<Acl, ApiError> {
+    let given = host::as_given(&acl.host).to_owned();
+    match level >= Level::RESTRICTIONS {
+        false => Ok(Acl { host: given, ..acl }),
+        true if is_copy => Ok(acl),
+        true if given.contains('/') && host::range(&given).is_none() => Err(ApiError::new(
+            ResponseError::InvalidRequest,
+            "the host is not in CIDR notation: write a range such as 192.0.2.0/24",
+        )),
+        true => Ok(acl.in_force()),
+    }
 }
 
 /// Kafka accepts any text as a host, so tools that copy ACLs expect no error.

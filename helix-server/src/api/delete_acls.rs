@@ -40,7 +40,7 @@ impl<'a> Selection<'a> {
                     + acl.principal.len()
                     + acl.host.len();
             }
-            selected.push(acl.clone());
+            selected.push(Acl { host: filter.host_of(acl).to_owned(), ..acl.clone() });
         }
         Ok(selected)
     }

@@ -27,7 +27,7 @@ pub(super) async fn handle(context: &mut Context, request: DescribeAclsRequest) 
     let image = context.broker().image();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for acl in image.access().acls.iter().filter(|acl| filter.selects(acl)) {
-        resources.entry((acl.kind, acl.pattern, &acl.name)).or_default().push(description(acl));
+        resources.entry((acl.kind, acl.pattern, &acl.name)).or_default().push(description(acl, &filter));
     }
     let resources = resources.into_iter().map(|((kind, pattern, name), acls)| {
         DescribeAclsResource::default()
@@ -47,10 +47,10 @@ pub(super) async fn handle(context: &mut Context, request: DescribeAclsRequest) 
     response
 }
 
-fn description(acl: &Acl) -> AclDescription {
+fn description(acl: &Acl, filter: &AclFilter) -> AclDescription {
     AclDescription::default()
         .with_principal(StrBytes::from_string(acl.principal.clone()))
-        .with_host(StrBytes::from_string(acl.host.clone()))
+        .with_host(StrBytes::from_string(filter.host_of(acl).to_owned()))
         .with_operation(acl.operation.code())
         .with_permission_type(acl.permission.code())
 }

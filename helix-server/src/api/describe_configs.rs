@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::context::Context;
 use super::errors::ApiError;
 use super::response_budget::{RESPONSE_TOO_LARGE, part_bytes};
-use super::{configs, group_configs, logger_configs};
+use super::{configs, group_configs, logger_configs, mirrors};
 use crate::broker::Broker;
 use crate::config::describe::{ConfigEntry, ConfigSource};
 use crate::ops::move_report::ORIGIN_TAG;
@@ -30,6 +30,7 @@ pub(super) async fn handle(
     context: &mut Context,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    let shows_reports = mirrors::by_copier(context, &request.unknown_tagged_fields).unwrap_or(false);
     let Context { services, version, response_budget, .. } = context;
     let (broker, version) = (&*services.broker, *version);
     // One resource of an unknown type fails the whole request, as in Kafka.
@@ -41,7 +42,8 @@ pub(super) async fn handle(
     for resource in &request.resources {
         let result = async {
             let configs = unknown.clone().map_or_else(|| requested(broker, resource, detail), Err);
-            described(resource, configs)
+            let report = shows_reports.then(|| mirrors::last_report(broker, &resource.resource_name));
+            described(resource, configs).with_unknown_tagged_fields(report.flatten().unwrap_or_default())
         };
         let result = response_budget.hold(result, |result| bytes(result, version)).await;
         results.push(result.unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials (key 50): the users that the cluster stores. Only a backup gets their keys.
+//! DescribeUserScramCredentials (key 50): the users that the cluster stores. Only a copier gets their keys.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +12,23 @@ use kafka_protocol::protocol::StrBytes;
 use super::alter_user_scram_credentials::{code_of, in_users_file};
 use super::context::Context;
 use crate::controller::access::StoredUsers;
-use crate::ops::mirror_fields::{is_tagged, tagged};
+use crate::ops::mirror_fields::{LOGINS_TAG, Logins, is_tagged, tagged};
+use crate::versioned;
 
 pub(super) async fn handle(
     context: &mut Context,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let (image, is_backup) = (context.broker().image(), is_tagged(&request.unknown_tagged_fields));
+    let (image, is_copier) = (context.broker().image(), is_tagged(&request.unknown_tagged_fields));
     let mut response = describe(request, &image.access().users);
-    if is_backup && context.is_super_user() {
+    if is_copier && context.is_super_user() {
         response.unknown_tagged_fields = tagged(&());
     }
+    if is_copier {
+        response.unknown_tagged_fields.insert(LOGINS_TAG, versioned::encode(&logins(context)).into());
+    }
     for result in &mut response.results {
-        if is_backup
+        if is_copier
             && context.may_copy_keys()
             && let Some(credentials) = image.access().users.get(result.user.as_str())
         {
@@ -35,6 +39,15 @@ pub(super) async fn handle(
         }
     }
     response
+}
+
+fn logins(context: &Context) -> Logins {
+    let mut logins = Logins { own: context.session.principal.name().to_owned(), ..Logins::default() };
+    if context.is_super_user() {
+        logins.supers.extend(context.broker().config().super_users.names().map(str::to_owned));
+        logins.in_file.extend(context.services.users.users().salts_in_file());
+    }
+    logins
 }
 
 fn describe(

@@ -3,11 +3,16 @@
 use kafka_protocol::ResponseError;
 
 use super::configs::{Operation, RequestedChange, invalid_request};
+use super::context::Context;
 use super::errors::ApiError;
+use super::names;
+use super::rights::Rights;
 use crate::broker::Broker;
 use crate::config::describe::ConfigEntry;
+use crate::config::group::ShareSettings;
 use crate::config::{describe, group};
 use crate::controller::group_configs::GroupConfigChange;
+use crate::security::acl;
 
 /// The most memory for the configurations of all groups, which every node holds.
 const MAX_MIB: usize = 8;
@@ -19,12 +24,13 @@ pub(super) fn entries(broker: &Broker, id: &str) -> Result<Vec<ConfigEntry>, Api
 }
 
 pub(super) fn change(
-    broker: &Broker,
+    context: &Context,
     id: &str,
     requested: Vec<RequestedChange>,
     replace: bool,
 ) -> Result<GroupConfigChange, ApiError> {
     check_id(id)?;
+    let broker = context.broker();
     let invalid = |reason| ApiError::new(ResponseError::InvalidConfig, reason);
     let checked = |RequestedChange { name, operation, value }| {
         let value = match operation {
@@ -39,11 +45,44 @@ pub(super) fn change(
     };
     let values = requested.into_iter().map(checked).collect::<Result<_, _>>()?;
     let change = GroupConfigChange { group: id.to_owned(), replace, values };
+    check_dead_letters(context, &change)?;
     if !broker.image().group_configs().has_room_for(&change, MAX_MIB << 20) {
         let message = format!("the configurations of all groups may take {MAX_MIB} MiB: delete unused ones");
         return Err(ApiError::new(ResponseError::PolicyViolation, message));
     }
     Ok(change)
+}
+
+/// Whoever chooses the topic, or what goes there, writes to it.
+fn check_dead_letters(context: &Context, change: &GroupConfigChange) -> Result<(), ApiError> {
+    let (broker, config) = (&context.services.broker, context.broker().config());
+    let mut values = broker.image().group_configs().of(&change.group).clone();
+    let before = ShareSettings::of(&config, &values);
+    values.retain(|name, _| !change.replace && !change.values.contains_key(name));
+    values.extend(change.values.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))));
+    let after = ShareSettings::of(&config, &values);
+    let writes_more = after.dead_letter_topic != before.dead_letter_topic
+        || (after.copies_records && !before.copies_records);
+    let Some(name) = after.dead_letter_topic.filter(|_| writes_more) else { return Ok(()) };
+    let prefix = config.dead_letter_prefix();
+    if !name.starts_with(prefix) || names::check(&name).is_err() {
+        return Err(ApiError::new(
+            ResponseError::InvalidConfig,
+            format!(
+                "{name} can't take dead letters: name a topic that begins with `{prefix}` (errors.deadletterqueue.topic.name.prefix)"
+            ),
+        ));
+    }
+    if Rights::of(broker, &context.session).is_some_and(|it| !it.topic(acl::Operation::Write, &name)) {
+        return Err(ApiError::new(
+            ResponseError::TopicAuthorizationFailed,
+            format!("sending dead letters to {name} needs the right Write on it"),
+        ));
+    }
+    if let Err(remedy) = broker.dead_letter_topic(&name) {
+        tracing::warn!("a new topic for dead letters can't take them yet: {remedy}");
+    }
+    Ok(())
 }
 
 fn check_id(id: &str) -> Result<(), ApiError> {

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::access_warnings;
 use super::context::Context;
 use super::rights::Rights;
 use crate::controller::image::{ClusterImage, PartitionImage, ReplicaAssignment};
@@ -66,6 +67,7 @@ async fn warnings(context: &mut Context) -> Option<Vec<u8>> {
     let warnings = context.broker().env().spawn_blocking(move || broker.warnings(sees_configs));
     let mut all = context.broker().tier_warnings().await;
     all.extend(warnings.await.ok()?);
+    all.extend(access_warnings::of_cluster(&context.services, sees_configs).await);
     serde_json::to_vec(&all).ok()
 }
 

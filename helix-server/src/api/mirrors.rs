@@ -8,8 +8,9 @@ use super::context::{Context, Session};
 use super::errors::ApiError;
 use super::rights::Rights;
 use crate::broker::Broker;
+use crate::config::topic::MIRROR_REPORT;
 use crate::controller::image::TopicImage;
-use crate::ops::mirror_fields::{MirrorReport, Tags, is_tagged};
+use crate::ops::mirror_fields::{MirrorReport, Tags, is_tagged, tagged};
 use crate::security::acl::Operation;
 
 /// Whether a request comes from a copier. An error if it says so, but may not.
@@ -79,4 +80,9 @@ pub(super) fn report(broker: &Broker, topic: &str, partition: i32) -> Option<Mir
         note: state.as_ref().map(|it| it.note.clone()),
         is_writable: !topic.is_mirror(),
     })
+}
+
+/// What a copier has left in a mirror.
+pub(super) fn last_report(broker: &Broker, topic: &str) -> Option<Tags> {
+    broker.image().topic_named(topic)?.configs.get(MIRROR_REPORT).map(tagged)
 }

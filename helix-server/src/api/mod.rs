@@ -13,6 +13,7 @@ pub mod produce_outline;
 pub mod response_budget;
 pub mod table;
 
+pub(crate) mod access_warnings;
 mod acl_codec;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;

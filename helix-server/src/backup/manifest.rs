@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::access::Access;
 use super::chain::Chain;
-use super::settings::Settings;
+use crate::mirror::access::Access;
+use crate::mirror::cluster_settings::Settings;
 use crate::mirror::settings::Values;
 use crate::store::{StoreError, object};
 use crate::versioned;

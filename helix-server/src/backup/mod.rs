@@ -3,12 +3,10 @@
 //! A `round` lets `extend` add objects to each topic's `chain`, and adds a `manifest` to the `catalog`. In a
 //! restore, `replay` reads a chain, and `fill` writes it to a mirror.
 
-pub(crate) mod access;
 mod audit;
 pub(crate) mod catalog;
 pub(crate) mod chain;
 pub(crate) mod choice;
-pub(crate) mod expiry;
 mod extend;
 pub(crate) mod fill;
 pub(crate) mod fuzzed;
@@ -17,7 +15,5 @@ pub(crate) mod manifest;
 pub(crate) mod offsets;
 pub(crate) mod replay;
 pub(crate) mod round;
-pub(crate) mod settings;
-mod sizes;
 #[cfg(test)]
 mod tests;

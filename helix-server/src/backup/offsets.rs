@@ -24,7 +24,7 @@ impl Read {
     pub(super) async fn of(site: &mut Site, listing: &Listing) -> Self {
         let mut read = Self::default();
         for listed in offsets::list(site, listing, &mut read.errors).await.chunks(GROUPS_PER_REQUEST) {
-            for (group, committed) in offsets::fetch_listed(site, listed).await {
+            for (group, committed) in offsets::fetch_listed(site, listed, false).await {
                 let added = committed.and_then(|committed| {
                     for ((topic, index), it) in committed {
                         site.side.check(it.error_code, None)?;
@@ -65,10 +65,11 @@ pub(crate) async fn restore(site: &mut Site, group: &str, target: &Target<'_>) -
     let id = GroupId(text(group));
     let coordinators = offsets::coordinators(site, vec![text(group)]).await?;
     for _ in 0..2 {
-        let here = offsets::fetch_of(site, coordinators.clone(), Some((target.name, target.ends.len())))
-            .await
-            .remove(&id)
-            .ok_or("it has no coordinator")??;
+        let here =
+            offsets::fetch_of(site, coordinators.clone(), Some(&[(target.name, target.ends.len())]), false)
+                .await
+                .remove(&id)
+                .ok_or("it has no coordinator")??;
         let (mut request, mut is_whole) = (OffsetCommitRequest::default().with_group_id(id.clone()), true);
         for (index, (offset, metadata)) in &target.saved.offsets[group] {
             let Some(offset) = target.ends.get(*index as usize).map(|end| *end.min(offset)) else {

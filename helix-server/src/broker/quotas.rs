@@ -5,6 +5,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Broker;
+use crate::config::BrokerConfig;
+use crate::config::connection_limits::{ConnectionLimits, USUAL};
+use crate::levels::Level;
 use crate::security::principal::Principal;
 use crate::security::quota::QuotaKey;
 
@@ -34,6 +37,13 @@ impl Broker {
             }
             None => Some(usize::MAX),
         }
+    }
+
+    /// Those of the configuration, unless they wait for the feature level.
+    pub(crate) fn connection_limits<'a>(&self, config: &'a BrokerConfig) -> &'a ConnectionLimits {
+        Some(config.connection_limits())
+            .filter(|it| it.shuts_out() || self.image().levels().helix() >= Level::RESTRICTIONS)
+            .unwrap_or(&USUAL)
     }
 
     /// Counts a new connection from an address. Returns how long it has to wait.

@@ -34,7 +34,9 @@ const MAX_DECODED_BYTES: usize = 512 << 20;
 const TRUSTED_BYTES: usize = 8 << 20;
 /// Enough for the length and the header of a request.
 const HEADER_BYTES: usize = 32;
-const CLIENT_ID: &str = "helix-cli";
+pub(crate) const CLIENT_ID: &str = "helix-cli";
+/// In the error for a request that the cluster is too old for.
+pub(crate) const UNSUPPORTED: &str = "does not support this";
 
 /// A connection to a broker.
 pub(crate) struct Connection {
@@ -134,7 +136,7 @@ impl Connection {
         });
         common.ok_or_else(|| {
             let name = ApiKey::try_from(key).map_or_else(|()| key.to_string(), |key| format!("{key:?}"));
-            ClientError::Usage(format!("the cluster at {} does not support this ({name})", self.address))
+            ClientError::Usage(format!("the cluster at {} {UNSUPPORTED} ({name})", self.address))
         })
     }
 
@@ -179,7 +181,7 @@ impl Connection {
     fn broken(&self, error: &io::Error) -> ClientError {
         let reason = match error.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-                format!("the broker closed it; {}", self.hint)
+                format!("the broker closed it; {}. Or it limits connections: see its log", self.hint)
             }
             // With TLS 1.3, brokers refuse certificates after the handshake.
             _ if tls::cause(error).is_some() => tls::explain(error),

@@ -15,7 +15,7 @@ use crate::config::{HostPort, read_properties};
 use crate::ordered::CollectOrdered;
 use crate::secrets;
 use crate::security::login::Mechanism;
-use crate::security::scram::ScramHash;
+use crate::security::scram::{ScramCredential, ScramHash};
 
 /// Where a cluster is looked for by default.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
@@ -128,6 +128,13 @@ impl Properties {
 }
 
 impl Settings {
+    /// Whether the login would work if its user had these credentials.
+    pub(crate) fn works_with(&self, credentials: &[ScramCredential]) -> bool {
+        let Some(Login::Password { hash, password, .. }) = &self.login else { return true };
+        let mut used = credentials.iter().filter(|it| hash.is_none_or(|hash| it.hash == hash)).peekable();
+        used.peek().is_some() && used.all(|it| it.is_of(password))
+    }
+
     /// Reads the properties in `file`. `bootstrap` overrides theirs.
     pub(crate) fn read(
         bootstrap: &[String],

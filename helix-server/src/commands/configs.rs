@@ -10,11 +10,12 @@ use super::confirm::Confirmation;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::groups::warn_if_unknown;
-use super::output::{Change, Output};
+use super::output::{Change, Output, warn};
 use super::retention;
 use super::table::Table;
 use crate::client::cluster::Cluster;
 use crate::client::configs::Resource;
+use crate::config::topic::TAKES_DEAD_LETTERS;
 use crate::config::units::with_unit;
 use crate::secrets::is_secret;
 
@@ -138,6 +139,7 @@ impl ConfigsArgs {
         }
         retention::confirm(&mut cluster, *confirmation, &resource, &changes).await?;
         cluster.alter_configs(&resource, &changes).await?;
+        warn_of_dead_letter_topic(&mut cluster, &changes).await;
         let changes = changes.into_iter().map(|(name, value)| {
             let text = match value {
                 None => "not set now".to_owned(),
@@ -148,6 +150,26 @@ impl ConfigsArgs {
         });
         Ok(output.changes(&changes.collect::<Vec<_>>())?)
     }
+}
+
+async fn warn_of_dead_letter_topic(cluster: &mut Cluster, changes: &[(String, Option<String>)]) {
+    let named = changes.iter().find(|(name, _)| name == "errors.deadletterqueue.topic.name");
+    let Some(topic) = named.and_then(|(_, value)| value.as_ref()).filter(|it| !it.is_empty()) else { return };
+    let advice = if cluster.topics(std::slice::from_ref(topic)).await.is_err() {
+        format!("there is no topic {topic}: create it with")
+    } else if cluster
+        .visible_configs(topic)
+        .await
+        .iter()
+        .any(|it| it.name == TAKES_DEAD_LETTERS && it.value.as_deref() != Some("true"))
+    {
+        format!("the topic {topic} takes no dead letters: give it")
+    } else {
+        return;
+    };
+    warn(&format!(
+        "{advice} {TAKES_DEAD_LETTERS}=true. Until then, records that are given up wait, and can stop the group"
+    ));
 }
 
 async fn describe(of: &Of, all: bool, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {

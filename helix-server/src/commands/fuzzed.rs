@@ -1,6 +1,7 @@
 //! The entry of the fuzz target for what commands read.
 
 use crate::client::assignment::MemberReader;
+use crate::config::{connection_limits, kafka_variables};
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::decoding::{Decodings, Part, Side};
 use crate::partition::batch::export;
@@ -11,6 +12,12 @@ use crate::partition::batch::export;
 /// If a record changes when it is exported and read again.
 pub fn read_input(bytes: &[u8]) {
     super::produce::read_import(bytes);
+    if let Some((name, value)) = str::from_utf8(bytes).ok().and_then(|it| it.split_once('=')) {
+        drop((
+            kafka_variables::read(&[(name.to_owned(), value.to_owned())], "host"),
+            connection_limits::read_overrides(value),
+        ));
+    }
     if let Some((key, value)) = bytes.split_first().and_then(|(at, rest)| rest.split_at_checked((*at).into()))
     {
         let header = [(Side::Value.schema_header().as_bytes(), Some(key))];

@@ -29,6 +29,15 @@ impl Selection {
             .map_err(|error| format!("write a regular expression, such as 'orders.*' or '.*'\n{error}"))
     }
 
+    /// The regular expression itself.
+    pub(super) fn pattern(&self) -> String {
+        self.0.as_str().to_owned()
+    }
+
+    pub(super) fn of_pattern(pattern: &str) -> Option<Self> {
+        Regex::new(pattern).ok().map(Self)
+    }
+
     pub(super) fn any(selections: &[Self], name: &str) -> bool {
         selections.iter().any(|selection| selection.0.is_match(name))
     }

@@ -17,15 +17,12 @@ use Harmless::{Empty, NoZero, Words};
 pub(super) const UNUSED: &str = "it would protect nothing, because no listener uses it or Helix lacks it (listeners are set when a node starts)";
 const NO_POLICIES: &str = "Helix does not run policies, so every client may create and alter topics";
 const WHOLE_NODE: &str = "Helix has this setting only for the whole node, without the prefix of a listener";
-const NO_BLOCKING: &str = "Helix does not refuse single hosts";
 
 const RULES: &[(&str, Harmless, &str)] = &[
     ("alter.config.policy.class.name", Empty, NO_POLICIES),
     ("create.topic.policy.class.name", Empty, NO_POLICIES),
     ("delegation.token.master.key", Empty, UNUSED),
     ("delegation.token.secret.key", Empty, UNUSED),
-    ("max.connections.per.ip", NoZero, NO_BLOCKING),
-    ("max.connections.per.ip.overrides", NoZero, NO_BLOCKING),
     (
         "principal.builder.class",
         Words(&["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]),
@@ -128,6 +125,7 @@ fn without_listener(name: &str) -> Option<&str> {
 fn of_listener(name: &str, value: &str) -> Option<(Harmless, &'static str)> {
     match name {
         _ if name.ends_with("connections.max.reauth.ms") => Some((Words(&["0"]), UNUSED)),
+        "max.connections.per.ip" | "max.connections.per.ip.overrides" => Some((NoZero, WHOLE_NODE)),
         "max.connections" if value.trim() == "0" => Some((Empty, WHOLE_NODE)),
         "authorizer.class.name"
         | "allow.everyone.if.no.acl.found"
@@ -213,8 +211,8 @@ mod tests {
             ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
             ("listener.name.external.ssl.client.auth", "required"),
             ("listener.name.external.scram-sha-512.sasl.jaas.config", "..."),
-            ("max.connections.per.ip", "0"),
-            ("max.connections.per.ip.overrides", "10.0.0.1:5,10.0.0.2:0"),
+            ("listener.name.external.max.connections.per.ip", "0"),
+            ("listener.name.external.max.connections.per.ip.overrides", "10.0.0.1:5,10.0.0.2:0"),
             ("create.topic.policy.class.name", "com.example.Policy"),
         ] {
             assert!(matches!(of(name, value), Some(Access::Restricted(_))), "{name}={value}");
@@ -227,7 +225,7 @@ mod tests {
         for (name, value) in [
             ("security.inter.broker.protocol", "PLAINTEXT"),
             ("ssl.client.auth", "none"),
-            ("max.connections.per.ip", "100"),
+            ("listener.name.external.max.connections.per.ip", "100"),
         ] {
             assert_eq!(of(name, value), Some(Access::Open), "{name}={value}");
         }

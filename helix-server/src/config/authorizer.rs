@@ -88,6 +88,10 @@ impl SuperUsers {
         user.spellings().any(|spelled| self.0.iter().any(|known| known.as_str() == spelled))
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(Principal::name)
+    }
+
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {

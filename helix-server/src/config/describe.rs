@@ -5,7 +5,9 @@ use super::BrokerConfig;
 use super::group_table::{GROUP_PROPERTIES, GroupProperty, Values};
 use super::kind::ConfigKind;
 use super::live::{Altered, LiveConfig, Overrides, Shown, find, shown};
-use super::topic::{DefaultValue, OF_MIRRORS, REGISTRY, TOPIC_PROPERTIES, TopicConfig, TopicProperty};
+use super::topic::{
+    DefaultValue, MIRROR_REPORT, OF_MIRRORS, REGISTRY, TOPIC_PROPERTIES, TopicConfig, TopicProperty,
+};
 
 /// The source of a value, with its number in DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +62,8 @@ pub fn topic(live: &LiveConfig, own: &Overrides, altered: Altered<'_>) -> Vec<Co
     let of_node = live.under(altered);
     let config = live.agreed(of_node.clone(), altered);
     let is_shown = |property: &&TopicProperty| {
-        property.default != DefaultValue::Retired || own.contains_key(property.name)
+        property.default != DefaultValue::Retired
+            || (own.contains_key(property.name) && property.name != MIRROR_REPORT)
     };
     let shown = TOPIC_PROPERTIES.iter().filter(is_shown);
     let (is_overruled, source) = (config != of_node, ConfigSource::StaticBroker);

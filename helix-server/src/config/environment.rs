@@ -10,6 +10,9 @@ use super::{
 use crate::ordered::OrderBy;
 
 const PREFIX: &str = "HELIX_";
+pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
+/// The variable of `--dev`.
+const DEV: &str = "HELIX_DEV";
 /// The variable of `--config`, which [`read`] leaves to the caller.
 const CONFIG_FILE: &str = "HELIX_CONFIG";
 /// The variables of the container image, and their settings. Every other source overrides them.
@@ -25,7 +28,10 @@ const LOG_FILTER: &str = "RUST_LOG";
 
 /// The settings in the environment.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(crate) struct Found {
+    pub(super) is_dev: bool,
+    /// The variables for Kafka's images, with their values.
+    pub(super) of_kafka: Vec<(String, String)>,
     pub(super) config_file: Option<String>,
     pub(super) given: Vec<Given>,
     pub(super) notes: Vec<Note>,
@@ -41,7 +47,7 @@ fn without_prefix(name: &str) -> &str {
     name.strip_prefix("helix.").unwrap_or(name)
 }
 
-fn names() -> impl Iterator<Item = &'static str> {
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
     let settings = SETTINGS.iter().map(|setting| setting.name);
     let properties = PROPERTIES.iter().map(|property| property.name);
     let translated = translate::TRANSLATED.iter().map(|(name, _)| *name);
@@ -61,7 +67,9 @@ pub(super) fn read(variables: impl IntoIterator<Item = (OsString, OsString)>) ->
         .into_iter()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
         // Many tools write an empty variable for one that is not set.
-        .filter(|(name, value)| (name.starts_with(PREFIX) || name == LOG_FILTER) && !value.trim().is_empty())
+        .filter(|(name, value)| {
+            (name.starts_with(PREFIX) || name == LOG_FILTER || is_of_kafka(name)) && !value.trim().is_empty()
+        })
         .collect();
     // HELIX_LOG_LEVEL comes after RUST_LOG, so that it wins.
     variables.order_by_key(|(name, _)| (name != LOG_FILTER, name.clone()));
@@ -72,7 +80,11 @@ pub(super) fn read(variables: impl IntoIterator<Item = (OsString, OsString)>) ->
             value: value.trim().to_owned(),
             place: variable.clone(),
         };
-        if variable == CONFIG_FILE {
+        if is_of_kafka(&variable) {
+            found.of_kafka.extend((!is_of_kubernetes(&variable, &value)).then_some((variable, value)));
+        } else if variable == DEV {
+            found.read_dev(&value);
+        } else if variable == CONFIG_FILE {
             found.config_file = Some(value);
         } else if variable == LOG_FILTER {
             found.given.push(given("log-level"));
@@ -87,7 +99,22 @@ pub(super) fn read(variables: impl IntoIterator<Item = (OsString, OsString)>) ->
     found
 }
 
+fn is_of_kafka(variable: &str) -> bool {
+    variable.starts_with(KAFKA_PREFIX) || variable == "CLUSTER_ID"
+}
+
 impl Found {
+    fn read_dev(&mut self, value: &str) {
+        match value.trim().to_ascii_lowercase().as_str() {
+            "true" | "1" | "yes" => self.is_dev = true,
+            "false" | "0" | "no" => {}
+            _ => self.problems.push(ConfigError::Refused {
+                place: DEV.to_owned(),
+                reason: "set it to true or false".to_owned(),
+            }),
+        }
+    }
+
     fn unknown(&mut self, variable: &str, given: impl Fn(&str) -> Given) {
         let as_name = variable[PREFIX.len()..].replace('_', ".").to_ascii_lowercase();
         if access::of(&as_name, "").is_some() {

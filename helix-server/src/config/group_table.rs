@@ -135,7 +135,7 @@ pub(super) const DEAD_LETTER_TOPIC: GroupProperty = GroupProperty {
                 && !text.starts_with("__")
                 && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
         },
-        valid: "the name of a topic that is not internal",
+        valid: "a valid name of a topic that is not internal",
     },
 };
 

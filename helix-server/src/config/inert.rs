@@ -92,12 +92,8 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "only `max.connections` and `connections.max.idle.ms` limit connections",
+        why: "nodes connect to each other with their own timeouts",
         properties: &[
-            fixed("connection.failed.authentication.delay.ms", Int),
-            alterable("max.connection.creation.rate", Int),
-            alterable("max.connections.per.ip", Int),
-            alterable("max.connections.per.ip.overrides", String),
             fixed("socket.connection.setup.timeout.max.ms", Long),
             fixed("socket.connection.setup.timeout.ms", Long),
         ],

@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use super::address::HostPort;
 use super::agreement::{self, AllSettings, Comparison, Declared, Difference, Inherited};
+use super::connection_limits;
 use super::inert::{self, Inert};
 use super::kind::{ConfigKind, Valid, parse};
 use super::listeners::ListenerConfig;
@@ -192,6 +193,11 @@ pub(crate) fn is_known(name: &str) -> bool {
     find(name).is_some()
 }
 
+/// Whether Helix accepts a setting of brokers, and ignores it.
+pub(crate) fn is_inert(name: &str) -> bool {
+    matches!(find(name), Some(Shown::Inert(..)))
+}
+
 pub(super) fn find(name: &str) -> Option<Shown> {
     shown().find(|shown| shown.name() == name)
 }
@@ -362,6 +368,13 @@ impl LiveConfig {
         let (config, refused) = self.with(altered);
         if let Some((_, refused)) = refused.into_iter().find(|(name, _)| new(name)) {
             return Err(refused);
+        }
+        if let Some(name) = connection_limits::NAMES.into_iter().find(|name| new(name)) {
+            config.connection_limits().check().map_err(|reason| BrokerConfigError::BadValue {
+                name: name.to_owned(),
+                value: agreement::get(&config, name),
+                reason,
+            })?;
         }
         let lags = ["log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"];
         let Some(name) = lags.into_iter().find(|name| new(name)) else { return Ok(()) };

@@ -10,6 +10,7 @@ pub(crate) mod agreement;
 pub mod assignment;
 pub mod authorizer;
 pub mod compaction;
+pub(crate) mod connection_limits;
 pub mod describe;
 mod dev;
 #[cfg(test)]
@@ -25,6 +26,8 @@ mod host_names;
 mod inert;
 pub(crate) mod jaas;
 mod java_security;
+pub(crate) mod kafka_variables;
+pub(crate) mod kafka_volume;
 pub mod kind;
 pub mod listeners;
 pub mod live;

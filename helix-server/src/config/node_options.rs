@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::address::HostPort;
+use super::connection_limits::ConnectionLimits;
 use super::tiering::Remote;
 use crate::ids::ClusterId;
 
@@ -28,4 +29,9 @@ pub(super) struct NodeOptions {
     pub(super) dead_letter_prefix: Option<String>,
     /// `helix.restored.from`.
     pub(super) restored_from: Option<String>,
+    /// `helix.standby.of`.
+    pub(super) standby_of: Option<String>,
+    pub(super) connections: ConnectionLimits,
+    /// Whether the variables of Kafka's images count.
+    pub(super) takes_kafka_variables: bool,
 }

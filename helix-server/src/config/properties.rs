@@ -9,6 +9,7 @@ use super::address::HostPort;
 use super::assignment::{Assignors, MigrationPolicy};
 use super::authorizer::{AuthorizerClass, AuthorizerMode, PeerSecurity, SuperUsers};
 use super::compaction::ByteRate;
+use super::connection_limits::{self, ConnectionLimits};
 use super::host_names::HostNames;
 use super::kind::ConfigKind;
 use super::moves::{self, Balance};
@@ -188,6 +189,11 @@ macro_rules! properties {
             UPLOAD_RATE,
             REGISTRY_LISTEN,
             RESTORED,
+            STANDBY,
+            CONNECTIONS_PER_IP,
+            CONNECTIONS_OVERRIDES,
+            CONNECTION_RATE,
+            LOGIN_DELAY,
         ];
     };
 }
@@ -282,6 +288,70 @@ const RESTORED: Property = Property {
         Ok(())
     },
     show: |config| config.node_options().restored_from.as_deref().unwrap_or(NOT_SET).to_owned(),
+};
+
+const STANDBY: Property = Property {
+    name: tiering::STANDBY_OF,
+    doc: "The id of the cluster that this [standby](standby.md) follows. `mirror run --standby` sets it, and a promotion adds `:promoted`.",
+    type_name: "text",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    dynamic: true,
+    set: |config, text, _| {
+        config.node_options_mut().standby_of = Some(text.to_owned()).filter(|it| !it.is_empty());
+        Ok(())
+    },
+    show: |config| config.node_options().standby_of.as_deref().unwrap_or(NOT_SET).to_owned(),
+};
+
+const CONNECTIONS_PER_IP: Property = Property {
+    name: connection_limits::PER_IP,
+    doc: "Maximum number of [connections](security.md#connections) from one address to this node.",
+    type_name: <i32 as Value>::TYPE,
+    unit: "",
+    range: Some(0..=I32_MAX),
+    narrow_kind: ConfigKind::Int,
+    dynamic: true,
+    set: |config, text, range| {
+        usize::read(text, range).map(|it| config.node_options_mut().connections.per_ip = it)
+    },
+    show: |config| config.connection_limits().per_ip.show(),
+};
+
+const CONNECTIONS_OVERRIDES: Property = Property {
+    name: connection_limits::OVERRIDES,
+    doc: "Other limits for some hosts, such as `gateway:100,192.0.2.7:200`.",
+    type_name: "a text",
+    range: None,
+    narrow_kind: ConfigKind::String,
+    set: |config, text, _| {
+        connection_limits::read_overrides(text).map(|it| config.node_options_mut().connections.overrides = it)
+    },
+    show: |config| config.connection_limits().shown_overrides(),
+    ..CONNECTIONS_PER_IP
+};
+
+const CONNECTION_RATE: Property = Property {
+    name: connection_limits::RATE,
+    doc: "New connections per second to this node. Further ones wait.",
+    set: |config, text, range| {
+        usize::read(text, range).map(|it| config.node_options_mut().connections.per_second = it)
+    },
+    show: |config| config.connection_limits().per_second.show(),
+    ..CONNECTIONS_PER_IP
+};
+
+const LOGIN_DELAY: Property = Property {
+    name: connection_limits::LOGIN_DELAY,
+    doc: "A failed SASL login is answered after this time, which slows down guessing.",
+    unit: "ms",
+    dynamic: false,
+    set: |config, text, range| {
+        usize::read(text, range).map(|it| config.node_options_mut().connections.login_delay_ms = it)
+    },
+    show: |config| config.connection_limits().login_delay_ms.show(),
+    ..CONNECTIONS_PER_IP
 };
 
 const SWEEP_INTERVAL: Property = Property {
@@ -831,8 +901,17 @@ impl BrokerConfig {
         (self.batch_max_bytes + self.message_max_bytes) as u64
     }
 
+    pub(crate) const fn connection_limits(&self) -> &ConnectionLimits {
+        &self.node_options().connections
+    }
+
+    pub(crate) const fn takes_kafka_variables(&self) -> bool {
+        self.node_options().takes_kafka_variables
+    }
+
     /// Checks properties that depend on each other.
     pub(super) fn check(&self) -> Result<(), String> {
+        self.connection_limits().check()?;
         if self.election_timeout_ms < 3 * self.heartbeat_interval_ms {
             return Err(format!(
                 "helix.election.timeout.ms ({}) must be at least three times helix.heartbeat.interval.ms ({})",

@@ -16,6 +16,7 @@ use super::tiering;
 use super::topic::TopicConfigError;
 use super::units::Quantity;
 use super::{access, dev, environment, file, inert, suggest, topic_defaults, translate};
+use super::{connection_limits, kafka_volume};
 use crate::ordered::OrderBy;
 use crate::secrets::is_secret;
 
@@ -24,6 +25,9 @@ use crate::secrets::is_secret;
 pub struct Gathered {
     /// Set by `--dev`.
     pub(crate) dev_directory: Option<PathBuf>,
+    /// The environment asks for `--dev`.
+    pub(crate) is_dev: bool,
+    of_kafka: Vec<(String, String)>,
     given: Vec<Given>,
     notes: Vec<Note>,
     problems: Vec<ConfigError>,
@@ -33,8 +37,14 @@ impl Gathered {
     /// Reads the environment and the configuration file: `file`, or else the one that the environment names.
     pub fn read(environment: impl IntoIterator<Item = (OsString, OsString)>, file: Option<&Path>) -> Self {
         let found = environment::read(environment);
-        let mut gathered =
-            Self { given: found.given, notes: found.notes, problems: found.problems, dev_directory: None };
+        let mut gathered = Self {
+            given: found.given,
+            notes: found.notes,
+            problems: found.problems,
+            dev_directory: None,
+            is_dev: found.is_dev,
+            of_kafka: found.of_kafka,
+        };
         if let Some(path) = file.or(found.config_file.as_deref().map(Path::new)) {
             let contents = file::read(path);
             gathered.given.extend(contents.given);
@@ -57,7 +67,12 @@ impl Gathered {
     /// All errors: unknown names, values that are invalid or contradict each other, and settings that Helix
     /// must not ignore.
     pub fn resolve(self) -> Result<ServerConfig, ConfigErrors> {
-        let Self { mut given, mut notes, mut problems, dev_directory } = self;
+        let Self { mut given, mut notes, mut problems, dev_directory, of_kafka, .. } = self;
+        let (of_kafka, takes_kafka_variables) =
+            kafka_volume::take(&of_kafka, &given, dev_directory.is_some());
+        given.splice(0..0, of_kafka.given);
+        notes.extend(of_kafka.notes);
+        problems.extend(of_kafka.problems);
         given.order_by_key(|given| given.source); // stable: order within a source is kept
         // The image's values only fill gaps: nothing else may give way to them, or conflict with them.
         let mut of_image: Vec<Given> = given.extract_if(.., |given| given.source == Source::Image).collect();
@@ -84,12 +99,13 @@ impl Gathered {
             ..Reader::default()
         };
         reader.raw.image_data_dir = overridden_by_file(&given, "data-dir").map(PathBuf::from);
+        reader.broker.node_options_mut().takes_kafka_variables = takes_kafka_variables;
         reader.raw.listeners = translated.listeners;
         reader.raw.listener_name = translated.listener_name;
         for given in &given {
             match reader.take(given) {
-                // Releases without share groups have started with any value.
-                Err(problem @ ConfigError::BadValue { .. }) if given.name.starts_with("group.share.") => {
+                // Earlier releases have started with any value.
+                Err(problem @ ConfigError::BadValue { .. }) if was_ignored(given) => {
                     reader.notes.push(Note::warning(format!("{problem}. The value is ignored")));
                 }
                 taken => reader.problems.extend(taken.err()),
@@ -97,6 +113,11 @@ impl Gathered {
         }
         reader.finish()
     }
+}
+
+fn was_ignored(given: &Given) -> bool {
+    let shuts_out = given.value.split(',').any(|it| it.trim().ends_with(":0"));
+    given.name.starts_with("group.share.") || (connection_limits::NAMES.contains(&&*given.name) && !shuts_out)
 }
 
 /// The image's value of a setting, if that of the file is in force.

@@ -173,7 +173,8 @@ mod tests {
         follower.replication helix.compaction helix.coordinator helix.batch helix.memory helix.produce helix.request \
         helix.peer helix.fetch helix.tail helix.shards helix.move helix.leader helix.commit helix.wal helix.disk \
         helix.http helix.console helix.users helix.metrics helix.group helix.transactional.ids.max.bytes \
-        helix.transactions.open helix.remote helix.registry helix.share remote.log.manager log.local helix.restored";
+        helix.transactions.open helix.remote helix.registry helix.share remote.log.manager log.local helix.restored \
+        helix.standby max.connection.creation connection.failed";
     /// Parts of `log.retention.ms`, and one of the guards.
     const ELSEWHERE: [&str; 3] = ["log.retention.minutes", "log.retention.hours", "authorizer.class.name"];
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 pub(crate) const STORE: &str = "helix.remote.store";
+pub(crate) const STANDBY_OF: &str = "helix.standby.of";
 pub(crate) const RESTORED_FROM: &str = "helix.restored.from";
 pub(crate) const STORE_FORMS: &str =
     "write the store as s3://BUCKET/PREFIX or file:///FOLDER, without credentials";

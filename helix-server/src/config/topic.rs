@@ -19,8 +19,10 @@ use crate::log_limit::LogOnce;
 pub(crate) const MIRROR: &str = "helix.mirror";
 /// The configurations of a mirror that don't follow its source.
 pub(crate) const MIRROR_OWN_CONFIGS: &str = "helix.mirror.own.configs";
+/// What a copier knew last. It names other topics and users, so only copiers see it.
+pub(crate) const MIRROR_REPORT: &str = "helix.mirror.report";
 /// Only the commands for mirrors change these.
-pub(crate) const OF_MIRRORS: [&str; 2] = [MIRROR, MIRROR_OWN_CONFIGS];
+pub(crate) const OF_MIRRORS: [&str; 3] = [MIRROR, MIRROR_OWN_CONFIGS, MIRROR_REPORT];
 
 /// Says that Helix's registry owns a topic, and how often its ids must have skipped possible losses.
 pub(crate) const REGISTRY: &str = "helix.registry";

@@ -7,7 +7,7 @@ use super::tiering::is_true;
 use super::topic::DefaultValue::{Broker, Literal, Retired};
 use super::topic::Effect::{Fraction, List, NoEffect, NoneNeeded, Number, Text};
 use super::topic::{
-    MIRROR, MIRROR_OWN_CONFIGS, REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS, TopicProperty,
+    MIRROR, MIRROR_OWN_CONFIGS, MIRROR_REPORT, REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS, TopicProperty,
 };
 use super::topic_defaults::OnBrokers::{NotSet, Nothing, Same};
 use super::value::{CompressionType, GzipLevel, TimestampType};
@@ -351,6 +351,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         default: Retired,
         doc: "The configurations that `mirror run --config` has set. They don't follow the source.",
         effect: List(|_, _| ()),
+    },
+    TopicProperty {
+        name: MIRROR_REPORT,
+        kind: ConfigKind::String,
+        valid: Any,
+        default: Retired,
+        doc: "What the copier knew last. Only `helix-server mirror` sets and shows it.",
+        effect: Text(|_, _| ()),
     },
     TopicProperty {
         name: REGISTRY,

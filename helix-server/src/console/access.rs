@@ -16,6 +16,7 @@ use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::api::scram_code;
+use crate::levels::Level;
 use crate::ordered::OrderBy;
 use crate::security::acl::{Acl, CLUSTER, Operation, ResourceKind};
 use crate::security::host;
@@ -65,7 +66,8 @@ pub(super) fn acls(viewer: &Viewer, wanted: &Wanted) -> Result<Acls, Refusal> {
     let mut named: Vec<&Acl> =
         all.filter(|acl| wanted.names(&acl.principal) || wanted.names(&acl.name)).collect();
     named.order_by_key(|acl| &acl.principal);
-    let list = Page::of(named, wanted.page).map(Acl::clone);
+    let list = Page::of(named, wanted.page)
+        .map(|it| Acl { host: host::as_given(&it.host).to_owned(), ..it.clone() });
     Ok(Acls { list, is_enforced: viewer.broker().config().authorizer.is_on() })
 }
 
@@ -155,7 +157,8 @@ async fn alter(viewer: &Viewer, request: &AlterUserScramCredentialsRequest) -> R
 
 pub(super) async fn create_acl(viewer: &Viewer, acl: Acl) -> Result<(), Refusal> {
     viewer.check_changes()?;
-    if let Some(reason) = host::never_matches(&acl.host) {
+    let is_range = viewer.image.levels().helix() >= Level::RESTRICTIONS && host::range(&acl.host).is_some();
+    if let Some(reason) = host::never_matches(&acl.host).filter(|_| !is_range) {
         return Err(Refusal::invalid(format!("the host {:?} never matches a client: {reason}", acl.host)));
     }
     let creation = AclCreation::default()

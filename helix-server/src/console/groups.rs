@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alarms::Alarm;
 use super::described_groups::{Described, Member};
+use super::given_up::GivenUp;
 use super::group_survey::{self, Surveyed};
 use super::held;
 use super::lag::{Commits, Extents, Lag};
@@ -65,6 +66,7 @@ pub(super) struct Group {
     alarms: Vec<Alarm>,
     /// Only in a share group.
     held: Option<Held>,
+    given_up: Option<GivenUp>,
 }
 
 #[derive(Debug, Serialize)]
@@ -202,9 +204,15 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
         None
     }
     .unzip();
+    let given_up = match held {
+        Some(_) => Some(GivenUp::find(viewer, &id, extents.keys().cloned().collect()).await),
+        None => None,
+    };
+    let dropped = Vec::from_iter(given_up.as_ref().and_then(|it| it.alarm(viewer)));
     Ok(Group {
         held,
-        alarms: [stuck::alarms(&stalls), blocking, unfinished.unwrap_or_default()].concat(),
+        given_up,
+        alarms: [stuck::alarms(&stalls), blocking, unfinished.unwrap_or_default(), dropped].concat(),
         state: described.state,
         is_stuck: !stalls.is_empty(),
         protocol: described.protocol,

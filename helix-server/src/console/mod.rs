@@ -16,6 +16,7 @@ mod client;
 mod configs;
 mod described_groups;
 mod events;
+mod given_up;
 mod group_survey;
 mod groups;
 mod health;

@@ -14,6 +14,7 @@ use super::health::Nodes;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use super::{Console, stuck, transactions};
+use crate::api::access_warnings;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
@@ -93,6 +94,8 @@ pub(super) async fn show(console: &Console, viewer: &Arc<Viewer>) -> Result<Over
         survey.findings.own = console.trouble();
         survey.findings.conditions.clone_from(&broker.health().view().findings);
         survey.findings.warnings.extend(of_store);
+        let sees_configs = viewer.sees(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER);
+        survey.findings.warnings.extend(access_warnings::of_cluster(&viewer.services, sees_configs).await);
     }
     Ok(Overview {
         cluster: broker.cluster_id().to_string(),

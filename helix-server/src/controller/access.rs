@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::security::acl::{Acl, AclTable};
+use crate::security::acl::{Acl, AclTable, Permission};
+use crate::security::host;
 use crate::security::scram::{ScramCredential, ScramHash};
 
 /// The credentials of users, by name. A user has at most one for each hash function, and at least one.
@@ -51,6 +52,24 @@ impl Access {
         known.extend(set);
         if known.is_empty() {
             users.remove(&name);
+        }
+    }
+
+    /// From level 18 on, every denial for a range takes effect. So does an older ACL that is added again.
+    pub(super) fn enforce_ranges(&mut self) {
+        let ranges =
+            Vec::from_iter(self.acls.iter().filter(|it| host::range(host::as_given(&it.host)).is_some()));
+        let is_due = |it: &&&Acl| {
+            host::range(&it.host).is_some()
+                && (it.permission == Permission::Deny
+                    || ranges.binary_search(&&Acl::clone(it).in_force()).is_ok())
+        };
+        let removed = Vec::from_iter(ranges.iter().filter(is_due).map(|it| Acl::clone(it)));
+        if !removed.is_empty() {
+            self.alter_acls(&AclChange {
+                added: removed.iter().cloned().map(Acl::in_force).collect(),
+                removed,
+            });
         }
     }
 

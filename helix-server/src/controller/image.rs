@@ -387,6 +387,7 @@ impl ClusterImage {
             }
             MetadataCommand::AlterAcls(change) => {
                 self.access.alter_acls(&change);
+                self.enforce_ranges();
                 Ok(CommandOutcome::Done)
             }
             MetadataCommand::AlterQuotas(change) => {

@@ -173,6 +173,7 @@ impl ClusterImage {
             return Err(CommandError::LevelNotSupported { feature, level: raised.helix(), node, reason });
         }
         self.levels = raised;
+        self.enforce_ranges();
         if begins {
             let disk = |broker: &BrokerRegistration| {
                 (broker.replica, Disk { node: broker.node, incarnation: broker.incarnation, process: 0 })
@@ -182,6 +183,12 @@ impl ClusterImage {
             self.epochs_from_zero = Some(GroupId(self.next_group));
         }
         Ok(CommandOutcome::Done)
+    }
+
+    pub(super) fn enforce_ranges(&mut self) {
+        if self.levels.helix() >= Level::RESTRICTIONS {
+            self.access.enforce_ranges();
+        }
     }
 }
 

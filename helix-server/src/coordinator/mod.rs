@@ -27,7 +27,7 @@ mod find;
 pub(crate) mod groups;
 mod groups_topic;
 mod hand_over;
-mod hash;
+pub(crate) mod hash;
 pub(crate) mod lag;
 mod log;
 pub(crate) mod machine;

@@ -10,7 +10,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::groups::share::call::{LeaderCall, LeaderResponse};
+use super::groups::share::progress::Ends;
 use super::schema_registry::Forwarded;
+use super::share::given_up::GivenUpRun;
 use super::share::held::Held;
 use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
@@ -18,6 +20,7 @@ use crate::backoff::Backoff;
 use crate::broker::Broker;
 use crate::ids::NodeId;
 use crate::ops::journal::ReportCall;
+use crate::ops::node_access::NodeAccess;
 use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::batch::Marker;
 use crate::schemas::rest::RestResponse;
@@ -66,6 +69,13 @@ pub(crate) enum NodeCall {
     Held(String, BTreeSet<String>),
     /// For the offsets after the last records of those of these partitions that the node leads.
     RecordsEnds(Vec<GroupId>),
+    /// To the replicas of a partition: where it ended when this share group first fetched, until that is
+    /// stored.
+    FirstFetch(String, GroupId, Option<Ends>),
+    /// For the last records that this share group has given up in these topics.
+    GivenUp(String, BTreeSet<String>),
+    /// For what only the node knows of its users and ports.
+    Access,
 }
 
 /// The response to [`NodeCall::Unread`].
@@ -148,6 +158,18 @@ impl<'a> Callee<'a> {
 
     pub(crate) async fn held(self, group: &str, topics: BTreeSet<String>) -> Option<Held> {
         self.ask(NodeCall::Held(group.to_owned(), topics)).await
+    }
+
+    pub(crate) async fn first_fetch(self, group: &str, partition: GroupId, ends: Option<Ends>) -> Option<()> {
+        self.ask(NodeCall::FirstFetch(group.to_owned(), partition, ends)).await
+    }
+
+    pub(crate) async fn given_up(self, group: &str, topics: BTreeSet<String>) -> Option<Vec<GivenUpRun>> {
+        self.ask(NodeCall::GivenUp(group.to_owned(), topics)).await
+    }
+
+    pub(crate) async fn access(self) -> Option<NodeAccess> {
+        self.ask(NodeCall::Access).await
     }
 
     pub(crate) async fn records_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, i64)>> {

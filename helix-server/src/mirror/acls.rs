@@ -5,14 +5,18 @@ use std::collections::BTreeSet;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 
-use crate::mirror::Side;
+use crate::levels::{HELIX_VERSION, Level};
 use crate::mirror::site::{Site, Sites};
-use crate::ops::mirror_fields::{tag_value, tagged};
+use crate::ops::mirror_fields::{is_tagged, tag_value, tagged};
+use crate::ordered::CollectOrdered;
 use crate::security::acl::{Acl, Operation, PatternKind, Permission, ResourceKind};
+use crate::security::host;
 
 /// Matches every value of a filter.
 const ANY: i8 = 1;
 pub(crate) const PER_REQUEST: usize = 1000;
+pub(crate) const NO_RANGES: &str =
+    "a range of hosts needs feature level 18: see `helix-server cluster raise-level`";
 
 /// `None` if the cluster has no authorizer.
 async fn describe(site: &mut Site) -> Result<Option<DescribeAclsResponse>, String> {
@@ -24,8 +28,7 @@ async fn describe(site: &mut Site) -> Result<Option<DescribeAclsResponse>, Strin
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let request =
-        if site.side == Side::Helix { request.with_unknown_tagged_fields(tagged(&())) } else { request };
+    let request = request.with_unknown_tagged_fields(tagged(&()));
     let response = site.any(&request, 2..=3).await?;
     if response.error_code == ResponseError::SecurityDisabled.code() {
         return Ok(None);
@@ -37,6 +40,8 @@ async fn describe(site: &mut Site) -> Result<Option<DescribeAclsResponse>, Strin
 /// `None` if the cluster has no authorizer. Fails at an unknown kind of ACL, which may be a denial.
 pub(crate) async fn list(site: &mut Site) -> Result<Option<BTreeSet<Acl>>, String> {
     let Some(response) = describe(site).await? else { return Ok(None) };
+    let is_kafka = !is_tagged(&response.unknown_tagged_fields);
+    let has_cidr = is_kafka && has_kafkas_ranges(site).await?;
     let all =
         response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |acl| (resource, acl)));
     let read = all.map(|(resource, acl)| {
@@ -50,9 +55,41 @@ pub(crate) async fn list(site: &mut Site) -> Result<Option<BTreeSet<Acl>>, Strin
             permission: Permission::of_code(acl.permission_type)?,
         })
     });
-    read.collect::<Option<_>>()
+    // Where a cluster ignores a range, a copy must not allow more.
+    let stored = |acl: Acl| {
+        if (is_kafka && acl.permission == Permission::Deny) || (has_cidr && acl.host.contains('/')) {
+            acl.in_force()
+        } else {
+            acl
+        }
+    };
+    read.map(|it| it.map(stored))
+        .collect::<Option<_>>()
         .map(Some)
         .ok_or_else(|| site.side.says("it has a kind of ACL that Helix doesn't know: use `acls add`"))
+}
+
+/// From Kafka's metadata version 4.4-IV1 on.
+async fn has_kafkas_ranges(site: &mut Site) -> Result<bool, String> {
+    Ok(site.feature("metadata.version").await? >= Some(32))
+}
+
+/// Whether a new ACL for this range takes effect.
+pub(crate) async fn takes_range(site: &mut Site, range: &str) -> Result<bool, String> {
+    match site.feature(HELIX_VERSION).await? {
+        Some(level) => Ok(Level(level as u16) >= Level::RESTRICTIONS),
+        None => Ok(range.contains('/') && has_kafkas_ranges(site).await?),
+    }
+}
+
+/// Those ACLs for ranges that would lose their effect in this cluster.
+pub(crate) async fn ineffective(
+    site: &mut Site,
+    acls: impl IntoIterator<Item = &Acl>,
+) -> Result<Vec<Acl>, String> {
+    let ranges =
+        Vec::from_iter(acls.into_iter().filter(|it| host::range_in_force(&it.host).is_some()).cloned());
+    Ok(if ranges.is_empty() || takes_range(site, &ranges[0].host).await? { Vec::new() } else { ranges })
 }
 
 /// Whether Helix denies access without an ACL.
@@ -77,6 +114,14 @@ pub(crate) async fn check_guarded(sites: &mut Sites) -> Result<(), String> {
 
 /// ACLs to add (`true`) or to remove. In this order, an interruption widens no right.
 pub(crate) fn steps(source: &BTreeSet<Acl>, helix: &BTreeSet<Acl>, prunes: bool) -> Vec<(bool, Vec<Acl>)> {
+    // From level 18 on, Helix itself puts a range in force if it denies, or is added again.
+    let twin = |acl: &Acl, among: &BTreeSet<Acl>| {
+        host::range(&acl.host).map(|_| acl.clone().in_force()).filter(|it| among.contains(it))
+    };
+    let denials = source.iter().map(|it| {
+        twin(it, helix).filter(|it| it.permission == Permission::Deny).unwrap_or_else(|| it.clone())
+    });
+    let source = &denials.chain(helix.iter().filter(|it| twin(it, source).is_some()).cloned()).collect_set();
     let order = [
         (true, Permission::Deny),
         (true, Permission::Allow),

@@ -7,7 +7,9 @@ use uuid::Uuid;
 use super::facts::{Facts, Stored};
 use super::marks::Marks;
 use super::position::Position;
+use super::report::{Report, shortened};
 use super::settings::Rules;
+use crate::ops::mirror_fields::Logins;
 use crate::partition::copy::CheckedCopy;
 use crate::versioned;
 
@@ -18,6 +20,8 @@ use crate::versioned;
 #[must_use]
 pub fn copy_fetched(batches: &[u8], log_start: i64, aborted_producer: i64) -> i64 {
     drop(versioned::decode::<Facts>(batches));
+    drop(serde_json::from_slice::<Report>(batches).map(|it| shortened(it.differences)));
+    drop(versioned::decode::<Logins>(batches));
     if let Ok((header, rest)) = postcard::take_from_bytes(batches) {
         drop(CheckedCopy::new(header, rest, 0));
     }

@@ -20,6 +20,7 @@ pub(crate) struct Listing {
     pub(crate) has_mirrors: bool,
     pub(crate) nodes: BTreeMap<i32, HostPort>,
     pub(crate) topics: BTreeMap<String, Listed>,
+    pub(crate) unselected: BTreeMap<String, Listed>,
 }
 
 pub(crate) struct Listed {
@@ -64,6 +65,13 @@ impl Listed {
         ))
     }
 
+    pub(crate) fn mirrors(&self, cluster_id: &str) -> bool {
+        self.source
+            .as_ref()
+            .and_then(|pin| pin.rsplit_once('/'))
+            .is_some_and(|(cluster, _)| cluster == cluster_id)
+    }
+
     pub(crate) fn partitions(&self, name: &str) -> impl Iterator<Item = TopicPartition> {
         (0..self.leaders.len() as i32).map(move |index| (name.to_owned(), index))
     }
@@ -80,13 +88,26 @@ impl Listing {
             has_mirrors: is_tagged(&response.unknown_tagged_fields),
             nodes: nodes.collect_map(),
             topics: response.topics.iter().filter_map(Listed::of).collect_map(),
+            unselected: BTreeMap::new(),
         }
     }
 
     /// Leaves out the topics that are not selected. Internal ones stay, and are never copied.
     pub(crate) fn only(mut self, selects: &dyn Fn(&str) -> bool) -> Self {
-        self.topics.retain(|name, topic| topic.is_internal || selects(name));
+        for (name, topic) in std::mem::take(&mut self.topics) {
+            if topic.is_internal || selects(&name) { &mut self.topics } else { &mut self.unselected }
+                .insert(name, topic);
+        }
         self
+    }
+
+    /// The topics of users, selected or not.
+    pub(crate) fn all_topics(&self) -> impl Iterator<Item = (&String, &Listed)> {
+        self.user_topics().chain(&self.unselected)
+    }
+
+    pub(crate) fn any_named(&self, name: &str) -> Option<&Listed> {
+        self.topics.get(name).or_else(|| self.unselected.get(name))
     }
 
     pub(crate) fn user_topics(&self) -> impl Iterator<Item = (&String, &Listed)> {
@@ -108,13 +129,12 @@ impl Listing {
 
     /// Whether a topic of Helix mirrors one that this cluster has, or had.
     pub(crate) fn feeds(&self, mirror: &Listed) -> bool {
-        let pin = mirror.source.as_ref().and_then(|pin| pin.rsplit_once('/'));
-        pin.is_some_and(|(cluster, _)| cluster == self.cluster_id)
+        mirror.mirrors(&self.cluster_id)
     }
 
     /// The source of a mirror among these topics.
     pub(crate) fn original(&self, name: &str, mirror: &Listed) -> Result<&Listed, &'static str> {
-        match self.topics.get(name) {
+        match self.any_named(name) {
             _ if !self.feeds(mirror) => Err("it mirrors another cluster: check --source"),
             Some(topic) if mirror.source == Some(self.pin(topic)) => Ok(topic),
             Some(_) => Err(

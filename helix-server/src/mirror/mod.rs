@@ -2,13 +2,19 @@
 //!
 //! `routes` gives each pair of leaders a `lane`, which copies what the `position` of each partition allows.
 //! `topics` and `offsets` follow the rest. `survey` and `verify` compare the clusters. Errors are sentences for
-//! the operator, because the copier treats them all alike: it asks both clusters again.
+//! the operator, because the copier treats them all alike: it asks both clusters again. `holdings` lists what
+//! else a cluster holds, and `standby` decides whether that is followed.
 
+pub(crate) mod access;
 pub(crate) mod acls;
+pub(crate) mod age;
+pub(crate) mod cluster_settings;
 mod compare;
 mod cursor;
+pub(crate) mod expiry;
 pub(crate) mod facts;
 pub(crate) mod fuzzed;
+pub(crate) mod holdings;
 pub(crate) mod lane;
 mod link;
 pub(crate) mod listing;
@@ -17,14 +23,19 @@ pub(crate) mod marks;
 pub(crate) mod offsets;
 pub(crate) mod position;
 pub(crate) mod quotas;
+pub(crate) mod report;
 pub(crate) mod routes;
+pub(crate) mod schemas;
 pub(crate) mod settings;
 pub(crate) mod shared;
 pub(crate) mod site;
+pub(crate) mod sizes;
+pub(crate) mod standby;
 pub(crate) mod survey;
 #[cfg(test)]
 mod tests;
 pub(crate) mod topics;
+pub(crate) mod users;
 pub(crate) mod verify;
 
 pub(crate) use link::Side;

@@ -11,8 +11,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
-    OffsetFetchRequest,
+    FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -24,7 +23,7 @@ use super::survey::{State, Survey};
 use crate::client::cluster::topic_name;
 use crate::client::topics::TopicPartition;
 use crate::controller::internal_topics::GROUPS_TOPIC;
-use crate::ops::mirror_fields::{OffsetCopy, tag_value, tagged};
+use crate::ops::mirror_fields::{OffsetCopy, is_tagged, tag_value, tagged};
 use crate::ops::share_offsets::SHARE_MARK;
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::wire::described::SHARE;
@@ -46,6 +45,9 @@ pub(crate) struct GroupLine {
     pub(crate) moved: usize,
     /// Such a commit is behind that in the source.
     pub(crate) repeats: bool,
+    /// Only Helix has an offset: from a client, or a copy of one that the source has deleted.
+    pub(crate) own: usize,
+    pub(crate) stale: usize,
     /// It changes with the offsets in the source.
     pub(crate) digest: u64,
 }
@@ -54,6 +56,18 @@ pub(crate) struct GroupLine {
 pub(crate) struct Groups {
     pub(crate) lines: Vec<GroupLine>,
     pub(crate) errors: BTreeSet<String>,
+    /// For a promotion: the lowest offset in Helix, and its group.
+    pub(crate) slowest: BTreeMap<TopicPartition, (i64, GroupId)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Compare,
+    /// It takes the last committed offsets, because a busy application always has later ones in a
+    /// transaction.
+    Copy,
+    /// It copies too, but waits for transactions.
+    Promote,
 }
 
 /// One comparison of all groups.
@@ -62,8 +76,7 @@ pub(crate) struct Round<'a> {
     pub(crate) helix: &'a Listing,
     pub(crate) survey: &'a Survey,
     pub(crate) selects: &'a dyn Fn(&str) -> bool,
-    /// Otherwise it only compares.
-    pub(crate) copies: bool,
+    pub(crate) purpose: Purpose,
 }
 
 /// The groups of the source with their coordinators. `errors` gets the reasons why some may be missing.
@@ -109,7 +122,47 @@ impl Round<'_> {
                 break;
             }
         }
+        if groups.errors.is_empty() {
+            self.add_local(&mut sites.helix, &listed, &mut groups).await;
+        }
         groups
+    }
+
+    /// The groups that only Helix has, as far as this login may see them.
+    async fn add_local(&self, helix: &mut Site, known: &[(i32, ListedGroup)], groups: &mut Groups) {
+        let mut listed = list(helix, self.helix, &mut BTreeSet::new()).await;
+        listed.retain(|(_, it)| {
+            (self.selects)(&it.group_id)
+                && known.binary_search_by_key(&&it.group_id, |(_, it)| &it.group_id).is_err()
+        });
+        for some in listed.chunks(GROUPS_PER_REQUEST) {
+            for (id, here) in
+                fetch(helix, some.iter().map(|(node, it)| (it.group_id.clone(), *node)).collect_map(), false)
+                    .await
+            {
+                let line = GroupLine {
+                    listed: ListedGroup::default().with_group_id(id).with_group_state("Dead".into()),
+                    ..GroupLine::default()
+                };
+                self.add(line, &Committed::new(), &here.unwrap_or_default(), groups);
+            }
+        }
+    }
+
+    fn add(&self, mut line: GroupLine, there: &Committed, here: &Committed, groups: &mut Groups) {
+        for (key, stored) in
+            here.iter().filter(|(key, _)| self.survey.get(key).is_some_and(|it| it.state != State::Promoted))
+        {
+            let (is_copy, is_only_here) =
+                (is_tagged(&stored.unknown_tagged_fields), !there.contains_key(key));
+            *(if is_copy { &mut line.stale } else { &mut line.own }) += usize::from(is_only_here);
+            let is_slowest =
+                groups.slowest.get(key).is_none_or(|(offset, _)| stored.committed_offset < *offset);
+            if self.purpose == Purpose::Promote && is_slowest && !(is_copy && is_only_here) {
+                groups.slowest.insert(key.clone(), (stored.committed_offset, line.listed.group_id.clone()));
+            }
+        }
+        groups.lines.push(line);
     }
 
     async fn follow(
@@ -121,8 +174,8 @@ impl Round<'_> {
         let keys = listed.iter().map(|(_, group)| group.group_id.0.clone()).collect();
         let coordinators = coordinators(&mut sites.helix, keys).await?;
         // In this order, a slow copier expects an offset that a faster one has replaced.
-        let mut here = fetch(&mut sites.helix, coordinators.clone()).await;
-        let mut there = fetch_listed(&mut sites.source, listed).await;
+        let mut here = fetch(&mut sites.helix, coordinators.clone(), false).await;
+        let mut there = fetch_listed(&mut sites.source, listed, self.purpose != Purpose::Copy).await;
         for (_, group) in listed {
             let id = &group.group_id;
             let followed = async {
@@ -134,7 +187,7 @@ impl Round<'_> {
                     here.remove(id).ok_or(missing(Side::Helix))??,
                 );
                 let (line, topics) = self.compare(group, &there, &here)?;
-                groups.lines.push(line);
+                self.add(line, &there, &here, groups);
                 let request = OffsetCommitRequest::default().with_group_id(id.clone()).with_topics(topics);
                 commit(&mut sites.helix, coordinators[id], request).await
             };
@@ -184,7 +237,7 @@ impl Round<'_> {
             // Another copier may have seen a later end.
             let is_ahead =
                 stored.is_some_and(|it| (end + 1..=original.committed_offset).contains(&it.committed_offset));
-            if self.copies
+            if self.purpose != Purpose::Compare
                 && !is_ahead
                 && (!is_stored || copied_ms.is_some_and(|it| now_ms - it > REWRITE_AFTER_MS))
             {
@@ -197,6 +250,29 @@ impl Round<'_> {
         }
         Ok((GroupLine { digest: digest.finish(), ..line }, copies))
     }
+}
+
+/// The groups in which a client has committed for such a topic, as far as this login may see them.
+pub(crate) async fn with_own_commits(
+    helix: &mut Site,
+    listing: &Listing,
+    selects: &dyn Fn(&String) -> bool,
+) -> Vec<GroupId> {
+    let mut groups = Vec::new();
+    for some in list(helix, listing, &mut BTreeSet::new()).await.chunks(GROUPS_PER_REQUEST) {
+        for (id, here) in
+            fetch(helix, some.iter().map(|(node, it)| (it.group_id.clone(), *node)).collect_map(), false)
+                .await
+        {
+            groups.extend(
+                here.iter()
+                    .flatten()
+                    .any(|((topic, _), it)| selects(topic) && !is_tagged(&it.unknown_tagged_fields))
+                    .then_some(id),
+            );
+        }
+    }
+    groups
 }
 
 /// Leaves out the groups that have none at the moment.
@@ -223,30 +299,27 @@ pub(crate) fn copy_of(
     OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition])
 }
 
-fn is_shared(group: &ListedGroup) -> bool {
+pub(crate) fn is_shared(group: &ListedGroup) -> bool {
     group.group_type.eq_ignore_ascii_case(SHARE)
 }
 
 pub(crate) async fn has_share_groups(helix: &mut Site) -> Result<bool, String> {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name("helix".into())
-        .with_client_software_version(env!("CARGO_PKG_VERSION").into());
-    Ok(helix
-        .any(&request, 3..=3)
-        .await?
-        .finalized_features
-        .iter()
-        .any(|it| it.name.as_str() == "share.version"))
+    Ok(helix.feature("share.version").await?.is_some())
 }
 
 /// The offsets of groups of any type. Those of a share group get the metadata that makes one of their copies.
 pub(crate) async fn fetch_listed(
     site: &mut Site,
     listed: &[(i32, ListedGroup)],
+    is_stable: bool,
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
     let (shared, others): (Vec<_>, Vec<_>) = listed.iter().partition(|(_, it)| is_shared(it));
-    let mut found =
-        fetch(site, others.into_iter().map(|(node, it)| (it.group_id.clone(), *node)).collect_map()).await;
+    let mut found = fetch(
+        site,
+        others.into_iter().map(|(node, it)| (it.group_id.clone(), *node)).collect_map(),
+        is_stable,
+    )
+    .await;
     let marked = |(key, start)| {
         (
             key,
@@ -268,30 +341,31 @@ pub(crate) async fn fetch_listed(
     found
 }
 
-pub(crate) async fn fetch(
+async fn fetch(
     site: &mut Site,
     coordinators: BTreeMap<GroupId, i32>,
+    is_stable: bool,
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
-    fetch_of(site, coordinators, None).await
+    fetch_of(site, coordinators, None, is_stable).await
 }
 
-/// Of one topic with so many partitions, or of all.
+/// Of these topics with so many partitions, or of all. `is_stable` makes an error of what a transaction
+/// changes.
 pub(crate) async fn fetch_of(
     site: &mut Site,
     coordinators: BTreeMap<GroupId, i32>,
-    topic: Option<(&str, usize)>,
+    topics: Option<&[(&str, usize)]>,
+    is_stable: bool,
 ) -> BTreeMap<GroupId, Result<Committed, String>> {
-    let topics = topic.map(|(name, count)| {
-        vec![
-            OffsetFetchRequestTopics::default()
-                .with_name(topic_name(name))
-                .with_partition_indexes((0..count as i32).collect()),
-        ]
-    });
+    let topic = |&(name, count): &(&str, usize)| {
+        OffsetFetchRequestTopics::default()
+            .with_name(topic_name(name))
+            .with_partition_indexes((0..count as i32).collect())
+    };
+    let topics = topics.map(|all| Vec::from_iter(all.iter().map(topic)));
     let (side, mut requests, mut found) = (site.side, BTreeMap::new(), BTreeMap::new());
     let empty = match side {
-        Side::Source => OffsetFetchRequest::default().with_require_stable(true),
-        Side::Saved => OffsetFetchRequest::default(),
+        Side::Source | Side::Saved => OffsetFetchRequest::default().with_require_stable(is_stable),
         Side::Helix => OffsetFetchRequest::default().with_unknown_tagged_fields(tagged(&())),
     };
     for (group, node) in &coordinators {

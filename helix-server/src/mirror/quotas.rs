@@ -8,6 +8,7 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasReq
 use serde::{Deserialize, Serialize};
 
 use crate::client::cluster::text;
+use crate::client::connection::CLIENT_ID;
 use crate::mirror::site::Site;
 use crate::ordered::CollectOrdered;
 
@@ -16,6 +17,31 @@ pub(crate) struct Quota {
     /// By their kinds. No name means everyone without a quota of their own.
     entity: BTreeMap<String, Option<String>>,
     key: String,
+}
+
+impl Quota {
+    fn name(&self, kind: &str) -> Option<&str> {
+        self.entity.get(kind)?.as_deref()
+    }
+
+    /// Whether it is for the commands of one user.
+    pub(crate) fn is_of_copier(&self) -> bool {
+        self.name("user").is_some() && self.name("client-id") == Some(CLIENT_ID)
+    }
+
+    /// If it would limit the commands of this user: the quota that overrides it for them alone.
+    pub(crate) fn exemption(&self, user: &str) -> Option<Self> {
+        let own = [("user", user), ("client-id", CLIENT_ID)];
+        let applies = !self.entity.contains_key("ip")
+            && own.iter().all(|(kind, name)| self.name(kind).is_none_or(|it| it == *name));
+        applies.then(|| Self {
+            entity: own
+                .into_iter()
+                .map(|(kind, name)| (kind.to_owned(), Some(name.to_owned())))
+                .collect_map(),
+            key: self.key.clone(),
+        })
+    }
 }
 
 impl fmt::Display for Quota {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::holdings::is_about_tiering;
 use crate::config::topic;
 
 pub(crate) type Values = BTreeMap<String, String>;
 
 /// These decide which records a topic takes and keeps. Their values in force are copied, because the defaults
-/// of the clusters may differ. Replication, durability and tiering stay local.
+/// of the clusters may differ. Only a standby follows the others.
 pub(crate) const COPIED: &[&str] = &[
     "cleanup.policy",
     "compression.gzip.level",
@@ -56,9 +57,11 @@ impl Rules {
         }
     }
 
-    /// Whether the source may have removed a tombstone that was written after the mark.
+    /// Whether the source may have removed a tombstone that was written after the mark. A mark in the future
+    /// tells nothing: a clock was wrong.
     pub(super) fn may_have_missed(&self, mark_ms: i64, now_ms: i64) -> bool {
-        self.delete_retention_ms.is_some_and(|kept_ms| now_ms.saturating_sub(mark_ms) > kept_ms)
+        self.delete_retention_ms
+            .is_some_and(|kept_ms| now_ms.saturating_sub(mark_ms).saturating_abs() > kept_ms)
     }
 }
 
@@ -84,6 +87,11 @@ pub(crate) fn wanted(source: &Values, mirror: &Values, own: &Values) -> Result<V
             }
         }
     }
+    let mut own = own.clone();
+    // A compacted topic can't be tiered, and one copier serves both kinds.
+    if compacts(if own.contains_key("cleanup.policy") { &own } else { source }) {
+        own.retain(|name, _| !is_about_tiering(name));
+    }
     let earlier = mirror.get(topic::MIRROR_OWN_CONFIGS).into_iter().flat_map(|names| names.split(','));
     // One that has been unset follows the source again.
     let earlier = earlier.filter(|name| mirror.contains_key(*name));
@@ -100,4 +108,18 @@ pub(crate) fn wanted(source: &Values, mirror: &Values, own: &Values) -> Result<V
             .map_err(|error| format!("{error}; `mirror run --config` sets another value"))?;
     }
     Ok(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_far_in_the_future_is_no_proof() {
+        let rules = Rules { delete_retention_ms: Some(10), ..Rules::default() };
+        assert_eq!(
+            [89, 90, 110, 111].map(|mark_ms| rules.may_have_missed(mark_ms, 100)),
+            [true, false, false, true]
+        );
+    }
 }

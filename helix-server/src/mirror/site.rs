@@ -7,18 +7,23 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join_all};
-use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest, MetadataRequest};
 use tokio::time::timeout;
 
 use super::link::{Link, Side};
 use super::listing::Listing;
 use crate::client::cluster::{Cluster, topic_name};
+use crate::client::connection::UNSUPPORTED;
+use crate::client::error::ClientError;
 use crate::client::retry::Retry;
 use crate::client::settings::Settings;
 use crate::config::HostPort;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::ops::mirror_fields::tagged;
+use crate::ordered::CollectOrdered;
+use crate::security::acl::Operation;
 use crate::wire::guard::responses::Guarded;
 
 /// How long a node may be silent.
@@ -26,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 
 pub(crate) struct Site {
     pub(crate) side: Side,
-    settings: Rc<Settings>,
+    pub(crate) settings: Rc<Settings>,
     cluster: Option<Cluster>,
     /// To the nodes of the last listing.
     links: HashMap<i32, Link>,
@@ -79,6 +84,52 @@ impl Site {
         self.cluster().await?.any(request, versions).await.map_err(|error| side.says(error))
     }
 
+    /// The same; `None` if the cluster is too old for it.
+    pub(crate) async fn any_if_served<R: Guarded>(
+        &mut self,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<Option<R::Response>, String> {
+        match self.cluster().await?.any(request, versions).await {
+            Err(ClientError::Usage(reason)) if reason.contains(UNSUPPORTED) => Ok(None),
+            outcome => outcome.map(Some).map_err(|error| self.side.says(error)),
+        }
+    }
+
+    /// Whether this login may not know of such a topic.
+    pub(crate) async fn hides(&mut self, topic: &str) -> Result<bool, String> {
+        let metadata = self
+            .cluster()
+            .await?
+            .metadata(Some(&[topic.to_owned()]))
+            .await
+            .map_err(|error| self.side.says(error))?;
+        Ok(metadata.topics.iter().any(|it| it.error_code == ResponseError::TopicAuthorizationFailed.code()))
+    }
+
+    /// Whether this login has Describe on the cluster.
+    pub(crate) async fn may_describe(&mut self) -> Result<bool, String> {
+        let response = self
+            .any(&DescribeClusterRequest::default().with_include_cluster_authorized_operations(true), 0..=1)
+            .await?;
+        Ok(response.error_code == 0
+            && response.cluster_authorized_operations & (1 << Operation::Describe.code()) != 0)
+    }
+
+    /// The level in force.
+    pub(crate) async fn feature(&mut self, name: &str) -> Result<Option<i16>, String> {
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name("helix".into())
+            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
+        Ok(self
+            .any(&request, 3..=3)
+            .await?
+            .finalized_features
+            .iter()
+            .find(|it| it.name.as_str() == name)
+            .map(|it| it.max_version_level))
+    }
+
     pub(crate) async fn listing(&mut self) -> Result<Listing, String> {
         self.listing_of(None).await
     }
@@ -88,8 +139,7 @@ impl Site {
         let topics =
             topic.map(|name| vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))]);
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let request =
-            if self.side == Side::Helix { request.with_unknown_tagged_fields(tagged(&())) } else { request };
+        let request = request.with_unknown_tagged_fields(tagged(&()));
         // The first attempt gives up a silent connection. The second has the time to try every node.
         let response = match timeout(PATIENCE, self.any(&request, 12..=12)).await {
             Ok(response) => response,
@@ -173,7 +223,19 @@ impl Sites {
         if source.as_ref().is_ok_and(|source| source.cluster_id == helix.cluster_id) {
             return Err("--source and --bootstrap name the same cluster".to_owned());
         }
-        Ok(Listings { source, helix })
+        let Ok(source) = source else { return Ok(Listings { source, helix }) };
+        let copies = source
+            .user_topics()
+            .filter(|(_, it)| helix.feeds(it))
+            .map(|(name, _)| name.clone())
+            .collect_set();
+        // Two clusters may mirror different topics of each other.
+        if let Some(name) = copies.first().filter(|_| !helix.all_topics().any(|(_, it)| source.feeds(it))) {
+            return Err(format!(
+                "the source's topic {name} is a mirror of the destination: swap --source and --bootstrap, or leave it out"
+            ));
+        }
+        Ok(Listings { source: Ok(source.only(&|name| !copies.contains(name))), helix })
     }
 }
 

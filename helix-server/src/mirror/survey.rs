@@ -182,9 +182,10 @@ fn line(
     };
     if topic.source.is_none() {
         line.source = answers.and_then(|it| it.bounds(partition, end)).ok();
-        let stranded =
-            "the source has records that the mirror lacks: move their producer, and copy them by hand";
-        let reason = line.source.filter(|it| it.end > end).map(|_| stranded.to_owned());
+        let stranded = format!(
+            "the source has records that the mirror lacks, from offset {end}: move their producer, and copy them by hand unless they came from here"
+        );
+        let reason = line.source.filter(|it| it.end > end).map(|_| stranded);
         return Line { state: State::Promoted, reason, ..line };
     }
     let compared = answers.and_then(|answers| {

@@ -10,6 +10,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
 };
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::link::Side;
@@ -19,7 +20,7 @@ use super::shared::{Shared, now_ms};
 use super::site::{Site, Sites};
 use crate::client::cluster::{text, topic_name};
 use crate::config::describe::ConfigSource;
-use crate::config::topic::{MIRROR, MIRROR_OWN_CONFIGS};
+use crate::config::topic::{MIRROR, OF_MIRRORS};
 use crate::ops::mirror_fields::tagged;
 use crate::ordered::CollectOrdered;
 
@@ -36,6 +37,7 @@ pub(crate) struct Choices {
     pub(crate) configs: Values,
     pub(crate) replication_factor: Option<i16>,
     pub(crate) accepts_gaps: bool,
+    pub(crate) is_standby: bool,
 }
 
 /// Which settings of a topic are read.
@@ -47,6 +49,13 @@ pub(crate) enum Wanted {
     Own,
 }
 
+pub(super) fn resource(name: &str, keys: Option<Vec<StrBytes>>) -> DescribeConfigsResource {
+    DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(name))
+        .with_configuration_keys(keys)
+}
+
 /// The settings of each topic, in the same order.
 pub(crate) async fn configs(
     site: &mut Site,
@@ -54,12 +63,7 @@ pub(crate) async fn configs(
     wanted: Wanted,
 ) -> Result<Vec<Result<Values, String>>, String> {
     let keys = (wanted == Wanted::Copied).then(|| Vec::from_iter(COPIED.iter().map(|key| text(key))));
-    let resources = names.iter().map(|name| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(name))
-            .with_configuration_keys(keys.clone())
-    });
+    let resources = names.iter().map(|name| resource(name, keys.clone()));
     let response =
         site.any(&DescribeConfigsRequest::default().with_resources(resources.collect()), 1..=4).await?;
     let results = response
@@ -232,7 +236,28 @@ async fn grow(helix: &mut Site, name: &str, mirror: &Listed, count: usize) -> Re
 
 /// Makes a mirror writable, for good.
 pub(crate) async fn promote(helix: &mut Site, name: &str, mirror_id: Uuid) -> Result<(), String> {
-    alter(helix, name, mirror_id, vec![(MIRROR, None), (MIRROR_OWN_CONFIGS, None)]).await
+    alter(helix, name, mirror_id, OF_MIRRORS.map(|it| (it, None)).into()).await
+}
+
+/// The same for many at once. A dry run only finds out whether the cluster would refuse any.
+pub(crate) async fn promote_all(
+    helix: &mut Site,
+    mirrors: &[(&String, Uuid)],
+    is_dry_run: bool,
+) -> Result<(), String> {
+    for some in mirrors.chunks(PARTITIONS_PER_REQUEST) {
+        let resources =
+            some.iter().map(|(name, id)| alteration(name, *id, OF_MIRRORS.map(|it| (it, None)).into()));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(resources.collect())
+            .with_validate_only(is_dry_run);
+        for it in helix.any(&request, 1..=1).await?.responses {
+            Side::Helix
+                .check(it.error_code, it.error_message.as_ref())
+                .map_err(|error| format!("topic {}: {error}", &*it.resource_name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Sets configurations, and deletes those without a value.
@@ -245,18 +270,22 @@ pub(crate) async fn alter(
     if changes.is_empty() {
         return Ok(());
     }
+    let resource = alteration(name, mirror_id, changes);
+    let response =
+        helix.any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1..=1).await?;
+    response.responses.iter().try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
+}
+
+fn alteration(name: &str, mirror_id: Uuid, changes: Vec<(&str, Option<&str>)>) -> AlterConfigsResource {
     let configs = changes.into_iter().map(|(name, value)| {
         AlterableConfig::default()
             .with_name(text(name))
             .with_config_operation(value.is_none().into())
             .with_value(value.map(text))
     });
-    let resource = AlterConfigsResource::default()
+    AlterConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(text(name))
         .with_configs(configs.collect())
-        .with_unknown_tagged_fields(tagged(&mirror_id));
-    let response =
-        helix.any(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1..=1).await?;
-    response.responses.iter().try_for_each(|it| Side::Helix.check(it.error_code, it.error_message.as_ref()))
+        .with_unknown_tagged_fields(tagged(&mirror_id))
 }

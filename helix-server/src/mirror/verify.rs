@@ -16,6 +16,7 @@ use crate::client::fetch_session::{Read, without_session};
 use crate::client::retry::Retry;
 use crate::client::topics::TopicPartition;
 use crate::partition::batch::codec::FetchedBatch;
+use crate::partition::batch::stored::StoredRecord;
 use crate::partition::batch::{Allowance, BatchError, Effort};
 
 /// With more keys, a partition is read several times. These take about 140 MB.
@@ -55,28 +56,36 @@ impl<'a> Reader<'a> {
             .copied()
     }
 
+    /// Reads all of a topic's first partition.
+    pub(super) async fn visit(
+        &mut self,
+        topic: &str,
+        mut visit: impl FnMut(&StoredRecord<'_>),
+    ) -> Result<(), String> {
+        self.seek(&(topic.to_owned(), 0), 0..0);
+        self.left = self.bound(Bound::LogStart).await?..self.bound(Bound::LastStable).await?;
+        while !self.left.is_empty() {
+            match self.batches.pop_front() {
+                Some(batch) => {
+                    unpack(&batch, &mut self.left, &mut visit).map_err(|error| self.site.side.says(error))?;
+                }
+                None => Box::pin(self.fetch_patiently()).await?,
+            }
+        }
+        Ok(())
+    }
+
     /// The offset of the next record.
     async fn peek(&mut self) -> Result<Option<i64>, String> {
         while self.records.is_empty() && !self.left.is_empty() {
             let read = match self.batches.pop_front() {
-                Some(batch) => self.unpack(&batch).map_err(|error| self.site.side.says(error)),
+                Some(batch) => unpack(&batch, &mut self.left, |it| self.records.push_back(Digest::of(it)))
+                    .map_err(|error| self.site.side.says(error)),
                 None => Box::pin(self.fetch_patiently()).await,
             };
             read.map_err(|error| format!("offset {} can't be read in {error}", self.left.start))?;
         }
         Ok(self.records.front().map(|record| record.offset))
-    }
-
-    fn unpack(&mut self, batch: &FetchedBatch) -> Result<(), BatchError> {
-        if batch.has_records() && batch.header.base_offset < self.left.end {
-            let allowance = Allowance::new(Effort::Full);
-            let mut records = batch.records(&allowance)?;
-            while let Some(record) = records.next()? {
-                self.records.extend(self.left.contains(&record.offset).then(|| Digest::of(&record)));
-            }
-        }
-        self.left.start = self.left.start.max(batch.header.next_offset());
-        Ok(())
     }
 
     async fn fetch_patiently(&mut self) -> Result<(), String> {
@@ -117,6 +126,25 @@ impl<'a> Reader<'a> {
             Ok(())
         }
     }
+}
+
+/// Visits the records of a batch that are `left`, and takes them from it.
+fn unpack(
+    batch: &FetchedBatch,
+    left: &mut Range<i64>,
+    mut visit: impl FnMut(&StoredRecord<'_>),
+) -> Result<(), BatchError> {
+    if batch.has_records() && batch.header.base_offset < left.end {
+        let allowance = Allowance::new(Effort::Full);
+        let mut records = batch.records(&allowance)?;
+        while let Some(record) = records.next()? {
+            if left.contains(&record.offset) {
+                visit(&record);
+            }
+        }
+    }
+    left.start = left.start.max(batch.header.next_offset());
+    Ok(())
 }
 
 struct Unread {

@@ -80,6 +80,11 @@ impl ConnectionLog {
         }
     }
 
+    pub(super) fn too_many_from(&self, peer: &std::net::SocketAddr, connections: usize) {
+        let Some(suppressed) = self.too_many.admit() else { return };
+        warn!(%peer, connections, suppressed, "connection refused: its address has reached max.connections.per.ip");
+    }
+
     /// Logs that the system failed to accept a connection.
     pub(super) fn not_accepted(&self, error: &std::io::Error) {
         let Some(suppressed) = self.not_accepted.admit() else { return };

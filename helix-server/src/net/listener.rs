@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tracing::{error, warn};
 
+use super::admission::Admission;
 use super::connection;
 use super::connection_log::ConnectionLog;
 use crate::api::Services;
@@ -78,7 +79,7 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
     let mut connections: JoinSet<()> = JoinSet::new();
     let log = Arc::new(ConnectionLog::default());
     let broker = Arc::clone(&services.broker);
-    let mut last = 0;
+    let (mut last, mut admission) = (0, Admission::default());
     for door in &doors {
         broker.metrics().listener_opened(&door.security.name);
     }
@@ -97,15 +98,27 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
                         log.too_many(&peer, limit);
                         continue;
                     }
+                    let config = broker.config();
+                    let limits = broker.connection_limits(&config);
+                    let admitted = admission.admit(peer.ip(), limits).await;
+                    let Ok(admitted) = admitted.map_err(|limit| log.too_many_from(&peer, limit)) else {
+                        broker.metrics().connection_rejected();
+                        continue;
+                    };
                     let (services, log) = (Arc::clone(&services), Arc::clone(&log));
                     let stop = stop.clone();
                     let env = services.broker.env().clone();
                     connections.spawn(env.relayed(async move {
+                        let _admitted = admitted;
                         let _open = services.broker.metrics().connection_opened(&security.name);
                         let wait = services.broker.charge_connection(&peer.ip().to_string());
                         tokio::time::sleep(wait.min(MAX_CONNECT_HOLD)).await;
                         connection::serve(socket, peer, Arc::clone(&services), &security, &log, stop).await;
                     }));
+                    let pause = admission.pause(limits.per_second, tokio::time::Instant::now());
+                    if !pause.is_zero() {
+                        tokio::time::sleep(pause).await;
+                    }
                 }
                 Err(error) => {
                     log.not_accepted(&error);

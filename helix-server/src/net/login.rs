@@ -13,9 +13,6 @@ use crate::api::{Outcome, PendingOutcome, Request, Response, Session, sasl_authe
 use crate::security::login::{LoginError, Mechanism, Progress};
 use crate::security::principal::Principal;
 
-/// Wrong credentials are answered after this time, which slows down guessing.
-const FAILURE_DELAY: Duration = Duration::from_millis(100);
-
 impl<R: AsyncRead + Unpin> Connection<R> {
     /// Handles a request that belongs to a login. `None` if it doesn't.
     pub(super) async fn log_in(
@@ -50,10 +47,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
                     }
                     Err(()) => sasl_authenticate::refused(request, mechanism),
                 };
-                Ok(Some(Box::pin(async move {
-                    tokio::time::sleep(FAILURE_DELAY).await;
-                    outcome
-                })))
+                Ok(Some(self.delayed(outcome)))
             }
             _ => Ok(None),
         }
@@ -66,11 +60,17 @@ impl<R: AsyncRead + Unpin> Connection<R> {
                 let response = Response { chunks: vec![answer.into()], permit: None };
                 Box::pin(std::future::ready(Outcome::Response(response)))
             }
-            Err(()) => Box::pin(async {
-                tokio::time::sleep(FAILURE_DELAY).await;
-                Outcome::Close
-            }),
+            Err(()) => self.delayed(Outcome::Close),
         }
+    }
+
+    /// Slows down guessing.
+    fn delayed(&self, refusal: Outcome) -> PendingOutcome {
+        let delay_ms = self.broker().connection_limits(&self.broker().config()).login_delay_ms;
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(delay_ms as u64)).await;
+            refusal
+        })
     }
 
     /// How long a login counts, if the configuration limits that.

@@ -1,5 +1,6 @@
 //! Client connections. Requests are bounded and checked before anything is decoded.
 
+mod admission;
 mod authentication;
 mod body;
 pub mod connection;

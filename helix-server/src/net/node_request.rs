@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::api::Services;
+use crate::api::access_warnings;
 use crate::broker::user_calls::Caller;
 use crate::coordinator::markers;
 use crate::coordinator::node_call::NodeCall;
@@ -68,6 +69,12 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
         NodeCall::RecordsEnds(groups) => {
             versioned::encode(&lag::records_ends_here(&services.broker, &groups).await)
         }
+        NodeCall::FirstFetch(group, partition, ends) => {
+            services.shares.first_fetches.note(&group, partition, ends);
+            versioned::encode(&())
+        }
+        NodeCall::GivenUp(group, topics) => versioned::encode(&services.shares.given_up.of(&group, &topics)),
+        NodeCall::Access => versioned::encode(&access_warnings::here(services)),
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
     Some(response.into())

@@ -8,6 +8,7 @@ use thiserror::Error;
 use super::NodeError;
 use super::storage::OpenStorageError;
 use crate::config::ServerConfig;
+use crate::config::kafka_volume;
 use crate::durable::layout::{STATE_FILE, VOTES_FILE, WAL_DIRECTORY};
 use crate::durable::start::check_owner;
 use crate::durable::state::NodeState;
@@ -80,6 +81,16 @@ pub(super) fn note_choice(config: &ServerConfig) -> io::Result<()> {
         Some(directory) if *directory == config.data_dir => fs::write(directory.join(NAMED_BY_FILE), ""),
         _ => Ok(()),
     }
+}
+
+/// Before the state is written: a directory that has only that would ignore the variables.
+pub(super) fn note_variables(config: &ServerConfig) -> io::Result<()> {
+    let mark = config.data_dir.join(kafka_volume::MARK);
+    if config.broker.takes_kafka_variables() && !mark.exists() {
+        fs::File::create(mark)?;
+        fs::File::open(&config.data_dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Checks, without changing anything, that the node would accept its data directory. One that this user can't

@@ -97,6 +97,7 @@ pub(super) fn open(
     let _released = ballast::release_if_needed(&**disk);
     let loss = inventory::check(&**disk, &**directory.wal()).map_err(io("the log"))?;
     let inventory = inventory::open(&**disk).map_err(io("the inventory"))?;
+    own_directory::note_variables(config).map_err(io("a note"))?;
     let mut starting = start_state(env, config, &directory, mode)?;
     own_directory::note_choice(config).map_err(io("a note"))?;
     if let Some(loss) = loss {

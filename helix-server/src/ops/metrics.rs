@@ -91,6 +91,15 @@ struct ListenerLabels {
     listener: Arc<str>,
 }
 
+/// With more, all begin again at zero.
+const MAX_EXHAUSTED_SERIES: u64 = 2000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct GroupLabels {
+    consumergroup: String,
+    topic: String,
+}
+
 #[derive(Debug)]
 struct ApiMetrics {
     requests: Counter,
@@ -115,6 +124,8 @@ struct NodeMetrics {
     access_denied: Counter,
     clients_throttled: Counter,
     share_records_exhausted: Counter,
+    exhausted_by_group: Family<GroupLabels, Counter>,
+    exhausted_series: Counter,
     bad_requests: Counter,
     produce_held: Counter,
     fetch_partitions: Counter,
@@ -380,8 +391,18 @@ impl Metrics {
         self.node.clients_throttled.inc();
     }
 
-    pub(crate) fn delivery_limit_reached(&self) {
+    pub(crate) fn delivery_limit_reached(&self, group: &str, topic: &str) {
         self.node.share_records_exhausted.inc();
+        let (all, labels) = (
+            &self.node.exhausted_by_group,
+            GroupLabels { consumergroup: format!("{group:.255}"), topic: topic.to_owned() },
+        );
+        // Clients choose the names.
+        if all.get(&labels).is_none() && self.node.exhausted_series.inc().is_multiple_of(MAX_EXHAUSTED_SERIES)
+        {
+            all.clear();
+        }
+        all.get_or_create(&labels).inc();
     }
 
     /// Counts a connection that was closed because of an invalid request.
@@ -526,6 +547,13 @@ impl NodeMetrics {
         self.listener_connections.get_or_create(&ListenerLabels { listener: Arc::clone(listener) }).clone()
     }
 
+    fn register_families(&self, registry: &mut Registry) {
+        let help = "Open client connections by listener";
+        registry.register("listener_connections", help, self.listener_connections.clone());
+        let help = "Records that each share group gave up after too many deliveries";
+        registry.register("share_group_records_exhausted", help, self.exhausted_by_group.clone());
+    }
+
     fn register_moves(&self, registry: &mut Registry) {
         let help = "Nodes that are down, and whose replicas healing moves or has moved";
         registry.register("healing_nodes", help, self.healing_nodes.clone());
@@ -542,19 +570,19 @@ impl NodeMetrics {
     fn register(registry: &mut Registry) -> Self {
         let node = Self::default();
         registry.register("connections", "Open client connections", node.connections.clone());
-        let by_listener = node.listener_connections.clone();
-        registry.register("listener_connections", "Open client connections by listener", by_listener);
+        node.register_families(registry);
         registry.register("leaders", "Raft groups that this node leads", node.leaders.clone());
         let help = "Raft groups led by this node that are still changing their replicas";
         registry.register("groups_changing", help, node.groups_changing.clone());
         node.register_moves(registry);
+
         let help = "Damaged places of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
         let counters: [(&str, &str, &Counter); 19] = [
             ("connections_opened", "Client connections accepted", &node.connections_opened),
             (
                 "connections_rejected",
-                "Client connections refused because of max.connections",
+                "Client connections refused because of max.connections or max.connections.per.ip",
                 &node.connections_rejected,
             ),
             ("logins_failed", "Logins refused because of wrong credentials", &node.logins_failed),

@@ -1,6 +1,6 @@
 //! What a copier and a node tell each other, in a tagged field of Kafka's requests and responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -11,6 +11,7 @@ use crate::versioned;
 
 /// A response has this field only if the request had it. `docs/internals/mirrors.md` lists its values.
 pub(crate) const MIRROR_TAG: i32 = 0x485B;
+pub(crate) const LOGINS_TAG: i32 = 0x4870;
 /// No offset of a mirror is above this.
 pub(crate) const MAX_OFFSET: i64 = 1 << 48;
 pub(crate) const MAX_FACTS_BYTES: usize = 1024;
@@ -54,6 +55,16 @@ pub(crate) struct OffsetCopy {
     pub(crate) topic_id: Uuid,
     /// The earlier copy that it replaces.
     pub(crate) expected: Option<i64>,
+}
+
+/// In the response to DescribeUserScramCredentials, under a tag of its own.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Logins {
+    /// The user who asks. Only a super user gets the other fields.
+    pub(crate) own: String,
+    pub(crate) supers: BTreeSet<String>,
+    /// With their salts, which change with each password.
+    pub(crate) in_file: BTreeMap<String, Vec<u8>>,
 }
 
 pub(crate) fn tagged(value: &impl Serialize) -> Tags {

@@ -15,6 +15,7 @@ pub mod metrics;
 pub(crate) mod mirror_fields;
 pub mod missing_acls;
 pub mod move_report;
+pub(crate) mod node_access;
 pub(crate) mod origin_check;
 pub mod readiness;
 pub(crate) mod share_offsets;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::host::{self, ANY_HOST};
+use super::host;
 use super::principal::Principal;
 
 /// Stands for any resource of a kind.
@@ -139,9 +139,14 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// With effect, if it has a range of hosts.
+    pub(crate) fn in_force(self) -> Self {
+        Self { host: host::in_force(&self.host), ..self }
+    }
+
     fn is_about(&self, request: &AccessRequest<'_>) -> bool {
         (self.principal == ANY_USER || request.principal.spellings().any(|user| user == self.principal))
-            && (self.host == ANY_HOST || host::is_same(&self.host, request.host))
+            && host::matches(&self.host, request.host)
             && self.covers(request.operation)
     }
 

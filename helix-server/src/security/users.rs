@@ -139,6 +139,12 @@ impl Users {
         self.file.contains_key(name)
     }
 
+    pub(crate) fn salts_in_file(&self) -> impl Iterator<Item = (String, Vec<u8>)> {
+        self.file
+            .iter()
+            .map(|(name, all)| (name.clone(), all.iter().flat_map(|it| it.salt.clone()).collect()))
+    }
+
     /// The credential of a user for one mechanism.
     pub(super) fn credential(&self, name: &str, hash: ScramHash) -> Option<&ScramCredential> {
         self.credentials(name)?.iter().find(|one| one.hash == hash)

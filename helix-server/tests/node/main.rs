@@ -12,6 +12,7 @@ mod access_control;
 mod admin;
 mod command_line;
 mod console;
+mod kafka_variables;
 mod log_api;
 mod metrics;
 mod mirrors;

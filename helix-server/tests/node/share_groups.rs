@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use helix_server::levels::Level;
 use kafka_protocol::messages::share_fetch_request::FetchPartition;
 use kafka_protocol::messages::{
-    ApiKey, DescribeShareGroupOffsetsResponse, ShareFetchRequest, ShareFetchResponse,
-    ShareGroupHeartbeatResponse,
+    ApiKey, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse, ShareFetchRequest,
+    ShareFetchResponse, ShareGroupHeartbeatResponse,
 };
 use kafka_protocol::protocol::Decodable;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use crate::access_control::server::{DENIED, LOGINS, RIGHTS, Server};
 use crate::console::answered;
 use crate::program::{Cluster, assert_has, store};
-use crate::support::node::{Node, call, free_address, response, until};
+use crate::support::node::{Node, assignments, call, free_address, response, until};
 use crate::support::requests::framed;
 use crate::support::sharing::{self, ACCEPT, REJECT, RELEASE, Session};
 use crate::support::writer::{FEW_COORDINATORS, Writer};
@@ -55,16 +55,20 @@ fn start_and_lag(cluster: &Cluster) -> [Value; 2] {
     ["offset", "lag"].map(|it| described["offsets"][0][it].take())
 }
 
-struct Member(TcpStream, Session);
+pub(crate) struct Member(TcpStream, Session);
 
 impl Member {
-    async fn new(mut connection: TcpStream, name: &str, partition: i32) -> Self {
+    pub(crate) async fn new(mut connection: TcpStream, name: &str, partition: i32) -> Self {
         let starts: DescribeShareGroupOffsetsResponse =
             call(&mut connection, ApiKey::DescribeShareGroupOffsets, 0, &sharing::starts()).await;
         Self(connection, Session::new(name, starts.groups[0].topics[0].topic_id, partition))
     }
 
-    async fn fetch(&mut self, acknowledged: &[(i64, i8)], max_records: i32) -> Result<Vec<(i64, i16)>, i16> {
+    pub(crate) async fn fetch(
+        &mut self,
+        acknowledged: &[(i64, i8)],
+        max_records: i32,
+    ) -> Result<Vec<(i64, i16)>, i16> {
         let request = self.1.fetch(acknowledged, max_records);
         self.send(&request).await
     }
@@ -85,7 +89,7 @@ impl Member {
         )
     }
 
-    async fn next(&mut self, max_records: i32) -> Vec<(i64, i16)> {
+    pub(crate) async fn next(&mut self, max_records: i32) -> Vec<(i64, i16)> {
         until("records", async || {
             Some(self.fetch(&[], max_records).await.unwrap()).filter(|it| !it.is_empty())
         })
@@ -165,10 +169,21 @@ async fn dead_letters_wait_for_their_topic() {
     until("the letters", async || (start_and_lag(&cluster) == [2, 0]).then_some(())).await;
     assert_eq!(cluster.run("consume dlq.jobs").ok(), "rejected\nfailing\n");
     assert_eq!(cluster.node.metric("helix_share_records_exhausted_total").await, Some(1.0));
+    assert_eq!(
+        cluster
+            .node
+            .metric("helix_share_group_records_exhausted_total{consumergroup=\"workers\",topic=\"jobs\"}")
+            .await,
+        Some(1.0)
+    );
+    let page = answered(&cluster.node, "group", json!({"group": "workers"})).await;
+    assert_eq!(page["given_up"]["runs"][0]["first"], 1);
+    assert_has(page["given_up"]["configs"].to_string(), "dlq.jobs");
+    assert_has(page["alarms"].to_string(), "given up");
 }
 
 #[tokio::test]
-async fn partitions_take_turns_with_the_last_deliveries_after_a_crash() {
+async fn after_a_crash_members_work_side_by_side_but_each_on_one_last_delivery() {
     let cluster = with_jobs(2, "a").await;
     cluster.run("configs set --group workers share.delivery.count.limit=2").ok();
     let member = async |name, partition| Member::new(cluster.node.connect().await, name, partition).await;
@@ -180,9 +195,8 @@ async fn partitions_take_turns_with_the_last_deliveries_after_a_crash() {
     let (mut one, mut other) = (member("one", 0).await, member("other", 1).await);
     assert_eq!(one.next(1).await, [(0, 2)]);
     for _ in 0..5 {
-        assert_eq!(other.fetch(&[], 1).await, Ok(vec![]));
+        assert_eq!(one.fetch_from(2, 1).await, Ok(vec![]));
     }
-    one.fetch(&[(0, ACCEPT)], 0).await.unwrap();
     assert_eq!(other.next(1).await, [(0, 2)]);
 }
 
@@ -319,4 +333,83 @@ async fn a_member_above_its_quota_is_throttled() {
         );
     }
     assert_eq!(throttled, [false, true]);
+}
+
+#[tokio::test]
+async fn a_dead_letter_needs_the_right_to_write_and_keeps_its_headers() {
+    let mut server = Server::started(&format!("{LOGINS}{RIGHTS}{}", SETTINGS.join("\n"))).await;
+    server.write("alice", "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=alice\nsasl.password=alice");
+    server.run("acls add --allow-principal alice --operation All --group workers").ok();
+    let set = |topic: &str| {
+        server.run(&format!("configs set --group workers share.delivery.count.limit=2 errors.deadletterqueue.copy.record.enable=true errors.deadletterqueue.topic.name={topic} --command-config alice"))
+    };
+    assert_has(set("letters").failure(), "begins with `dlq.`");
+    assert_has(set("dlq.jobs").failure(), "Write");
+    server.run("acls add --allow-principal alice --operation Write --topic dlq.jobs").ok();
+    assert_has(set("dlq.jobs").errors, "there is no topic dlq.jobs");
+    server.run("topics create jobs dlq.jobs --config errors.deadletterqueue.group.enable=true").ok();
+    server.run_with("produce jobs -H trace=abc", "a\nb").ok();
+    server.run(&format!("{RESET} 0")).ok();
+    let mut member = Member::new(server.log_in("root", "root").await.unwrap(), "one", 0).await;
+    for _ in 0..4 {
+        let (offset, _) = member.next(1).await[0];
+        member.fetch(&[(offset, RELEASE)], 0).await.unwrap();
+    }
+    assert_has(server.run("consume dlq.jobs --from beginning -f -n 1 --json").ok(), r#""value":"abc""#);
+    for offset in 0..2 {
+        assert_has(server.logs(&format!("partition=0 offset={offset}")).await, "share.delivery.count.limit");
+    }
+}
+
+/// The place of the leader of partition 0 among the nodes, and the topic's id.
+async fn leader(node: &Node, topic: &str) -> Option<(usize, uuid::Uuid)> {
+    let all: MetadataResponse =
+        call(&mut node.connect().await, ApiKey::Metadata, 12, &MetadataRequest::default().with_topics(None))
+            .await;
+    let topic = all.topics.iter().find(|it| it.name.as_ref().is_some_and(|name| name.as_str() == topic))?;
+    Some((usize::try_from(topic.partitions[0].leader_id.0).ok()?, topic.topic_id))
+}
+
+#[tokio::test]
+async fn a_new_group_begins_at_its_first_fetch_although_its_member_and_its_leader_change() {
+    let (directory, addresses) =
+        (tempfile::tempdir().unwrap(), [(); 3].map(|()| [(); 3].map(|()| free_address())));
+    let peers = [0, 1, 2].map(|id| format!("{id}@{}", addresses[id][2])).join(",");
+    let start = |id: usize| {
+        let (name, [kafka, http, _]) = (id.to_string(), &addresses[id]);
+        let flags = [
+            &["--node-id", &name, "--peers", &peers, "--set", "offsets.topic.replication.factor=1"],
+            &assignments(&SETTINGS)[..],
+        ]
+        .concat();
+        Cluster {
+            node: Node::of_release(Level::NEWEST, &directory.path().join(&name), [kafka, http], &flags),
+        }
+    };
+    let mut nodes = std::collections::BTreeMap::from([0, 1, 2].map(|id| (id, start(id))));
+    for it in nodes.values() {
+        until("the level", async || it.node.metric("helix_version_level").await.filter(|it| *it >= 18.0))
+            .await;
+    }
+    nodes[&0].run("topics create jobs -r 3").ok();
+    nodes[&0].run_with("produce jobs", "before").ok();
+    nodes[&0].run("groups reset-offsets other --topic jobs --to 0 --execute").ok();
+    let (coordinator, _) =
+        until("a coordinator", async || leader(&nodes[&0].node, "__consumer_offsets").await).await;
+    nodes.remove(&coordinator).unwrap().node.end().await;
+
+    let any = nodes.values().next().unwrap();
+    let (first, id) =
+        until("a leader", async || leader(&any.node, "jobs").await.filter(|(it, _)| *it != coordinator))
+            .await;
+    until("a fetch", async || {
+        Member(nodes[&first].node.connect().await, Session::new("one", id, 0)).fetch(&[], 1).await.ok()
+    })
+    .await;
+    any.run_with("produce jobs", "after").ok();
+    nodes.remove(&first).unwrap().node.end().await;
+    let returned = start(coordinator);
+    until("another leader", async || leader(&returned.node, "jobs").await.filter(|(it, _)| *it != first))
+        .await;
+    assert_eq!(returned.run(&format!("{CONSUME} -f -n 1")).ok(), "after\n");
 }

@@ -7,13 +7,13 @@ use helix_server::partition::batch::Producer;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, EndTxnResponse, FindCoordinatorRequest, FindCoordinatorResponse, InitProducerIdResponse,
-    ProduceResponse,
+    ProduceResponse, TxnOffsetCommitResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::net::TcpStream;
 
 use super::node::{Node, call, until};
-use super::transactional::{END_TXN, PRODUCE, Sender};
+use super::transactional::{END_TXN, PRODUCE, Sender, TXN_OFFSET_COMMIT};
 
 /// On a node with this setting, an open transaction hangs at once.
 pub(crate) const ALL_HANG: &str = "transaction.max.timeout.ms=1";
@@ -73,6 +73,14 @@ impl Writer {
         let code = |it: &ProduceResponse| it.responses[0].partition_responses[0].error_code;
         self.sequence += count;
         ask(&self.leader, self.sender.version(PRODUCE), &request, code).await.map(drop)
+    }
+
+    /// On a single node.
+    pub(crate) async fn commit_offset(&self, offset: i64) -> Result<(), ResponseError> {
+        let code = |it: &TxnOffsetCommitResponse| it.topics[0].partitions[0].error_code;
+        ask(&self.leader, self.sender.version(TXN_OFFSET_COMMIT), &self.sender.commit_offset(offset), code)
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn end(&mut self, is_commit: bool) -> Result<(), ResponseError> {

@@ -71,9 +71,25 @@ def testcontainers():
     assert node.run("ls /tmp") == "at\n"
 
 
+def for_kafka():
+    variables = {
+        "KAFKA_CFG_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092",
+        "KAFKA_LOG_DIRS": "/tmp/beside-the-volume",
+        "http_proxy": "http://127.0.0.1:1",
+    }
+    node = Container("kafka", variables, {"/bitnami": "of-kafka"})
+    node.start()
+    node.await_health()
+    exchange(run, "kafka:9092", None, "greetings")
+    stop([node], [])
+    node.run("chmod a-w /bitnami/kafka/data")
+    assert "can't write to /bitnami/kafka/data" in node.run("! helix-server check 2>&1")
+
+
 if __name__ == "__main__":
     prepare()
     manual()
     compose("one.yml", 9092, 8081)
     compose("three.yml", 9091, 8081)
     testcontainers()
+    for_kafka()

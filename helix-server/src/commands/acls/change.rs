@@ -10,21 +10,44 @@ use super::list::{kind_word, permission_word};
 use crate::client::cluster::{Cluster, text};
 use crate::client::error::{ClientError, check};
 use crate::commands::output::Change;
+use crate::ops::mirror_fields::{Tags, tagged};
 use crate::security::acl::{Acl, PatternKind};
+use crate::security::host;
 
 /// What has changed, and why the rest has not.
 pub(in crate::commands) type Outcome = (Vec<Change>, Vec<ClientError>);
+
+/// How ranges of hosts are written.
+#[derive(Clone, Copy)]
+pub(in crate::commands) enum Spelling {
+    Given,
+    /// As copiers read them.
+    Stored,
+}
+
+impl Spelling {
+    fn tags(self) -> Tags {
+        match self {
+            Self::Given => Tags::new(),
+            Self::Stored => tagged(&()),
+        }
+    }
+}
 
 /// Names an ACL in messages.
 pub(in crate::commands) fn shown(acl: &Acl) -> String {
     let Acl { principal, operation, name, permission, .. } = acl;
     let (kind, permission) = (kind_word(acl.kind.code()), permission_word(*permission));
-    let from = if acl.host == "*" { String::new() } else { format!(" from {}", acl.host) };
+    let from = if acl.host == "*" { String::new() } else { format!(" from {}", host::as_given(&acl.host)) };
     let pattern = if acl.pattern == PatternKind::Prefixed { " (prefixed)" } else { "" };
     format!("{permission} {principal} {} {kind} {name}{pattern}{from}", operation.word())
 }
 
-pub(in crate::commands) async fn add(rules: &[Acl], cluster: &mut Cluster) -> Result<Outcome, ClientError> {
+pub(in crate::commands) async fn add(
+    rules: &[Acl],
+    spelling: Spelling,
+    cluster: &mut Cluster,
+) -> Result<Outcome, ClientError> {
     let creation = |acl: &Acl| {
         AclCreation::default()
             .with_resource_type(acl.kind.code())
@@ -35,7 +58,9 @@ pub(in crate::commands) async fn add(rules: &[Acl], cluster: &mut Cluster) -> Re
             .with_operation(acl.operation.code())
             .with_permission_type(acl.permission.code())
     };
-    let request = CreateAclsRequest::default().with_creations(rules.iter().map(creation).collect());
+    let request = CreateAclsRequest::default()
+        .with_creations(rules.iter().map(creation).collect())
+        .with_unknown_tagged_fields(spelling.tags());
     let code = |response: &CreateAclsResponse| response.results.first().map_or(0, |first| first.error_code);
     let response = cluster.controller(&request, 1..=3, code).await?;
     let (mut changes, mut errors) = (Vec::new(), Vec::new());
@@ -50,10 +75,12 @@ pub(in crate::commands) async fn add(rules: &[Acl], cluster: &mut Cluster) -> Re
 
 pub(in crate::commands) async fn remove(
     rules: &[Acl],
+    spelling: Spelling,
     cluster: &mut Cluster,
 ) -> Result<Outcome, ClientError> {
     let filter = |acl: &Acl| {
         DeleteAclsFilter::default()
+            .with_unknown_tagged_fields(spelling.tags())
             .with_resource_type_filter(acl.kind.code())
             .with_resource_name_filter(Some(text(&acl.name)))
             .with_pattern_type_filter(acl.pattern.code())

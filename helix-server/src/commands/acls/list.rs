@@ -9,6 +9,7 @@ use crate::client::error::check;
 use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::table::Table;
+use crate::ops::mirror_fields::{is_tagged, tagged};
 use crate::security::acl::{Operation, PatternKind, Permission, ResourceKind};
 use crate::security::host;
 
@@ -33,7 +34,7 @@ pub struct ListArgs {
 
 impl ListArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
-        let response = cluster.any(&self.request(), 1..=3).await?;
+        let response = cluster.any(&self.request().with_unknown_tagged_fields(tagged(&())), 1..=3).await?;
         check("the ACLs", response.error_code, response.error_message.as_ref())?;
         let mut table = Table::new(&[
             "resource",
@@ -45,6 +46,7 @@ impl ListArgs {
             "permission",
             "warning",
         ]);
+        let is_helix = is_tagged(&response.unknown_tagged_fields);
         for resource in &response.resources {
             for acl in &resource.acls {
                 table.row([
@@ -52,10 +54,11 @@ impl ListArgs {
                     resource.resource_name.as_str().into(),
                     PatternKind::of_code(resource.pattern_type).map(PatternKind::word).into(),
                     acl.principal.as_str().into(),
-                    acl.host.as_str().into(),
+                    host::as_given(&acl.host).into(),
                     Operation::of_code(acl.operation).map(Operation::word).into(),
                     Permission::of_code(acl.permission_type).map(permission_word).into(),
                     host::never_matches(&acl.host)
+                        .filter(|_| is_helix || host::range(&acl.host).is_none())
                         .map(|reason| format!("the host never matches: {reason}"))
                         .into(),
                 ]);

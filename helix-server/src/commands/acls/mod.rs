@@ -6,10 +6,14 @@ mod rules;
 
 use clap::{Args, Subcommand};
 
+use self::change::Spelling;
 use super::confirm::Confirmation;
 use super::connection::ConnectionArgs;
 use super::failure::Failure;
 use super::output::Output;
+use crate::mirror::site::Site;
+use crate::mirror::{Side, acls};
+use crate::security::host;
 
 /// What to do with the ACLs of a cluster.
 #[derive(Debug, PartialEq, Eq, Subcommand)]
@@ -40,13 +44,27 @@ impl AclsAction {
                 args.check_host()?;
                 args.check_principals()?;
                 let rules = args.rules()?;
-                show(&change::add(&rules, &mut connection.connect().await?).await?, &mut output)
+                let mut site = Site::new(Side::Saved, connection.settings()?);
+                if let Some(acl) = rules.iter().find(|it| host::range(&it.host).is_some())
+                    && !acls::takes_range(&mut site, &acl.host).await?
+                {
+                    return Err(
+                        format!("--host {:?} never matches a client: {}", acl.host, acls::NO_RANGES).into()
+                    );
+                }
+                show(
+                    &change::add(&rules, Spelling::Given, &mut connection.connect().await?).await?,
+                    &mut output,
+                )
             }
             Self::Remove(args) => {
                 let rules = args.rules.rules()?;
                 let lines: String = rules.iter().map(|acl| format!("\n  {}", change::shown(acl))).collect();
                 args.confirmation.ask(&format!("This removes these ACLs:{lines}"))?;
-                show(&change::remove(&rules, &mut connection.connect().await?).await?, &mut output)
+                show(
+                    &change::remove(&rules, Spelling::Given, &mut connection.connect().await?).await?,
+                    &mut output,
+                )
             }
         }
     }

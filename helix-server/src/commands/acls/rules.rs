@@ -23,7 +23,7 @@ pub struct RulesArgs {
     /// Deny this user, whatever other ACLs allow; can be repeated
     #[arg(long, value_name = "USER")]
     deny_principal: Vec<String>,
-    /// One IP address of the client, or * for all
+    /// The IP address of the client, a range such as 192.0.2.0/24, or * for all
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
     /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, IdempotentWrite,
@@ -71,7 +71,7 @@ pub(super) fn principal(text: &str) -> String {
 impl RulesArgs {
     /// Refuses a host with which new ACLs would have no effect.
     pub(super) fn check_host(&self) -> Result<(), Failure> {
-        match host::never_matches(&self.host) {
+        match host::never_matches(&host::in_force(&self.host)) {
             Some(reason) => {
                 Err(Failure::new(format!("--host {:?} never matches a client: {reason}", self.host)))
             }

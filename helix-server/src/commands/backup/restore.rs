@@ -10,9 +10,9 @@ use super::stage::Stage;
 use super::{copy, rights, settings};
 use crate::backup::catalog::Catalog;
 use crate::backup::choice::Choice;
+use crate::backup::fill;
 use crate::backup::manifest::Manifest;
 use crate::backup::offsets::Target;
-use crate::backup::{expiry, fill};
 use crate::commands::connection::ConnectionArgs;
 use crate::commands::failure::Failure;
 use crate::commands::mirror::own_config;
@@ -23,9 +23,10 @@ use crate::commands::time;
 use crate::config::tiering::{ENABLE, is_true};
 use crate::config::topic::REGISTRY;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
+use crate::mirror::holdings::Kind;
 use crate::mirror::listing::Listing;
 use crate::mirror::site::Site;
-use crate::mirror::{Side, acls, topics};
+use crate::mirror::{Side, acls, expiry, topics};
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::store::Store;
 
@@ -187,8 +188,17 @@ impl RestoreArgs {
             );
             return Ok(stage < Stage::Quotas);
         }
-        rights::restore(site, &manifest.access, self.dry_run, changes).await?;
-        settings::restore(site, listing, manifest, self.dry_run, changes).await?;
+        for kind in Kind::ALL {
+            match kind {
+                Kind::Acls => rights::restore_acls(site, &manifest.access, self.dry_run, changes).await?,
+                Kind::Users => rights::restore_users(site, &manifest.access, self.dry_run, changes).await?,
+                Kind::BrokerSettings | Kind::GroupSettings | Kind::Machines => {
+                    settings::restore(site, listing, manifest, kind, self.dry_run, changes).await?;
+                }
+                // These come with the topics, or after them.
+                Kind::Records | Kind::Offsets | Kind::Schemas | Kind::TopicSettings | Kind::Quotas => {}
+            }
+        }
         self.reach(site, manifest, Stage::Rights).await.map(|()| true)
     }
 
@@ -288,7 +298,7 @@ impl RestoreArgs {
         }
         let expiry = async |site: &mut Site| {
             let listing = site.listing_of(Some(name)).await?;
-            expiry::cause(site, &listing, name).await
+            Ok(expiry::cuts(site, &listing, &[name]).await?.into_values().next().map(|it| it.setting))
         };
         if !self.allow_expiry
             && let Some(setting) = site.insist(expiry).await?
@@ -317,6 +327,8 @@ async fn adopt(registry: &Api, choice: &Choice) -> Result<(), String> {
             .call("POST", "/helix/adopt?force=true", "")
             .await
             .map_err(|error| format!("{error}; {NOT_ADOPTED}"))?;
+    } else if choice.name == SCHEMAS_TOPIC {
+        warn(&format!("topic {SCHEMAS_TOPIC}: {NOT_ADOPTED}, unless another registry uses it"));
     }
     Ok(())
 }

@@ -1,15 +1,15 @@
 //! Adds the ACLs, quotas and users of a backup that a cluster lacks.
 
-use crate::backup::access::{Access, add_user};
-use crate::commands::acls::change;
+use crate::commands::acls::change::{self, Spelling};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, warn};
+use crate::mirror::access::Access;
 use crate::mirror::site::Site;
-use crate::mirror::{acls, quotas};
+use crate::mirror::{acls, quotas, users};
 use crate::security::users::IN_USERS_FILE;
 
-/// Denials come first and users last, so an interruption widens no right.
-pub(super) async fn restore(
+/// Denials come first, so an interruption widens no right.
+pub(super) async fn restore_acls(
     site: &mut Site,
     saved: &Access,
     is_dry_run: bool,
@@ -20,23 +20,35 @@ pub(super) async fn restore(
     if saved.acls.is_some() && here.acls.is_none() {
         warn("the cluster has no authorizer, so the ACLs are not restored");
     }
+    let idle = acls::ineffective(site, saved.acls.iter().flatten().filter(|_| here.acls.is_some())).await?;
+    Failure::because(acls::NO_RANGES, idle.iter().map(change::shown))?;
     for (_, all) in
         saved.acls.iter().zip(&here.acls).flat_map(|(saved, here)| acls::steps(saved, here, false))
     {
         for some in all.chunks(acls::PER_REQUEST) {
             if !is_dry_run {
-                Failure::of_all(&change::add(some, site.cluster().await?).await?.1)?;
+                Failure::of_all(&change::add(some, Spelling::Stored, site.cluster().await?).await?.1)?;
             }
             changes.extend(some.iter().map(change::shown).map(added));
         }
     }
-    for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.users.contains_key(*name)) {
+    Ok(())
+}
+
+pub(super) async fn restore_users(
+    site: &mut Site,
+    saved: &Access,
+    is_dry_run: bool,
+    changes: &mut Vec<Change>,
+) -> Result<(), Failure> {
+    let here = users::list(site).await?.stored;
+    for (name, credentials) in saved.users.iter().filter(|(name, _)| !here.contains_key(*name)) {
         if credentials.is_empty() {
             warn(&format!("the backup lacks the password of user {name}: run `helix-server users set`"));
             continue;
         }
-        match if is_dry_run { Ok(()) } else { add_user(site, name, credentials).await } {
-            Ok(()) => changes.push(added(format!("user {name}"))),
+        match if is_dry_run { Ok(()) } else { users::alter(site, name, credentials, &[]).await } {
+            Ok(()) => changes.push(added(format!("user {name}"), is_dry_run)),
             Err(error) if error.contains(IN_USERS_FILE) => {
                 warn(&format!("user {name} keeps the password in helix.users.file"));
             }

@@ -2,11 +2,12 @@
 
 use super::rights::added;
 use crate::backup::manifest::Manifest;
-use crate::backup::settings::{self, is_about_machines};
 use crate::client::configs::Resource;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, warn};
-use crate::config::tiering::RESTORED_FROM;
+use crate::mirror::cluster_settings;
+use crate::mirror::holdings::{self, Kind, Treatment};
+
 use crate::mirror::listing::Listing;
 use crate::mirror::settings::Values;
 use crate::mirror::site::Site;
@@ -15,15 +16,19 @@ pub(super) async fn restore(
     site: &mut Site,
     listing: &Listing,
     manifest: &Manifest,
+    kind: Kind,
     is_dry_run: bool,
     changes: &mut Vec<Change>,
 ) -> Result<(), Failure> {
     let Some(saved) = &manifest.settings else {
-        warn("an earlier release has saved this round, without the settings of groups and of the cluster");
+        warn(&format!("an earlier release has saved this round, without its {}", kind.word()));
         return Ok(());
     };
-    let (cluster, groups, none) =
-        (settings::of_cluster(site).await?, settings::of_groups(site).await?, Values::new());
+    let (cluster, groups, none) = (
+        cluster_settings::of_cluster(site).await?,
+        cluster_settings::of_groups(site, listing, &|_| true).await?,
+        Values::new(),
+    );
     let has_topics = listing
         .user_topics()
         .any(|(_, it)| it.source.as_ref().and_then(|pin| manifest.pinned_ms(pin)).is_none());
@@ -32,12 +37,15 @@ pub(super) async fn restore(
         .groups
         .iter()
         .map(|(id, values)| (Resource::Group(id.clone()), values, groups.get(id).unwrap_or(&none)));
-    for (resource, values, here) in
-        [(Resource::AllBrokers, &saved.cluster, &cluster)].into_iter().chain(of_nodes).chain(of_groups)
-    {
-        for (name, value) in
-            values.iter().filter(|(name, value)| here.get(*name) != Some(value) && *name != RESTORED_FROM)
-        {
+    let resources: Vec<_> = match kind {
+        Kind::GroupSettings => of_groups.collect(),
+        Kind::Machines => of_nodes.collect(),
+        _ => vec![(Resource::AllBrokers, &saved.cluster, &cluster)],
+    };
+    for (resource, values, here) in resources {
+        for (name, value) in values.iter().filter(|(name, value)| {
+            here.get(*name) != Some(value) && holdings::of_broker_setting(name) != Treatment::Own
+        }) {
             let why_not = match why_not(&resource, name, here, has_topics) {
                 None if !is_dry_run => set(site, &resource, name, value).await?,
                 reason => reason.map(str::to_owned),
@@ -58,11 +66,13 @@ fn why_not(resource: &Resource, name: &str, here: &Values, has_topics: bool) -> 
     match resource {
         _ if here.contains_key(name) => Some("this cluster has another value"),
         Resource::Group(_) => None,
-        _ if name == "helix.authorizer.mode" => Some("it could open the cluster to everyone"),
-        Resource::AllBrokers if has_topics && (name.starts_with("log.") || name.contains("retention")) => {
+        _ if holdings::of_broker_setting(name) == Treatment::Guard => {
+            Some("it could open the cluster to everyone")
+        }
+        Resource::AllBrokers if has_topics && holdings::may_delete(name) => {
             Some("it could delete data that this cluster has already")
         }
-        Resource::AllBrokers if !is_about_machines(name) => None,
+        Resource::AllBrokers if holdings::of_broker_setting(name) == Treatment::Copied => None,
         _ => Some("it depends on the machines"),
     }
 }

@@ -2,11 +2,11 @@
 //! brings back nothing that was deleted since.
 
 use super::settings::set;
-use crate::backup::settings;
 use crate::client::configs::Resource;
 use crate::commands::failure::Failure;
 use crate::commands::output::warn;
 use crate::config::tiering::RESTORED_FROM;
+use crate::mirror::cluster_settings;
 use crate::mirror::site::Site;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +47,6 @@ impl Stage {
 }
 
 async fn words(site: &mut Site) -> Result<Vec<String>, String> {
-    let value = settings::of_cluster(site).await?.remove(RESTORED_FROM).unwrap_or_default();
+    let value = cluster_settings::of_cluster(site).await?.remove(RESTORED_FROM).unwrap_or_default();
     Ok(value.split_terminator(',').map(str::to_owned).collect())
 }

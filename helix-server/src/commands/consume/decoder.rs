@@ -94,7 +94,7 @@ impl Decoder {
         };
         if let Some(registry) = self.registry.as_ref().filter(|_| !self.is_wanted) {
             // Other clusters get no warnings about a registry that they don't use.
-            let owned = registry.send(RestRequest::get("/helix/owned")).await;
+            let owned = registry.send(RestRequest::get("/helix/owned?orMirrored=true")).await;
             self.is_wanted = owned.is_ok_and(|it| it.read().unwrap_or(false));
             self.registry.take_if(|_| !self.is_wanted);
         }

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
+use super::follow::denies_writes;
 use super::source::Clusters;
-use crate::client::error::ClientError;
-use crate::commands::acls::change;
+use crate::commands::acls::change::{self, Spelling};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output, warn};
-use crate::commands::users::users;
 use crate::mirror::acls;
 use crate::mirror::quotas::{self, Quota};
 use crate::mirror::site::{Site, Sites};
-use crate::security::acl::{Acl, Operation, Permission};
+use crate::mirror::users;
+use crate::security::acl::{Acl, Permission, ResourceKind};
 use crate::security::host;
 
 #[derive(Debug, PartialEq, Eq, Args)]
@@ -62,9 +62,15 @@ impl AccessArgs {
         };
         let here = acls::list(&mut sites.helix).await?.or(there.is_empty().then(BTreeSet::new));
         let here = here.ok_or("the source has ACLs, but the destination has no authorizer: set authorizer.class.name on its nodes")?;
-        for acl in there.iter().filter(|acl| host::never_matches(&acl.host).is_some()) {
-            let text =
-                format!("`{}` would never match: Helix knows only single addresses", change::shown(acl));
+        if let Some(acl) = acls::ineffective(&mut sites.helix, &there).await?.first() {
+            return Err(format!(
+                "`{}` would never match, because {}. Nothing was changed",
+                change::shown(acl),
+                acls::NO_RANGES
+            ));
+        }
+        for (acl, reason) in there.iter().filter_map(|acl| Some((acl, host::never_matches(&acl.host)?))) {
+            let text = format!("`{}` would never match: {reason}", change::shown(acl));
             match acl.permission {
                 Permission::Deny => {
                     return Err(format!("{text}. Replace it in the source; nothing was changed"));
@@ -72,16 +78,15 @@ impl AccessArgs {
                 Permission::Allow => warn(&text),
             }
         }
-        let denies_writes = |acl: &&Acl| {
-            acl.permission == Permission::Deny && matches!(acl.operation, Operation::Write | Operation::All)
-        };
-        for acl in there.difference(&here).filter(denies_writes) {
+
+        for acl in there.difference(&here).filter(|it| denies_writes(it)) {
             warn(&format!(
                 "`{}` also denies writes in the destination: remove it there if it only fences the source",
                 change::shown(acl)
             ));
         }
-        Ok(acls::steps(&there, &here, self.prune))
+        let mut steps = acls::steps(&there, &here, self.prune);
+        keep_own_rights(&mut sites.helix, &mut steps).await.map(|()| steps)
     }
 
     async fn quota_steps(&self, sites: &mut Sites) -> Result<Vec<(Quota, Option<f64>)>, String> {
@@ -118,8 +123,8 @@ impl AccessArgs {
             };
             let (done, errors) = match (self.execute, adds) {
                 (false, _) => (part.iter().map(planned).collect(), Vec::new()),
-                (true, true) => change::add(part, helix.cluster().await?).await?,
-                (true, false) => change::remove(part, helix.cluster().await?).await?,
+                (true, true) => change::add(part, Spelling::Stored, helix.cluster().await?).await?,
+                (true, false) => change::remove(part, Spelling::Stored, helix.cluster().await?).await?,
             };
             changes.extend(done);
             Failure::because("stopped, so that no right widens; correct this and run it again", &errors)?;
@@ -129,10 +134,23 @@ impl AccessArgs {
 }
 
 async fn user_names(site: &mut Site) -> Result<BTreeSet<String>, String> {
-    match users(site.cluster().await?).await {
-        Ok(users) => Ok(users.into_iter().map(|(name, ..)| name).collect()),
-        // Kafka without ZooKeeper has had SCRAM only since 3.5.
-        Err(ClientError::Usage(_)) => Ok(BTreeSet::new()),
-        Err(error) => Err(site.side.says(error)),
+    Ok(users::list(site).await?.stored.into_keys().collect())
+}
+
+/// Takes the steps out that would remove the rights of this login.
+async fn keep_own_rights(helix: &mut Site, steps: &mut [(bool, Vec<Acl>)]) -> Result<(), String> {
+    let users = users::list(helix).await?;
+    let Some(logins) = users.logins.filter(|_| !users.is_super) else { return Ok(()) };
+    let is_own = |acl: &mut Acl| {
+        acl.permission == Permission::Allow
+            && (acl.principal == format!("User:{}", logins.own)
+                || (acl.principal == "User:*" && acl.kind == ResourceKind::Cluster))
+    };
+    for acl in steps.iter_mut().filter(|(adds, _)| !adds).flat_map(|(_, all)| all.extract_if(.., is_own)) {
+        warn(&format!(
+            "`{}` stays, because this login may need it: prune as a super user to remove it",
+            change::shown(&acl)
+        ));
     }
+    Ok(())
 }

@@ -2,15 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use super::differences::Comparison;
+use super::expiry;
 use super::readiness::check_lists_groups;
 use super::summary::left_out;
-use crate::client::configs::Resource;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
 use crate::commands::table::Table;
 use crate::config::topic;
+use crate::mirror::expiry::cuts;
+use crate::mirror::holdings::{Kind, Treatment, of_topic_setting};
 use crate::mirror::listing::Listing;
-use crate::mirror::offsets;
+use crate::mirror::offsets::{self, Groups, Purpose};
 use crate::mirror::settings::COPIED;
 use crate::mirror::site::{Listings, Sites};
 use crate::mirror::survey::{State, survey};
@@ -34,7 +37,7 @@ pub(super) async fn run(
     listings: &Listings,
     choices: &Choices,
     selects_group: &dyn Fn(&str) -> bool,
-    guarded: Result<(), String>,
+    refusals: &[(&str, String)],
     output: &mut Output,
 ) -> Result<(), Failure> {
     let mut findings = Findings { table: Table::new(&["level", "kind", "name", "finding"]), errors: 0 };
@@ -68,12 +71,51 @@ pub(super) async fn run(
         .unwrap_or_else(|error| findings.add("warning", "cluster", "groups", &error));
     check_settings(sites, source, choices, &mut findings).await?;
     check_groups(sites, source, selects_group, &mut findings).await?;
-    guarded.unwrap_or_else(|error| findings.add("error", "cluster", "ACLs", &error));
+    check_expiry(sites, source, choices, &mut findings).await;
+    let comparison = Comparison {
+        listings: [source, &listings.helix],
+        survey: &survey,
+        groups: &Groups::default(),
+        selects_group,
+        is_standby: choices.is_standby,
+        purpose: Purpose::Copy,
+    };
+    for (kind, it) in comparison.all(sites).await.into_iter().filter(|(kind, _)| *kind != Kind::Records) {
+        match choices.is_standby && it.cure.is_some() {
+            true => findings.add(
+                "ok",
+                kind.word(),
+                &it.name,
+                &format!("{}; the destination would follow", it.text),
+            ),
+            false => {
+                findings.add(if it.is_expected { "ok" } else { "warning" }, kind.word(), &it.name, &it.text);
+            }
+        }
+    }
+    refusals.iter().for_each(|(subject, reason)| findings.add("error", "cluster", subject, reason));
     output.table(&findings.table)?;
     if findings.errors == 0 {
         Ok(())
     } else {
         Err(format!("found {}; nothing was changed", counted(findings.errors, "error")).into())
+    }
+}
+
+async fn check_expiry(sites: &mut Sites, source: &Listing, choices: &Choices, findings: &mut Findings) {
+    match cuts(&mut sites.source, source, &Vec::from_iter(source.user_topics().map(|(name, _)| name))).await {
+        Ok(mut cuts) => {
+            cuts.retain(|_, it| !choices.configs.contains_key(it.setting));
+            expiry::warnings(&cuts)
+                .iter()
+                .for_each(|(name, text)| findings.add("warning", "topic", name, text));
+        }
+        Err(error) => findings.add(
+            "warning",
+            "cluster",
+            "retention",
+            &format!("can't tell what it would delete: {error}"),
+        ),
     }
 }
 
@@ -106,13 +148,15 @@ async fn check_settings(
                 let why = match topic::find(&key).map(|property| property.ignored_because(&value)) {
                     _ if COPIED.contains(&key.as_str())
                         || choices.configs.contains_key(&key)
-                        || topic::OF_MIRRORS.contains(&key.as_str())
-                        || key == topic::REGISTRY =>
+                        || of_topic_setting(&key) == Treatment::Own =>
                     {
                         continue;
                     }
                     None => "Helix lacks this setting".to_owned(),
                     Some(Some(why)) => format!("it has no effect in Helix: {why}"),
+                    Some(None) if choices.is_standby && of_topic_setting(&key) == Treatment::Copied => {
+                        continue;
+                    }
                     Some(None) => "set it with --config if you need it".to_owned(),
                 };
                 findings.add("warning", "topic", name, &format!("{key}={value} is not copied; {why}"));
@@ -160,17 +204,6 @@ async fn check_groups(
                 id,
                 &format!("Helix serves no {kind} groups, so it can't move"),
             ),
-        }
-        if kind == "consumer" || kind == "share" {
-            let configs = sites.source.cluster().await?.configs(&Resource::Group(id.to_owned())).await;
-            for config in configs.iter().flatten().filter(|config| config.is_own) {
-                findings.add(
-                    "warning",
-                    "group",
-                    id,
-                    &format!("{} is not copied; set it with `helix-server configs`", config.name),
-                );
-            }
         }
     }
     errors.iter().for_each(|error| findings.add("error", "cluster", "groups", error));

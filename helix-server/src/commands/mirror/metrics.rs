@@ -1,11 +1,21 @@
 //! The metrics of a running copier.
 
 use super::summary::{count, lag, unpromoted};
+use super::watch::Watch;
 use crate::commands::metrics::{Family, one};
 use crate::commands::time::now_ms;
+use crate::mirror::age::seconds_between;
 use crate::mirror::survey::{State, Survey};
 
-pub(super) fn families(survey: Option<&Survey>, errors: usize, copied_bytes: u64) -> [Family; 6] {
+pub(super) fn families(
+    survey: Option<&Survey>,
+    watch: &Watch,
+    errors: usize,
+    copied_bytes: u64,
+) -> [Family; 8] {
+    let is_over = survey.is_some_and(|it| unpromoted(it).next().is_none());
+    let age = watch.age.complete_ms.filter(|_| !is_over).map(|ms| seconds_between(ms, now_ms()));
+    let differences = survey.map(|_| watch.differences().filter(|(_, it)| !it.is_expected).count() as i64);
     let states = survey.iter().flat_map(|survey| {
         State::ALL.map(|it| (format!("{{state=\"{}\"}}", it.word()), count(survey, it) as i64))
     });
@@ -21,6 +31,8 @@ pub(super) fn families(survey: Option<&Survey>, errors: usize, copied_bytes: u64
             one(survey.and_then(|survey| lag(unpromoted(survey)))),
         ),
         ("stranded_offsets", "Offsets that only the sources of promoted topics have.", one(stranded)),
+        ("age_seconds", "The mirrors have all records that are older.", one(age)),
+        ("differences", "Unexpected differences between the clusters, as last known.", one(differences)),
         ("errors", "Errors in the last check; the log has them.", one(Some(errors as i64))),
         (
             "copied_bytes_total",

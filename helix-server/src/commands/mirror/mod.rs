@@ -2,10 +2,16 @@
 
 mod access;
 
+mod differences;
 mod dry_run;
+mod expiry;
+mod follow;
+mod loss;
 mod metrics;
 mod once;
 mod promote;
+mod takeover;
+mod watch;
 
 mod readiness;
 mod run;
@@ -35,7 +41,7 @@ pub struct MirrorArgs {
 enum Action {
     /// Copy topics, their settings and the offsets of groups, until it is stopped
     Run(run::RunArgs),
-    /// Show how far each mirror is, and why it waits
+    /// Show how far each mirror is, why it waits, and what a failover would lose
     Status(status::StatusArgs),
     /// Compare the records of mirrors with those of the source
     Verify(verify::VerifyArgs),

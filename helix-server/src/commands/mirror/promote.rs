@@ -7,22 +7,24 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use tokio::time::{Instant, sleep};
 
-use super::readiness;
+use super::loss::{LastKnown, selection};
+use super::readiness::Ready;
 use super::source::{Clusters, check_named};
-use crate::client::retry::Retry;
+use super::summary::reasons;
+use super::takeover::{ended_source, promote};
+use super::{expiry, readiness};
 use crate::client::topics::unknown;
 use crate::commands::confirm::Confirmation;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, Warnings, counted, warn};
 use crate::commands::progress::StatusLine;
-use crate::commands::table::Table;
 use crate::commands::time::parse_duration;
 use crate::mirror::facts::Stored;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Lookup, Reports};
+use crate::mirror::offsets::with_own_commits;
 use crate::mirror::site::{Site, Sites};
-use crate::mirror::survey::survey;
-use crate::mirror::topics;
+use crate::mirror::survey::{State, survey};
 
 /// How long the source must not change.
 const STANDSTILL: Duration = Duration::from_secs(5);
@@ -43,6 +45,9 @@ pub(super) struct PromoteArgs {
     /// Also promote compacted mirrors that may have missed the deletion of a key
     #[arg(long)]
     allow_doubtful: bool,
+    /// Promote although retention then deletes records that a group has not read
+    #[arg(long)]
+    allow_expiry: bool,
     /// The source is gone: don't ask it. What was not copied is lost, and its offsets are used again
     #[arg(long)]
     force: bool,
@@ -73,6 +78,7 @@ impl PromoteArgs {
             return Err(Failure::new("there is no mirror of this source: check --source and --bootstrap"));
         }
         readiness::check_sees_groups(&mut sites.source).await?;
+        let stranded = reasons(&survey, |line| line.state == State::Promoted);
         let (mut names, mut skipped) =
             (BTreeSet::from_iter(survey.into_keys().map(|(topic, _)| topic)), Vec::new());
         for (name, _) in source.user_topics().filter(|(name, _)| !names.contains(*name)) {
@@ -90,30 +96,57 @@ impl PromoteArgs {
         if !self.all {
             Failure::because("nothing was promoted", &skipped)?;
         }
+        check_standby_is_whole(&mut sites.helix, [source, &listings.helix], &names).await?;
         let selected = names.clone();
         sites.selects = Rc::new(move |name| selected.contains(name));
-        let listing = self.wait(&mut sites).await?;
-        promote(&mut sites.helix, &listing, &names, output).await?;
-        Failure::because("some topics were not promoted", &skipped)
+        let consequences = consequences(&mut sites.helix, &listings.helix, &names).await;
+        consequences.iter().for_each(|it| warn(it));
+        if !consequences.is_empty() {
+            self.confirmation.ask("A promotion can't be undone.")?;
+        }
+        let ready = self.wait(&mut sites).await?;
+        self.check_unread(&mut sites.helix, &ready, &names).await?;
+        promote(&mut sites.helix, &ready.listings.helix, &names, output).await?;
+        Failure::because("some topics were not promoted", &skipped)?;
+        Failure::because("an earlier promotion has left records in the source", &stranded)
     }
 
-    /// Returns the topics of Helix once nothing would be lost.
-    async fn wait(&self, sites: &mut Sites) -> Result<Listing, String> {
+    async fn check_unread(
+        &self,
+        helix: &mut Site,
+        ready: &Ready,
+        names: &BTreeSet<String>,
+    ) -> Result<(), Failure> {
+        if self.allow_expiry {
+            return Ok(());
+        }
+        let (cuts, unknown) = expiry::of_mirrors(helix, &ready.listings.helix, names).await;
+        Failure::because(
+            "nothing was promoted; --allow-expiry accepts this",
+            expiry::unread(&cuts, &ready.groups).into_iter().chain(unknown),
+        )
+    }
+
+    /// Returns once nothing would be lost.
+    async fn wait(&self, sites: &mut Sites) -> Result<Ready, String> {
         let (begun, mut line, mut still) = (Instant::now(), StatusLine::new(), None);
-        let mut warnings = Warnings::default();
+        let (mut warnings, mut is_compared) = (Warnings::default(), false);
         loop {
             let asked = Instant::now();
             let obstacle =
                 match (readiness::check(sites, self.allow_doubtful, &mut warnings).await, still.take()) {
                     (Err(obstacle), _) => Some(obstacle),
-                    (Ok((listings, now)), before) => {
+                    (Ok((ready, now)), before) => {
+                        if !std::mem::replace(&mut is_compared, true) {
+                            Box::pin(ready.follow_or_warn(sites)).await?;
+                        }
                         let has_changed = before.as_ref().is_some_and(|(before, _)| *before != now);
                         let (_, since) =
                             still.insert(before.filter(|_| !has_changed).unwrap_or((now, Instant::now())));
                         if asked >= *since + STANDSTILL
-                            || listings.helix.topics.values().all(|topic| topic.source.is_none())
+                            || ready.listings.helix.topics.values().all(|topic| topic.source.is_none())
                         {
-                            return Ok(listings.helix);
+                            return Ok(ready);
                         }
                         has_changed
                             .then(|| "the source still gets records or commits: stop its clients".to_owned())
@@ -151,7 +184,9 @@ impl PromoteArgs {
                 "the mirrors have several sources, and --force asks none: name the topics",
             ));
         }
+        LastKnown::of(helix, &listing, names.clone()).await.lines().iter().for_each(|it| warn(it));
         warn_of_doubts(helix, &listing, &names).await;
+        consequences(helix, &listing, &names).await.iter().for_each(|it| warn(it));
         self.confirmation.ask(&format!(
             "This ends the copying of {} for good. What the mirrors lack is lost.",
             counted(names.len(), "topic")
@@ -168,47 +203,43 @@ async fn warn_of_doubts(helix: &mut Site, listing: &Listing, names: &BTreeSet<St
     for name in BTreeSet::from_iter(partitions.iter().filter(is_doubtful).map(|(name, _)| name)) {
         warn(&format!("topic {name} is doubtful: it may have keys that the source has deleted"));
     }
+    let is_mirror = |name: &String| names.contains(name) && listing.topics[name].source.is_some();
+    for group in with_own_commits(helix, listing, &is_mirror).await {
+        warn(&format!(
+            "group {} resumes where it has committed here, not where it was in the source",
+            group.as_str()
+        ));
+    }
 }
 
-/// Promotes those of the topics that are still mirrors, and shows the ends once all leaders take records.
-async fn promote(
-    helix: &mut Site,
-    listing: &Listing,
+/// What the operator may not expect.
+async fn consequences(helix: &mut Site, listing: &Listing, names: &BTreeSet<String>) -> Vec<String> {
+    let (cuts, unknown) = expiry::of_mirrors(helix, listing, names).await;
+    let mut lines = Vec::from_iter(
+        expiry::warnings(&cuts).iter().map(|(topic, text)| format!("topic {topic}: {text}")).chain(unknown),
+    );
+    if let Some(cluster_id) = ended_source(helix, listing, names).await
+        && listing.all_topics().any(|(name, it)| it.mirrors(&cluster_id) && !names.contains(name))
+    {
+        lines.push("this ends the standby: the other mirrors continue, but new topics, users, ACLs, quotas and settings are no longer followed".to_owned());
+    }
+    lines
+}
+
+/// Its promotion ends the creation of mirrors.
+async fn check_standby_is_whole(
+    site: &mut Site,
+    [source, helix]: [&Listing; 2],
     names: &BTreeSet<String>,
-    output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut partitions = Vec::new();
-    for name in names {
-        let topic = listing
-            .topics
-            .get(name)
-            .ok_or_else(|| format!("topic {name} was deleted meanwhile: run this again"))?;
-        if topic.source.is_some() {
-            topics::promote(helix, name, topic.id)
-                .await
-                .map_err(|error| format!("topic {name}: {error}; run this again to promote the rest"))?;
-        }
-        partitions.extend(topic.partitions(name));
+    if ended_source(site, helix, names).await.is_none() {
+        return Ok(());
     }
-    let mut retry = Retry::new();
-    loop {
-        let listing = helix.listing().await?;
-        let reports = Reports.at(helix, &listing, &partitions).await;
-        let end = |partition| {
-            reports.of(partition).ok().filter(|report| report.is_writable).map(|report| report.end)
-        };
-        let waiting = partitions.iter().find(|it| end(it).is_none());
-        if waiting.is_none() || retry.is_over() {
-            let mut table = Table::new(&["topic", "partition", "state", "end"]);
-            partitions.iter().for_each(|it| {
-                table.row([it.0.as_str().into(), it.1.into(), "promoted".into(), end(it).into()]);
-            });
-            output.table(&table)?;
-            let waiting = waiting.map(|(topic, index)| {
-                format!("{topic}-{index} has no leader: start the nodes that are down")
-            });
-            return Failure::because("the topics are promoted, but not all take records yet", waiting);
-        }
-        retry.pause().await;
-    }
+    let known = LastKnown::of(site, helix, names.clone()).await;
+    let selections = Vec::from_iter(known.reports.iter().map(|(_, it)| selection(&it.scope)));
+    let missing = source
+        .user_topics()
+        .map(|(name, _)| name)
+        .filter(|name| !helix.topics.contains_key(*name) && selections.iter().any(|selects| selects(name)));
+    Failure::because("nothing was promoted: run the copier until these topics have mirrors", missing)
 }

@@ -1,32 +1,71 @@
 //! Finds out whether a promotion would lose anything.
 
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::DescribeClusterRequest;
+use std::collections::BTreeSet;
 
+use kafka_protocol::ResponseError;
+
+use super::differences::Comparison;
+use super::watch::Watch;
 use crate::commands::groups::members;
-use crate::commands::output::{Warnings, counted};
+use crate::commands::output::{Warnings, counted, warn};
 use crate::controller::internal_topics::GROUPS_TOPIC;
-use crate::mirror::Side;
-use crate::mirror::offsets::{GroupLine, Round};
+use crate::coordinator::hash::partition_of;
+use crate::mirror::holdings::Kind;
+use crate::mirror::listing::Listing;
+use crate::mirror::lookups::{Bound, Lookup};
+use crate::mirror::offsets::{self, GroupLine, Groups, Purpose, Round};
 use crate::mirror::shared::Shared;
 use crate::mirror::site::{Listings, Site, Sites};
 use crate::mirror::survey::{Line, State, Survey, survey};
 use crate::mirror::topics::{self, Choices};
-use crate::security::acl::Operation;
+use crate::mirror::{Side, report, standby};
 
 /// What must stay unchanged for a while: the ends, and the offsets of each group.
 #[derive(PartialEq, Eq)]
 pub(super) struct Standstill(Vec<Option<i64>>, Vec<u64>);
 
+/// The mirrors have all records and offsets.
+pub(super) struct Ready {
+    pub(super) listings: Listings,
+    survey: Survey,
+    pub(super) groups: Groups,
+}
+
+impl Ready {
+    /// A standby follows once more. What still differs gets a warning.
+    pub(super) async fn follow_or_warn(&self, sites: &mut Sites) -> Result<(), String> {
+        if self.survey.is_empty() {
+            return Ok(());
+        }
+        let (listings, mut watch) = ([self.listings.source()?, &self.listings.helix], Watch::default());
+        let is_standby = standby::follows(&mut sites.helix, &listings[0].cluster_id).await
+            && standby::check_login(&mut sites.helix).await.is_ok();
+        watch
+            .compare(
+                sites,
+                &Comparison {
+                    listings,
+                    survey: &self.survey,
+                    groups: &self.groups,
+                    selects_group: &|_| true,
+                    is_standby,
+                    purpose: Purpose::Promote,
+                },
+            )
+            .await;
+        watch.changes.iter().for_each(|it| warn(&format!("{}: {}, as in the source", it.name, it.text)));
+        let lines = watch
+            .differences()
+            .filter(|(kind, it)| *kind != Kind::Records && !it.is_expected)
+            .map(|(kind, it)| it.line(kind));
+        report::shortened(lines.collect()).iter().for_each(|it| warn(it));
+        Ok(())
+    }
+}
+
 pub(super) async fn check_sees_groups(source: &mut Site) -> Result<(), String> {
     // Only this topic shows that some groups have no coordinator, and so are not listed.
-    let metadata = source.cluster().await?.metadata(Some(&[GROUPS_TOPIC.to_owned()])).await;
-    if metadata
-        .map_err(|error| Side::Source.says(error))?
-        .topics
-        .iter()
-        .any(|it| it.error_code == ResponseError::TopicAuthorizationFailed.code())
-    {
+    if source.hides(GROUPS_TOPIC).await? {
         return Err(format!("give this login the right Describe on the topic {GROUPS_TOPIC} of the source"));
     }
     check_lists_groups(source).await
@@ -34,12 +73,7 @@ pub(super) async fn check_sees_groups(source: &mut Site) -> Result<(), String> {
 
 /// Kafka lists only the groups that a login may describe, unless it may describe the cluster.
 pub(super) async fn check_lists_groups(source: &mut Site) -> Result<(), String> {
-    let response = source
-        .any(&DescribeClusterRequest::default().with_include_cluster_authorized_operations(true), 0..=1)
-        .await?;
-    match response.error_code == 0
-        && response.cluster_authorized_operations & (1 << Operation::Describe.code()) != 0
-    {
+    match source.may_describe().await? {
         true => Ok(()),
         false => {
             Err("this login may not see all groups of the source: give it the right Describe on that cluster"
@@ -53,7 +87,7 @@ pub(super) async fn check(
     sites: &mut Sites,
     allows_doubt: bool,
     warnings: &mut Warnings,
-) -> Result<(Listings, Standstill), String> {
+) -> Result<(Ready, Standstill), String> {
     let listings = sites.listings().await?;
     let (source, helix) = (listings.source()?, &listings.helix);
     let mut survey = survey(sites, &listings).await;
@@ -61,10 +95,13 @@ pub(super) async fn check(
     for ((topic, index), line) in &survey {
         check_partition(line, allows_doubt).map_err(|reason| format!("{topic}-{index}: {reason}"))?;
     }
+    check_first_offsets(&mut sites.source, [source, helix]).await?;
     let shared = Shared::default();
     topics::follow(sites, [source, helix], &Choices::default(), &shared).await?;
-    let groups = Round { source, helix, survey: &survey, selects: &|_| true, copies: true }.run(sites).await;
-    shared.errors.take().into_iter().chain(groups.errors).next().map_or(Ok(()), Err)?;
+    let groups = Round { source, helix, survey: &survey, selects: &|_| true, purpose: Purpose::Promote }
+        .run(sites)
+        .await;
+    shared.errors.take().into_iter().chain(groups.errors.clone()).next().map_or(Ok(()), Err)?;
     for group in &groups.lines {
         let id = group.listed.group_id.as_str();
         if group.repeats {
@@ -79,7 +116,40 @@ pub(super) async fn check(
         checked.map_err(|reason| format!("group {id}: {reason}"))?;
     }
     let digests = groups.lines.iter().filter(|it| it.equal + it.moved > 0).map(|it| it.digest);
-    Ok((listings, Standstill(survey.values().map(|line| line.end).collect(), digests.collect())))
+    let standstill = Standstill(survey.values().map(|line| line.end).collect(), digests.collect());
+    Ok((Ready { listings, survey, groups }, standstill))
+}
+
+/// A first offset in an open transaction shows only to those who name its partition.
+async fn check_first_offsets(site: &mut Site, [source, helix]: [&Listing; 2]) -> Result<(), String> {
+    let logs = Vec::from_iter(
+        source.topics.get(GROUPS_TOPIC).into_iter().flat_map(|it| it.partitions(GROUPS_TOPIC)),
+    );
+    let topics = Vec::from_iter(source.pairs(helix).map(|(name, it, _)| (name.as_str(), it.leaders.len())));
+    if logs.is_empty() || topics.is_empty() {
+        return Ok(());
+    }
+    let (ends, stable_ends) =
+        (Bound::HighWatermark.at(site, source, &logs).await, Bound::LastStable.at(site, source, &logs).await);
+    let mut errors = BTreeSet::new();
+    for (node, group) in offsets::list(site, source, &mut errors).await {
+        let log = &logs[partition_of(&group.group_id, logs.len())];
+        if offsets::is_shared(&group)
+            || ends.of(log).is_ok_and(|end| stable_ends.of(log).is_ok_and(|it| it >= end))
+        {
+            continue;
+        }
+        for (id, found) in offsets::fetch_of(site, [(group.group_id, node)].into(), Some(&topics), true).await
+        {
+            if found?.values().any(|it| it.error_code == ResponseError::UnstableOffsetCommit.code()) {
+                return Err(format!(
+                    "group {}: a transaction with its offsets is open in the source: stop its application there",
+                    id.as_str()
+                ));
+            }
+        }
+    }
+    errors.pop_first().map_or(Ok(()), Err)
 }
 
 fn check_partition(line: &Line, allows_doubt: bool) -> Result<(), String> {

@@ -7,9 +7,12 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
+use super::differences::{Comparison, schemas};
+use super::loss::LastKnown;
 use super::once::Once;
 use super::source::Clusters;
-use super::summary::{lag, left_out, reasons, summary, unpromoted};
+use super::summary::{count, lag, left_out, reasons, summary, unpromoted};
+use super::watch::Watch;
 use super::{dry_run, metrics, readiness};
 use crate::commands::arguments::configuration;
 use crate::commands::failure::Failure;
@@ -19,15 +22,16 @@ use crate::commands::progress::StatusLine;
 use crate::commands::selection::Selection;
 use crate::config::HostPort;
 use crate::config::topic;
-use crate::controller::internal_topics::SCHEMAS_TOPIC;
-use crate::mirror::acls;
-use crate::mirror::offsets::Round;
-use crate::mirror::routes;
-use crate::mirror::shared::Shared;
-use crate::mirror::site::Site;
-use crate::mirror::site::Sites;
+use crate::mirror::age::Age;
+use crate::mirror::holdings::Kind;
+use crate::mirror::listing::Listing;
+use crate::mirror::offsets::{Purpose, Round};
+use crate::mirror::report::{self, Scope};
+use crate::mirror::shared::{Shared, now_ms};
+use crate::mirror::site::{Listings, Sites};
 use crate::mirror::survey::{State, Survey, survey};
 use crate::mirror::topics::{self, Choices};
+use crate::mirror::{acls, routes, standby};
 use crate::ordered::CollectOrdered;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -37,6 +41,7 @@ const QUIET_FOR: Duration = Duration::from_secs(60);
 const MAX_WARNINGS: usize = 20;
 
 #[derive(Debug, PartialEq, Eq, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct RunArgs {
     /// The topics: regular expressions for whole names
     #[arg(long, value_name = "PATTERN,...", default_value = ".*", value_parser = Selection::parse)]
@@ -53,6 +58,10 @@ pub(super) struct RunArgs {
     /// The number of replicas of new mirrors [default: that of the destination]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
+    /// Also follow users, ACLs, quotas and all settings, until the promotion. This removes those that the
+    /// source lacks
+    #[arg(long)]
+    standby: bool,
     /// Change nothing; show what would be copied, and what will not work
     #[arg(long, conflicts_with = "once")]
     dry_run: bool,
@@ -65,6 +74,9 @@ pub(super) struct RunArgs {
     /// Copy although the source has ACLs and the destination enforces none
     #[arg(long)]
     allow_open: bool,
+    /// Copy although schema ids of the source mean other schemas in the destination
+    #[arg(long)]
+    allow_schema_collisions: bool,
     /// Serve /metrics on this address
     #[arg(long, value_name = "HOST:PORT")]
     metrics_listen: Option<HostPort>,
@@ -87,10 +99,8 @@ struct Checked {
     errors: BTreeSet<String>,
     /// Topics that are left alone.
     skipped: Vec<String>,
-}
-
-async fn has_schemas(site: &mut Site) -> bool {
-    site.listing().await.is_ok_and(|it| it.topics.contains_key(SCHEMAS_TOPIC))
+    /// Warnings that are no errors.
+    notes: Vec<String>,
 }
 
 impl RunArgs {
@@ -102,27 +112,19 @@ impl RunArgs {
         if listings.source()?.user_topics().next().is_none() {
             warn("--topics selects no topic that this login can see in the source");
         }
-        if !(sites.selects)(SCHEMAS_TOPIC)
-            && has_schemas(&mut sites.source).await
-            && !has_schemas(&mut sites.helix).await
-        {
-            warn(
-                "this leaves out _schemas: a registry in Helix would give the ids in these records to other schemas",
-            );
-        }
-        let guarded = if self.allow_open { Ok(()) } else { acls::check_guarded(&mut sites).await };
+        let refusals = self.refusals(&mut sites, [listings.source()?, &listings.helix]).await;
         if self.dry_run {
-            return dry_run::run(
+            return Box::pin(dry_run::run(
                 &mut sites,
                 &listings,
                 &self.choices(),
                 &|group| Selection::any(&self.groups, group),
-                guarded,
+                &refusals,
                 output,
-            )
+            ))
             .await;
         }
-        guarded?;
+        refusals.into_iter().next().map_or(Ok(()), |(_, reason)| Err(reason))?;
         readiness::check_lists_groups(&mut sites.source).await.unwrap_or_else(|error| warn(&error));
         let (shared, metrics) = (Shared::default(), Metrics::default());
         tokio::select! {
@@ -133,11 +135,40 @@ impl RunArgs {
         }
     }
 
+    /// What keeps the copier from starting, by subject.
+    async fn refusals(&self, sites: &mut Sites, listings: [&Listing; 2]) -> Vec<(&'static str, String)> {
+        let mut refusals = Vec::new();
+        if !self.allow_open {
+            refusals.extend(acls::check_guarded(sites).await.err().map(|it| ("ACLs", it)));
+        }
+        // Existing mirrors continue.
+        if !self.allow_schema_collisions && (self.dry_run || listings[0].pairs(listings[1]).next().is_none())
+        {
+            refusals.extend(schemas::check(sites, listings).await.err().map(|it| ("schemas", it)));
+        }
+        if self.standby {
+            refusals.extend(
+                standby::begin(sites, listings, self.dry_run || !refusals.is_empty())
+                    .await
+                    .err()
+                    .map(|it| ("standby", it)),
+            );
+        }
+        refusals
+    }
+
+    fn scope(&self, source: &Listing) -> Scope {
+        let [topics, excluded] =
+            [&self.topics, &self.exclude_topics].map(|all| all.iter().map(Selection::pattern).collect());
+        Scope { cluster_id: source.cluster_id.clone(), topics, excluded }
+    }
+
     fn choices(&self) -> Choices {
         Choices {
             configs: self.config.iter().cloned().collect_map(),
             replication_factor: self.replication_factor,
             accepts_gaps: self.accept_gaps,
+            is_standby: self.standby,
         }
     }
 
@@ -151,15 +182,23 @@ impl RunArgs {
     ) -> Result<(), Failure> {
         let (mut line, mut once, mut warned) =
             (StatusLine::new(), self.once.then(Once::new), BTreeMap::new());
-        let mut earlier = (None, Instant::now());
+        let (mut earlier, mut watch) = ((None, Instant::now()), Watch::default());
+        let listing = sites.helix.listing().await?.only(&*sites.selects);
+        let known = LastKnown::of(&mut sites.helix, &listing, listing.topics.keys().cloned().collect()).await;
+        watch.age = Age::known(known.complete_ms(), &listing);
         loop {
             let mut checked = Checked::default();
-            let error = self.check(&mut sites, shared, &mut checked).await.err();
-            let Checked { survey, mut errors, skipped } = checked;
+            let error = Box::pin(self.check(&mut sites, shared, &mut watch, &mut checked)).await.err();
+            let Checked { survey, mut errors, skipped, notes } = checked;
             errors.extend(shared.errors.take().into_iter().chain(error));
             metrics.set(
                 "mirror",
-                &metrics::families(survey.as_ref(), errors.len() + skipped.len(), shared.copied_bytes.get()),
+                &metrics::families(
+                    survey.as_ref(),
+                    &watch,
+                    errors.len() + skipped.len(),
+                    shared.copied_bytes.get(),
+                ),
             );
             let text = survey
                 .as_ref()
@@ -169,8 +208,13 @@ impl RunArgs {
             let troubles = reasons(&survey, |line| self.once || line.state != State::Blocked)
                 .into_iter()
                 .take(MAX_WARNINGS);
-            for warning in
-                errors.iter().take(MAX_WARNINGS).cloned().chain(troubles).chain(skipped.iter().cloned())
+            for warning in errors
+                .iter()
+                .take(MAX_WARNINGS)
+                .cloned()
+                .chain(troubles)
+                .chain(skipped.iter().cloned())
+                .chain(notes)
             {
                 if warned.insert(warning.clone(), Instant::now()).is_none() {
                     // Dropping the line makes room on a terminal.
@@ -181,42 +225,131 @@ impl RunArgs {
             warned.retain(|_, seen| seen.elapsed() < QUIET_FOR);
             if let Some(outcome) = once.as_mut().and_then(|once| once.judge(&survey, &errors)) {
                 drop(line);
-                output.changes(&[Change { name: "mirrors".to_owned(), text }])?;
+                let listing = sites.helix.listing().await?.only(&*sites.selects);
+                watch.store(&mut sites.helix, &listing, true).await.unwrap_or_else(|error| warn(&error));
+                watch.changes.push(Change { name: "mirrors".to_owned(), text });
+                output.changes(&watch.changes)?;
                 return outcome.and(Failure::because("not everything was copied", &skipped));
+            }
+            if !self.once && !watch.changes.is_empty() {
+                line = StatusLine::new();
+                output.changes(&std::mem::take(&mut watch.changes))?;
             }
             line.show(&text);
             sleep(if self.once { ONCE_INTERVAL } else { INTERVAL }).await;
         }
     }
 
-    async fn check(&self, sites: &mut Sites, shared: &Shared, checked: &mut Checked) -> Result<(), String> {
-        let (mut listings, choices) = (sites.listings().await?, self.choices());
+    async fn check(
+        &self,
+        sites: &mut Sites,
+        shared: &Shared,
+        watch: &mut Watch,
+        checked: &mut Checked,
+    ) -> Result<(), String> {
+        let (asked_ms, mut listings, mut is_standby) = (now_ms(), sites.listings().await?, false);
         if let Ok(source) = &listings.source {
-            let outcomes = topics::create(sites, [source, &listings.helix], &choices, false).await?;
-            if outcomes.values().any(Result::is_ok) {
-                listings = sites.listings().await?;
+            let obstacle =
+                if self.standby { standby::obstacle(sites, [source, &listings.helix]).await? } else { None };
+            is_standby = self.standby && obstacle.is_none();
+            if obstacle.is_none() && self.create(sites, &mut listings, checked).await? {
+                watch.hurry();
             }
-            let missing = outcomes.into_iter().filter(|(name, _)| !listings.helix.topics.contains_key(name));
-            checked.errors.extend(missing.map(|(name, it)| {
-                format!("topic {name}: {}", it.err().as_deref().unwrap_or("its mirror is not visible yet"))
-            }));
+            checked.skipped.extend(obstacle);
         }
         if let Ok(source) = &listings.source {
-            topics::follow(sites, [source, &listings.helix], &choices, shared).await?;
+            topics::follow(sites, [source, &listings.helix], &self.choices(), shared).await?;
         }
-        let survey = checked.survey.insert(survey(sites, &listings).await);
-        let (source, helix) = (listings.source()?, &listings.helix);
+        checked.survey = Some(survey(sites, &listings).await);
+        let compared = self.compare(sites, &listings, is_standby, watch, checked).await;
+        // Another cluster at the same address tells nothing about these mirrors.
+        if let (Ok(source), Some(survey)) =
+            (&listings.source, checked.survey.as_ref().filter(|it| !it.is_empty()))
+        {
+            watch.age.note_mirrors(source, &listings.helix);
+            watch.age.note(survey, source, asked_ms);
+            watch.note(self.scope(source), survey, asked_ms);
+        }
+        let stored = watch.store(&mut sites.helix, &listings.helix, compared.is_err()).await;
+        checked.notes.extend(stored.err());
+        compared
+    }
+
+    /// Returns whether there are new mirrors.
+    async fn create(
+        &self,
+        sites: &mut Sites,
+        listings: &mut Listings,
+        checked: &mut Checked,
+    ) -> Result<bool, String> {
+        let both = [listings.source()?, &listings.helix];
+        if !self.allow_schema_collisions
+            && let Err(reason) = schemas::check(sites, both).await
+        {
+            checked.skipped.push(reason);
+            return Ok(false);
+        }
+        let outcomes = topics::create(sites, both, &self.choices(), false).await?;
+        let has_new = outcomes.values().any(Result::is_ok);
+        if has_new {
+            *listings = sites.listings().await?;
+        }
+        let missing = outcomes.into_iter().filter(|(name, _)| !listings.helix.topics.contains_key(name));
+        checked.errors.extend(missing.map(|(name, it)| {
+            format!("topic {name}: {}", it.err().as_deref().unwrap_or("its mirror is not visible yet"))
+        }));
+        Ok(has_new)
+    }
+
+    /// Copies the offsets, and follows or reports the rest.
+    async fn compare(
+        &self,
+        sites: &mut Sites,
+        listings: &Listings,
+        is_standby: bool,
+        watch: &mut Watch,
+        checked: &mut Checked,
+    ) -> Result<(), String> {
+        let (source, helix, survey) =
+            (listings.source()?, &listings.helix, &*checked.survey.get_or_insert_default());
         checked
             .skipped
             .extend(left_out(source, helix, survey).map(|(name, why)| format!("topic {name}: {why}")));
-        let round = Round {
-            source,
-            helix,
-            survey,
-            selects: &|group| Selection::any(&self.groups, group),
-            copies: true,
-        };
-        checked.errors.extend(round.run(sites).await.errors);
+        if is_standby && count(survey, State::Promoted) > 0 {
+            // Whoever has promoted was not allowed to note it.
+            standby::end(&mut sites.helix, &source.cluster_id).await?;
+        }
+        if self.standby && !is_standby && survey.is_empty() {
+            // Another cluster has the address of the source.
+            return Ok(());
+        }
+        let selects = &|group: &str| Selection::any(&self.groups, group);
+        let groups = Round { source, helix, survey, selects, purpose: Purpose::Copy }.run(sites).await;
+        watch
+            .compare(
+                sites,
+                &Comparison {
+                    listings: [source, helix],
+                    survey,
+                    groups: &groups,
+                    selects_group: selects,
+                    is_standby,
+                    purpose: Purpose::Copy,
+                },
+            )
+            .await;
+        checked.errors.extend(groups.errors);
+        for (kind, it) in watch
+            .differences()
+            .filter(|(kind, it)| *kind != Kind::Records && (*kind == Kind::Offsets || !it.is_expected))
+        {
+            if is_standby && (it.cure.is_some() || it.is_unknown()) {
+                checked.errors.insert(it.line(kind));
+            } else {
+                checked.notes.push(it.line(kind));
+            }
+        }
+        checked.notes = report::shortened(std::mem::take(&mut checked.notes));
         Ok(())
     }
 }

@@ -1,17 +1,26 @@
 //! `mirror status`.
 
+use std::io;
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::differences::Comparison;
+use super::loss::LastKnown;
 use super::source::{Clusters, check_named};
 use super::summary::{lag, left_out, seconds_left, summary, unpromoted};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
-use crate::mirror::offsets::{GroupLine, Groups, Round};
+use crate::commands::time::now_ms;
+use crate::mirror::age::{Age, seconds_between};
+use crate::mirror::offsets::{GroupLine, Groups, Purpose, Round};
+use crate::mirror::site::{Listings, Sites};
+use crate::mirror::standby;
 use crate::mirror::survey::{Line, State, Survey, survey};
+use crate::ordered::OrderBy;
 
 /// The time between the two surveys that give a rate.
 const SAMPLE: Duration = Duration::from_secs(2);
@@ -25,6 +34,9 @@ pub(super) struct StatusArgs {
     /// Show only the groups. Without it, --json shows only the partitions
     #[arg(long)]
     groups: bool,
+    /// Show only what a failover would lose now: the age of the copy, and all that differs
+    #[arg(long, conflicts_with_all = ["groups", "topics"])]
+    loss: bool,
 }
 
 fn is_behind(line: &Line) -> bool {
@@ -34,7 +46,7 @@ fn is_behind(line: &Line) -> bool {
 impl StatusArgs {
     pub(super) async fn run(&self, clusters: &Clusters, output: &mut Output) -> Result<(), Failure> {
         let mut sites = clusters.sites_for(&self.topics)?;
-        let listings = sites.listings().await?;
+        let (asked_ms, listings) = (now_ms(), sites.listings().await?);
         let (earlier, since) = (survey(&mut sites, &listings).await, Instant::now());
         check_named(&self.topics, &earlier)?;
         let mut now = earlier.clone();
@@ -42,31 +54,88 @@ impl StatusArgs {
             sleep(SAMPLE).await;
             now = survey(&mut sites, &listings).await;
         }
-        let (elapsed, is_for_people) = (since.elapsed(), !self.groups && !output.is_json());
-        if !self.groups {
+        let (elapsed, is_for_people) = (since.elapsed(), !self.groups && !self.loss && !output.is_json());
+        if !self.groups && !self.loss {
             output.table(&partitions(&earlier, &now, elapsed))?;
         }
         if is_for_people {
             output.text(&format!("\n{}\n", summary(&now, lag(unpromoted(&earlier)), elapsed)))?;
         }
-        let round = Round {
-            source: listings.source()?,
-            helix: &listings.helix,
-            survey: &now,
-            selects: &|_| true,
-            copies: false,
-        };
-        left_out(round.source, round.helix, &now)
-            .for_each(|(name, why)| warn(&format!("topic {name}: {why}")));
-        let Groups { lines, errors } =
-            if is_for_people || self.groups { round.run(&mut sites).await } else { Groups::default() };
-        match groups(&lines) {
-            table if self.groups => output.table(&table)?,
-            table if !table.is_empty() => output.text(&format!("\n{table}"))?,
-            _ => {}
+        let (mut found, mut age) = (Groups::default(), Age::default());
+        if let Ok(source) = &listings.source {
+            left_out(source, &listings.helix, &now)
+                .for_each(|(name, why)| warn(&format!("topic {name}: {why}")));
+            [&earlier, &now].into_iter().for_each(|it| age.note(it, source, asked_ms));
+            if is_for_people || self.groups || self.loss {
+                found = Round {
+                    source,
+                    helix: &listings.helix,
+                    survey: &now,
+                    selects: &|_| true,
+                    purpose: Purpose::Compare,
+                }
+                .run(&mut sites)
+                .await;
+            }
+            match groups(&found.lines) {
+                table if self.groups => output.table(&table)?,
+                table if is_for_people && !table.is_empty() => output.text(&format!("\n{table}"))?,
+                _ => {}
+            }
         }
-        Failure::because("some groups are missing", &errors)
+        if self.loss || (is_for_people && self.topics.is_empty()) {
+            output.text(if self.loss { "" } else { "\n" })?;
+            Box::pin(show_loss(&mut sites, &listings, &now, &found, &age, output)).await?;
+        }
+        listings.source()?;
+        Failure::because("some groups are missing", &found.errors)
     }
+}
+
+async fn show_loss(
+    sites: &mut Sites,
+    listings: &Listings,
+    survey: &Survey,
+    groups: &Groups,
+    age: &Age,
+    output: &mut Output,
+) -> io::Result<()> {
+    let known = LastKnown::of(
+        &mut sites.helix,
+        &listings.helix,
+        survey.keys().map(|(topic, _)| topic.clone()).collect(),
+    )
+    .await;
+    let age_seconds = age.complete_ms.or(known.complete_ms()).map(|ms| seconds_between(ms, now_ms()));
+    let Ok(source) = &listings.source else {
+        return if output.is_json() {
+            output.json(&json!({ "age_seconds": age_seconds, "last_known": known.lines() }))
+        } else {
+            output.text(&(known.lines().join("\n") + "\n"))
+        };
+    };
+    let is_standby = standby::follows(&mut sites.helix, &source.cluster_id).await;
+    let comparison = Comparison {
+        listings: [source, &listings.helix],
+        survey,
+        groups,
+        selects_group: &|_| true,
+        is_standby,
+        purpose: Purpose::Compare,
+    };
+    let (mut found, mut table) =
+        (comparison.all(sites).await, Table::new(&["kind", "expected", "name", "difference"]));
+    found.order_by_key(|(kind, it)| (it.is_expected, *kind));
+    found.into_iter().for_each(|(kind, it)| {
+        table.row([kind.word().into(), it.is_expected.into(), it.name.into(), it.text.into()]);
+    });
+    let behind = groups.lines.iter().filter(|it| it.behind > 0).count();
+    if output.is_json() {
+        return output.json(&json!({ "age_seconds": age_seconds, "lag": lag(unpromoted(survey)), "groups_behind": behind, "is_standby": is_standby, "differences": table.to_json() }));
+    }
+    let age = age_seconds.map_or("unknown".to_owned(), |it| format!("at most {it} s"));
+    output.text(&format!("Age of the copy: {age}. Groups that would read records again: {behind}.\n"))?;
+    if table.is_empty() { Ok(()) } else { output.text(&format!("\n{table}")) }
 }
 
 fn partitions(earlier: &Survey, now: &Survey, elapsed: Duration) -> Table {

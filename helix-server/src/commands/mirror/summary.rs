@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::client::topics::TopicPartition;
 use crate::commands::output::counted;
 use crate::mirror::listing::Listing;
 use crate::mirror::survey::{Line, State, Survey};
@@ -75,7 +76,10 @@ pub(super) fn summary(survey: &Survey, earlier: Option<i64>, elapsed: Duration) 
 }
 
 /// The reasons of the partitions that `matters` selects: the first of each topic.
-pub(super) fn reasons(survey: &Survey, matters: impl Fn(&Line) -> bool) -> Vec<String> {
+pub(super) fn first_reasons(
+    survey: &Survey,
+    matters: impl Fn(&Line) -> bool,
+) -> Vec<(&TopicPartition, &String)> {
     let mut found = Vec::from_iter(
         survey
             .iter()
@@ -83,5 +87,12 @@ pub(super) fn reasons(survey: &Survey, matters: impl Fn(&Line) -> bool) -> Vec<S
             .filter_map(|(key, line)| Some((key, line.reason.as_ref()?))),
     );
     found.dedup_by_key(|((topic, _), _)| topic.clone());
-    found.into_iter().map(|((topic, index), reason)| format!("{topic}-{index}: {reason}")).collect()
+    found
+}
+
+pub(super) fn reasons(survey: &Survey, matters: impl Fn(&Line) -> bool) -> Vec<String> {
+    first_reasons(survey, matters)
+        .into_iter()
+        .map(|((topic, index), reason)| format!("{topic}-{index}: {reason}"))
+        .collect()
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use super::source::{Clusters, check_named};
 use crate::client::topics::TopicPartition;
 use crate::commands::failure::Failure;
-use crate::commands::output::Output;
+use crate::commands::output::{Output, warn};
 use crate::commands::progress::StatusLine;
 use crate::commands::table::Table;
 use crate::mirror::settings::compacts;
@@ -16,6 +16,7 @@ use crate::mirror::site::Sites;
 use crate::mirror::survey::{Line, State, Survey, survey};
 use crate::mirror::topics::{self, TOPICS_PER_REQUEST, Wanted};
 use crate::mirror::verify::{Reader, Verifier};
+use crate::mirror::{report, standby};
 
 const RECORDS_PER_UPDATE: u64 = 50_000;
 
@@ -37,6 +38,16 @@ impl VerifyArgs {
             return Err(Failure::new(
                 "there is no mirror of this source: `helix-server mirror run` creates them",
             ));
+        }
+        let unmirrored = source.user_topics().filter(|(name, _)| !survey.contains_key(&((*name).clone(), 0)));
+        let mut unmirrored = report::shortened(
+            unmirrored.map(|(name, _)| format!("topic {name} of the source has no mirror")).collect(),
+        );
+        // After a failover, the source is about to be deleted.
+        if unmirrored.is_empty()
+            || !standby::mark(&mut sites.helix).await.is_ok_and(|it| it.is_some_and(|it| it.is_promoted))
+        {
+            unmirrored.drain(..).for_each(|it| warn(&it));
         }
         let compacted = compacted(&mut sites, &survey).await?;
         let (mut shown, mut count) = (StatusLine::new(), 0_u64);
@@ -60,7 +71,8 @@ impl VerifyArgs {
         for (partition @ (topic, index), line) in &survey {
             let outcome =
                 async { verifier.verify(partition, offsets(line)?, compacted[topic].clone()?).await }.await;
-            let fault = outcome.as_ref().err();
+            let fault =
+                outcome.as_ref().err().or(line.reason.as_ref().filter(|_| line.state == State::Promoted));
             faults.extend(fault.map(|fault| format!("{topic}-{index}: {fault}")));
             table.row([
                 topic.as_str().into(),
@@ -77,6 +89,8 @@ impl VerifyArgs {
             &format!("{} of {} partitions differ or can't be read, first", faults.len(), survey.len()),
             faults.first(),
         )
+        .inspect_err(|_| unmirrored.iter().for_each(|it| warn(it)))?;
+        Failure::because("only the source has some records", &unmirrored)
     }
 }
 

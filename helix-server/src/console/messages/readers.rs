@@ -52,7 +52,8 @@ impl Readers {
         }
         // Another topic, or one that was adopted again, may have other schemas.
         let topic = viewer.image.topic_named(SCHEMAS_TOPIC)?;
-        let user = format!("{sender:?} {} {}", topic.topic_id, topic.registry_gaps()?);
+        let gaps = topic.registry_gaps().or(topic.is_mirror().then_some(-1))?;
+        let user = format!("{sender:?} {} {gaps}", topic.topic_id);
         let transport: Transport = Box::new(move |request| {
             let (services, sender) = (Arc::clone(&services), sender.clone());
             Box::pin(async move { Ok(services.schemas.ask(sender, request).await) })

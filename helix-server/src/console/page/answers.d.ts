@@ -200,7 +200,9 @@ export interface Group extends Lag {
   topics: string[];
   alarms: Alarm[];
   held: { runs: HeldRun[]; total: number } | null;
+  given_up: { runs: GivenUpRun[]; is_partial: boolean; configs: Config[] | null } | null;
 }
+export type GivenUpRun = Pick<HeldRun, "topic" | "partition" | "first" | "last"> & { time_ms: number };
 export interface HeldRun {
   topic: string;
   partition: number;

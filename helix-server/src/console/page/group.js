@@ -1,6 +1,6 @@
 // One consumer group: its members, offsets and lag.
 
-/** @import { Assignment, Group, HeldRun, Member, OffsetRow } from "./answers.js" */
+/** @import { Assignment, Config, GivenUpRun, Group, HeldRun, Member, OffsetRow } from "./answers.js" */
 /** @import { Page } from "./page.js" */
 /** @import { Column } from "./tables.js" */
 
@@ -86,7 +86,7 @@ function holder({ lock, is_dead: isDead }) {
   return isDead ? marked("warning", "waits for its dead letter") : marked("soft", "waits for a member");
 }
 
-/** @param {HeldRun} row */
+/** @param {HeldRun | GivenUpRun} row */
 function run({ topic, partition, first, last }) {
   const offsets = first === last ? count(first) : `${count(first)} to ${count(last)}`;
   const href = messageLink(topic, { partition, offset: first });
@@ -108,6 +108,39 @@ const openMessages = ({ runs, total }) => [
     empty: "No member holds a message.",
   }),
   total > runs.length && h("p", { class: "soft" }, `The most delivered of ${plural(total, "range")}.`),
+];
+
+/** @type {Column<GivenUpRun>[]} */
+const GIVEN_UP = [
+  { title: "Offsets", kind: "head", cell: run },
+  { title: "Time", cell: (row) => new Date(row.time_ms).toLocaleString() },
+];
+
+/** @param {NonNullable<Group["given_up"]>} givenUp */
+const givenUpMessages = ({ runs, is_partial: isPartial }) => [
+  table("Messages given up", GIVEN_UP, runs, {
+    key: (row) => `${row.topic} ${row.partition} ${row.first} ${row.time_ms}`,
+    empty: "No node remembers any.",
+  }),
+  h(
+    "p",
+    { class: "soft" },
+    isPartial && marked("warning", "Some nodes don't respond. "),
+    "The last that reached the limit of deliveries since the nodes started. Their logs name all.",
+  ),
+];
+
+/** @param {Config} row */
+function setting({ name, value, with_unit: withUnit }) {
+  if (name !== "errors.deadletterqueue.topic.name") return withUnit ?? value;
+  return value ? h("a", { href: topicLink(value) }, value) : "no dead-letter topic";
+}
+
+/** @type {Column<Config>[]} */
+const SETTINGS = [
+  { title: "Setting", kind: "head", cell: (row) => row.name },
+  { title: "Value", cell: setting },
+  { title: "Source", kind: "minor", cell: (row) => (row.is_own ? "group" : "default") },
 ];
 
 /** @param {Group} group */
@@ -146,7 +179,14 @@ export function group(main, page, name) {
     h("div", { class: "tools" }),
   ];
   const [members, offsets, held] = [card("members"), card("offsets"), card("held")];
-  const sharing = h("section", { hidden: true }, h("h2", null, "Open messages"), held);
+  const [givenUp, settings] = [card("given-up"), card("settings")];
+  const sharing = h(
+    "section",
+    { hidden: true },
+    [h("h2", null, "Open messages"), held],
+    [h("h2", null, "Messages given up"), givenUp],
+    [h("h2", null, "Settings"), settings],
+  );
   const graph = new Graph("Lag since you opened this page", count, page.signal);
   /** @param {Partial<typeof wanted>} change */
   const want = (change) => {
@@ -181,6 +221,14 @@ export function group(main, page, name) {
       );
       sharing.hidden = !now.held;
       show(held, now.held && openMessages(now.held));
+      show(givenUp, now.given_up && givenUpMessages(now.given_up));
+      show(
+        settings,
+        table("Settings", SETTINGS, now.given_up?.configs ?? [], {
+          key: (row) => row.name,
+          empty: "Seeing them needs the right DescribeConfigs on the group.",
+        }),
+      );
       const columns = memberColumns(now.protocol === "consumer");
       show(
         members,

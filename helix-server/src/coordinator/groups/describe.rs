@@ -111,7 +111,19 @@ impl Groups {
     /// `topics` come with their numbers of partitions. Members that have not committed may need everything.
     pub(super) fn active_offsets(&self, topics: &BTreeMap<Arc<str>, usize>) -> BTreeMap<OffsetKey, i64> {
         let mut lowest = BTreeMap::new();
-        for group in self.groups.values().filter(|group| !group.is_empty()) {
+        let mut note = |key, offset: i64| {
+            lowest.entry(key).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
+        };
+        for group in self.groups.values() {
+            if group.is_empty() {
+                // Its members may be restarting.
+                group
+                    .offsets
+                    .iter()
+                    .filter(|(key, _)| topics.contains_key(&key.topic))
+                    .for_each(|(key, it)| note(key.clone(), it.offset.max(0)));
+                continue;
+            }
             let mut read = BTreeMap::new();
             if group.for_each_topic(|topic| read.extend(topics.get_key_value(topic))).is_none() {
                 read.extend(group.offsets.keys().filter_map(|key| topics.get_key_value(&key.topic)));
@@ -120,7 +132,7 @@ impl Groups {
                 for partition in (0..).take(*partitions) {
                     let key = OffsetKey { topic: Arc::clone(topic), partition };
                     let offset = group.offsets.get(&key).map_or(0, |it| it.offset.max(0));
-                    lowest.entry(key).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
+                    note(key, offset);
                 }
             }
         }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use helix_raft::GroupId;
 use tokio::time::Instant;
 
 use super::classic::membership::Membership;
@@ -13,6 +12,7 @@ use super::consumer::members::Members;
 use super::consumer::state::Consumers;
 use super::pending::PendingOffsets;
 use super::records::StoredGroup;
+use super::share::turns::Reservations;
 use super::space::{Limits, Space};
 use super::undecided::Undecided;
 use crate::budget::Permit;
@@ -36,8 +36,8 @@ pub(super) struct Group {
     /// Whether clients see the group even if it has no members and no offsets: from the first JoinGroup, or
     /// from its first record, until a record deletes it.
     pub(super) exists: bool,
-    /// In a share group, the partition that may give suspects their last delivery, and until when.
-    pub(super) turn: Option<(GroupId, Instant)>,
+    /// Only in a share group.
+    pub(super) turns: Reservations,
     /// Writes in flight.
     pub(super) undecided: Undecided,
     /// Its entry in [`super::Groups::wake`].
@@ -58,7 +58,7 @@ impl Group {
             pending: PendingOffsets::default(),
             exists: false,
             undecided: Undecided::default(),
-            turn: None,
+            turns: Reservations::default(),
             wake_at: None,
             counted: None,
         }

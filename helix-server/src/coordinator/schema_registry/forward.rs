@@ -24,7 +24,10 @@ impl SchemaRegistry {
 
     async fn forward(&self, sender: Sender, request: RestRequest) -> Outcome<RestResponse> {
         let (broker, parsed) = (self.broker(), Parsed::new(request.clone())?);
-        if let Some(decision) = routes::constant(&parsed, broker.cluster_id(), self.owns_topic()) {
+        let is_mirrored = parsed.flag("orMirrored") && self.topic().is_some_and(|it| it.is_mirror());
+        if let Some(decision) =
+            routes::constant(&parsed, broker.cluster_id(), self.owns_topic() || is_mirrored)
+        {
             return decision.map(|it| it.response);
         }
         let (work, is_release) = (routes::work_of(&parsed), parsed.segments() == ["helix", "release"]);

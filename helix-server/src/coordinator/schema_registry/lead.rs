@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::sender::{Forwarded, Sender, SenderRights};
 use super::service::SchemaRegistry;
-use super::turns::Decided;
+use super::turns::{Decided, Origin};
 use crate::config::WriteDurability;
 use crate::coordinator::machine::{LogRecord, WriteError};
 use crate::coordinator::node_call::CALL_BACKOFF;
@@ -20,7 +20,7 @@ use crate::security::acl::Operation;
 const OVERHEAD_BYTES: usize = 4 << 10;
 /// So many fit into a batch.
 const OPENING_RECORDS: usize = 500;
-const NOT_OWNED: &str = "the topic _schemas may belong to another registry: stop that one, promote the topic if it is a mirror, and run `helix-server schemas adopt`";
+const NOT_OWNED: &str = "the topic _schemas is a mirror, or may belong to another registry: stop that one, promote the mirror, and run `helix-server schemas adopt`";
 
 /// `None` if nothing has changed, and the request should be repeated.
 type Attempt = Outcome<Option<RestResponse>>;
@@ -83,32 +83,47 @@ impl SchemaRegistry {
     }
 
     async fn answer(&self, sender: &Sender, request: &Arc<Parsed>, work: Work, audit: impl Fn()) -> Attempt {
-        if !self.owns_topic() {
-            // Another node may just have created it.
-            self.refresh_metadata().await?;
-        }
-        let has_topic = match self.topic() {
-            Some(topic) if !topic.is_registry() => return Err(unavailable(NOT_OWNED)),
-            topic => topic.is_some(),
-        };
-        // Every later state on this node includes what was acknowledged before this call.
-        if has_topic && self.coordinators.call_confirmed("", Call::Snapshot).await.is_err() {
-            return Ok(None);
-        }
+        let Some(origin) = self.origin().await? else { return Ok(None) };
         let Some(Decided { decision: Decision { response, records }, revision, is_open, turn: _turn }) =
-            self.decide(sender, request, work, has_topic).await?
+            self.decide(sender, request, work, &origin).await?
         else {
             return Ok(None);
         };
         if records.is_empty() {
             Ok(Some(response))
-        } else if !has_topic {
+        } else if matches!(origin, Origin::Mirror(_)) {
+            Err(unavailable(NOT_OWNED))
+        } else if matches!(origin, Origin::NoTopic) {
             self.create_topic().await.map(|()| None)
         } else if !is_open {
             self.open().await.map(|_| None)
         } else {
             Ok(self.write(revision, records).await?.then(audit).map(|()| response))
         }
+    }
+
+    /// `None` unless this node leads the topic.
+    async fn origin(&self) -> Outcome<Option<Origin>> {
+        if !self.topic().is_some_and(|it| it.is_registry() || it.is_mirror()) {
+            // Another node may just have created it.
+            self.refresh_metadata().await?;
+        }
+        let Some(topic) = self.topic() else { return Ok(Some(Origin::NoTopic)) };
+        if topic.is_registry() {
+            drop(self.mirrored.try_lock().map(|mut it| std::mem::take(&mut *it)));
+            // Every later state on this node includes what was acknowledged before this call.
+            return Ok(self
+                .coordinators
+                .call_confirmed("", Call::Snapshot)
+                .await
+                .ok()
+                .map(|_| Origin::Coordinator));
+        }
+        if !self.is_readable_copy(&topic) {
+            return Err(unavailable(NOT_OWNED));
+        }
+        let Some(view) = self.led_view() else { return Ok(None) };
+        Ok(Some(Origin::Mirror(self.replay(&view, Arc::clone(&self.mirrored)).await?)))
     }
 
     /// Before its first change, a leader makes sure that it still owns the topic, and knows of all losses. Its

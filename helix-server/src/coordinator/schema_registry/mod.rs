@@ -4,6 +4,7 @@
 mod forward;
 mod lead;
 mod ownership;
+mod replay;
 mod sender;
 mod service;
 mod turns;

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use serde_json::json;
 
 use super::service::{PATIENCE, SchemaRegistry};
+use crate::broker::Broker;
 use crate::broker::controller::SubmitError;
-use crate::broker::{Broker, fetch};
 use crate::config::tiering::Tiering;
 use crate::config::topic::{REGISTRY, TopicConfig};
 use crate::controller::commands::{
@@ -15,15 +15,11 @@ use crate::controller::commands::{
 };
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics::SCHEMAS_TOPIC;
-use crate::coordinator::log;
 use crate::coordinator::subjects::adoption::{flawed, survey};
 use crate::coordinator::subjects::errors::{Outcome, not_permitted, unavailable, unknown_outcome};
 use crate::coordinator::subjects::question::Parsed;
-use crate::coordinator::subjects::state::State;
 use crate::partition::view::PartitionView;
 use crate::schemas::rest::RestResponse;
-
-const READ_BYTES: usize = 1 << 20;
 
 /// Makes new ids skip those that a recovery may lose.
 pub(crate) async fn note_possible_loss(broker: &Broker, topic: &TopicImage) -> Result<(), SubmitError> {
@@ -120,7 +116,7 @@ impl SchemaRegistry {
             ));
         }
         let Some(view) = self.led_view() else { return Ok(None) };
-        let state = self.load(&view).await?;
+        let state = self.replay(&view, Arc::default()).await?;
         // A copy may lack the newest records, and a released topic the gaps that were due.
         let has_gap = view.mirrored().is_some() || state.gaps.is_some();
         let gaps = state.gaps.unwrap_or(0).saturating_add(has_gap.into());
@@ -144,29 +140,5 @@ impl SchemaRegistry {
         let mut body = json!(found);
         body["was_owned"] = topic.is_registry().into();
         Ok(Some(RestResponse::of(&body)))
-    }
-
-    async fn load(&self, view: &Arc<PartitionView>) -> Outcome<State> {
-        let (broker, end) = (self.broker(), view.high_watermark());
-        let (mut state, mut offset, limit) =
-            (State::default(), view.log_start(), broker.config().registry_limit());
-        while offset < end {
-            let slice = fetch::read(broker, view, offset, READ_BYTES, true).await.map_err(unavailable)?;
-            let replay = move || {
-                let next = log::visit_foreign(slice, offset, |record| {
-                    state.replay(record);
-                    state.memory_bytes <= limit.bytes
-                });
-                (state, next)
-            };
-            (state, offset) = broker.env().spawn_blocking(replay).await.map_err(unavailable)?;
-            if state.memory_bytes > limit.bytes {
-                return Err(not_permitted(format_args!(
-                    "the schemas take more than {} bytes: raise {} on all nodes",
-                    limit.bytes, limit.property
-                )));
-            }
-        }
-        Ok(state)
     }
 }

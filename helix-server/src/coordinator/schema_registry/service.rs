@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::replay::Replay;
 use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::image::TopicImage;
@@ -37,6 +38,8 @@ pub(crate) struct SchemaRegistry {
     pub(super) slow_reads: Budget,
     pub(super) checks: Budget,
     pub(super) costly: Budget,
+    /// The schemas of a mirror.
+    pub(super) mirrored: Arc<tokio::sync::Mutex<Replay>>,
     /// By subject.
     pub(super) valid_ids: Mutex<HashMap<String, ValidIds>>,
     /// Everything that the metadata had before this time is in the node's image.
@@ -61,6 +64,7 @@ impl SchemaRegistry {
             slow_reads: Budget::new(1),
             checks: Budget::new(1),
             costly: Budget::new(1),
+            mirrored: Arc::default(),
             valid_ids: Mutex::default(),
             current_since: tokio::sync::Mutex::default(),
         }

@@ -31,6 +31,13 @@ pub(super) struct Decided {
     pub(super) turn: Option<Permit>,
 }
 
+/// Where the state comes from.
+pub(super) enum Origin {
+    NoTopic,
+    Mirror(Arc<State>),
+    Coordinator,
+}
+
 enum Undecided {
     NotLeader,
     Late(RestError),
@@ -43,9 +50,9 @@ impl SchemaRegistry {
         sender: &Sender,
         request: &Arc<Parsed>,
         work: Work,
-        has_topic: bool,
+        origin: &Origin,
     ) -> Outcome<Option<Decided>> {
-        let attempt = |turn, time| self.decide_within(sender, request, has_topic, turn, time);
+        let attempt = |turn, time| self.decide_within(sender, request, origin, turn, time);
         if request.body.len() <= USUAL_BYTES {
             match attempt(self.turn(work).await, USUAL_CPU_TIME).await? {
                 Err(Undecided::Late(_)) => {}
@@ -78,11 +85,15 @@ impl SchemaRegistry {
         &self,
         sender: &Sender,
         request: &Arc<Parsed>,
-        has_topic: bool,
+        origin: &Origin,
         turn: Option<Permit>,
         time: Duration,
     ) -> Outcome<Result<Decided, Undecided>> {
-        let snapshot = if has_topic { self.snapshot().await } else { Some(Default::default()) };
+        let snapshot = match origin {
+            Origin::NoTopic => Some(Default::default()),
+            Origin::Mirror(state) => Some((Arc::clone(state), Revision::default())),
+            Origin::Coordinator => self.snapshot().await,
+        };
         let Some((state, revision)) = snapshot else { return Ok(Err(Undecided::NotLeader)) };
         let (broker, request, is_quick) = (self.broker(), Arc::clone(request), turn.is_none());
         let (rights, limit) = (SenderRights::new(broker, sender), broker.config().registry_limit());

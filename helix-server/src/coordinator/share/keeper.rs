@@ -8,14 +8,17 @@ use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
+use super::first_fetches::FirstFetches;
 use super::letters;
-use super::queue::{Queue, QueueState, TURN_PAUSE};
+use super::queue::{Queue, QueueState};
+use super::turns::TURN_PAUSE;
 use crate::broker::lookup;
 use crate::config::offset_reset::OffsetReset;
 use crate::coordinator::GroupCoordinators;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::groups::share::call::{LeaderCall, LeaderResponse, ShareCall, TURN_TIME};
-use crate::coordinator::groups::share::progress::{Owned, Owner, Refusal};
+use crate::coordinator::groups::share::call::{LeaderCall, LeaderResponse, ShareCall};
+use crate::coordinator::groups::share::progress::{Ends, Owned, Owner, Refusal};
+use crate::coordinator::groups::share::turns::EVERYONE;
 use crate::coordinator::node_call::{CALL_BACKOFF, Callee};
 use crate::coordinator::transactions::state::Member;
 
@@ -28,29 +31,46 @@ pub(super) struct Keeper<'a> {
     pub(super) groups: &'a GroupCoordinators,
     /// See [`Owner::sequence`].
     pub(super) sequence: &'a AtomicU64,
+    pub(super) first_fetches: &'a FirstFetches,
 }
 
 impl Keeper<'_> {
     /// Returns when the queue is unused, or may not go on.
     pub(super) async fn run(&self) -> ResponseError {
+        let (queue, mut is_loading) = (self.queue, true);
+        let ends =
+            Ends { last_stable: queue.view.last_stable(), high_watermark: queue.view.high_watermark() };
         let keep_progress = async {
-            match Box::pin(self.load()).await {
-                Ok(owner) => self.store(owner).await,
+            let loaded = tokio::select! {
+                biased;
+                loaded = Box::pin(self.load(ends)) => loaded,
+                never = Box::pin(self.first_fetches.keep_telling(queue, ends)) => match never {},
+            };
+            is_loading = loaded == Err(ResponseError::NotLeaderOrFollower);
+            match loaded {
+                Ok(owner) => tokio::select! {
+                    biased;
+                    error = self.store(owner) => error,
+                    never = Box::pin(self.first_fetches.forget(queue)) => match never {},
+                },
                 Err(error) => error,
             }
         };
-        tokio::select! {
-            biased;
-            error = keep_progress => error,
-            error = self.keep_time() => error,
-            error = letters::send_all(self.queue) => error,
+        let reason = tokio::select! {
+                biased;
+                error = keep_progress => error,
+                error = self.keep_time() => error,
+                error = letters::send_all(queue) => error,
+        };
+        queue.end(&mut queue.lock(), reason);
+        if is_loading {
+            Box::pin(self.first_fetches.tell(queue, ends)).await;
         }
+        reason
     }
 
-    async fn load(&self) -> Result<Owner, ResponseError> {
+    async fn load(&self, ends: Ends) -> Result<Owner, ResponseError> {
         let (queue, mut start, mut backoff) = (self.queue, None, CALL_BACKOFF);
-        // Records that arrive while the coordinator is away are not skipped.
-        let (last_stable, high_watermark) = (queue.view.last_stable(), queue.view.high_watermark());
         loop {
             let version = queue.lock().window.version;
             match self.ask(LeaderCall::Load { leader_epoch: queue.leader_epoch, start }).await {
@@ -68,6 +88,8 @@ impl Keeper<'_> {
                 }
                 LeaderResponse::Refused(Refusal::NeedsStart) => {
                     self.await_settings().await?;
+                    // Records that have arrived since the first fetch are not skipped.
+                    let Ends { last_stable, high_watermark } = self.first_fetches.earliest(queue, ends);
                     let latest = if queue.lock().window.settings.reads_committed {
                         last_stable
                     } else {
@@ -142,37 +164,48 @@ impl Keeper<'_> {
             if let Err(reason) = queue.stored.get() {
                 return reason;
             }
-            match self.ask(call).await {
-                LeaderResponse::Stored { has_turn } => {
-                    let was_stalled = self.end_write(has_turn.then(|| asked_at + TURN_TIME));
-                    self.note_stored(version);
-                    if has_turn || was_stalled {
-                        queue.update(|_| ());
-                    }
-                    backoff = CALL_BACKOFF;
+            let granted = match self.ask(call).await {
+                LeaderResponse::Stored { has_turn } => Vec::from_iter(has_turn.then(|| EVERYONE.to_owned())),
+                LeaderResponse::StoredWithTurns(granted) => granted,
+                LeaderResponse::Refused(Refusal::TryAgain) => {
+                    backoff.pause().await;
+                    continue;
                 }
-                LeaderResponse::Refused(Refusal::TryAgain) => backoff.pause().await,
                 _ => return ResponseError::NotLeaderOrFollower,
+            };
+            let may_deliver_more = self.end_write(granted, asked_at);
+            self.note_stored(version);
+            if may_deliver_more {
+                queue.update(|_| ());
             }
+            backoff = CALL_BACKOFF;
         }
     }
 
     fn next_write(&self, owner: Owner) -> (u64, LeaderCall) {
         let mut state = self.queue.lock();
-        let (wants_turn, progress) = (state.wants_turn(), state.window.progress(self.queue.leader_epoch));
-        (state.turn_asked_at, state.turn_until) =
-            (wants_turn.then(Instant::now), state.turn_until.filter(|_| wants_turn));
+        let (wish, progress) = (state.wish(), state.window.progress(self.queue.leader_epoch));
+        state.turns.ask(&wish);
+        if !wish.is_empty() {
+            // It ticks faster now.
+            self.queue.has_news.notify_one();
+        }
         state.storing_since.get_or_insert_with(Instant::now);
         let owner = Owner { sequence: self.sequence.fetch_add(1, Ordering::Relaxed), ..owner };
-        (state.window.version, LeaderCall::Store { owner, progress, wants_turn })
+        let call = match state.turns.are_shared {
+            true => LeaderCall::Store { owner, progress, wants_turn: !wish.is_empty() },
+            false => LeaderCall::StoreWithTurns { owner, progress, wish },
+        };
+        (state.window.version, call)
     }
 
-    /// Returns whether deliveries have paused for it.
-    fn end_write(&self, turn_until: Option<Instant>) -> bool {
+    /// Returns whether deliveries may have waited for it.
+    fn end_write(&self, granted: Vec<String>, asked_at: Instant) -> bool {
         let mut state = self.queue.lock();
-        let was_stalled = state.is_stalled();
-        (state.turn_until, state.storing_since) = (turn_until, None);
-        was_stalled
+        let have_waited = state.is_stalled() || !granted.is_empty();
+        state.turns.take(granted, asked_at);
+        state.storing_since = None;
+        have_waited
     }
 
     fn note_stored(&self, version: u64) {
@@ -215,7 +248,7 @@ impl Keeper<'_> {
         }
         let is_busy = || {
             stored < state.window.version
-                || state.turn_asked_at.is_some()
+                || state.turns.asked_at.is_some()
                 || state
                     .window
                     .open()
@@ -228,7 +261,7 @@ impl Keeper<'_> {
         }
         state.pause.take_if(|(until, _)| *until <= now);
         let locks = state.window.open().filter_map(|(_, it)| Some(it.lock.as_ref()?.1));
-        let latest = now + if state.turn_asked_at.is_some() { TURN_PAUSE } else { TICK };
+        let latest = now + if state.turns.asked_at.is_some() { TURN_PAUSE } else { TICK };
         Ok(locks.chain(state.pause.map(|(until, _)| until)).fold(latest, Instant::min))
     }
 }

@@ -17,13 +17,14 @@ use crate::coordinator::transactions::state::Member;
 use crate::ordered::CollectOrdered;
 use crate::partition::append_request::Role;
 use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
-use crate::partition::batch::stored::{Visited, for_each_within};
+use crate::partition::batch::stored::{StoredRecord, Visited, for_each_within};
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchError, ProduceRules, validate_produce};
 
 /// The usual limit of a batch of letters, and of a read for them.
 const BATCH_BYTES: usize = 256 << 10;
 /// A letter that would be larger has no copy, whatever its topic allows.
 const MAX_LETTER_BYTES: usize = 16 << 20;
+const HEADER_PREFIX: &str = "__dlq.errors.";
 const PRODUCE_VERSION: i16 = 13;
 
 /// By the offsets of their records.
@@ -94,7 +95,7 @@ fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
         ("delivery.count", deliveries.to_string()),
         ("message", cause.to_owned()),
     ];
-    let headers = headers.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into()))).into();
+    let headers = headers.map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), Some(value.into()))).into();
     Record { timestamp_ms: queue.broker.env().stamp_ms(), headers, ..Record::default() }
 }
 
@@ -165,12 +166,29 @@ fn copy(batches: Bytes, mut letters: Letters, max_bytes: usize) -> Letters {
             {
                 [letter.key, letter.value] =
                     [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
-                copied_bytes += bytes;
+                copied_bytes += bytes + add_headers(letter, &record, max_bytes);
             }
             Ok(())
         });
     }
     letters
+}
+
+/// Adds those of the record, if they fit. Returns their memory.
+fn add_headers(letter: &mut Record, record: &StoredRecord<'_>, max_bytes: usize) -> usize {
+    let (own, memory_bytes) =
+        (letter.headers.len(), record.decoded_bytes() - record.encoded.len() + record.encoded_headers.len());
+    // The record may have been a letter before.
+    let headers = record
+        .headers()
+        .filter(|(name, _)| memory_bytes <= MAX_LETTER_BYTES && !name.starts_with(HEADER_PREFIX.as_bytes()));
+    letter.headers.extend(headers.map(|(name, value)| {
+        (String::from_utf8_lossy(name).into_owned(), value.map(Bytes::copy_from_slice))
+    }));
+    if letter.size() > max_bytes {
+        letter.headers.truncate(own);
+    }
+    memory_bytes
 }
 
 async fn unpacking<T: Send + 'static>(

@@ -5,6 +5,8 @@
 //! stores the progress with the group's coordinator, ends locks, and sends dead [`letters`].
 
 pub(crate) mod acquire;
+pub(crate) mod first_fetches;
+pub(crate) mod given_up;
 pub(crate) mod held;
 mod keeper;
 pub(crate) mod letters;
@@ -16,6 +18,7 @@ pub(crate) mod service;
 pub(crate) mod session;
 #[cfg(test)]
 mod tests;
+mod turns;
 pub(crate) mod window;
 
 pub(crate) use keeper::ask_here;

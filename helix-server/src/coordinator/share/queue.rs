@@ -11,12 +11,15 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::given_up::GivenUp;
+use super::turns::Turns;
 use super::window::{Holder, Window};
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::config::group::ShareSettings;
-use crate::coordinator::groups::share::call::TURN_TIME;
+use crate::coordinator::groups::share::turns::Wish;
 use crate::coordinator::transactions::state::Member;
+use crate::levels::Level;
 use crate::log_limit::LogLimit;
 use crate::partition::consumers::ConsumerId;
 use crate::partition::view::{Leadership, PartitionView, ReadState};
@@ -27,10 +30,6 @@ pub(super) const QUEUE_BYTES: usize = 8 << 10;
 const RUN_BYTES: usize = 160;
 /// The limit of locks while the memory for them is used up.
 const SCARCE_LOCKS: i64 = 100;
-/// How often a queue asks for its turn.
-pub(super) const TURN_PAUSE: Duration = Duration::from_millis(250);
-/// After a failed last delivery, other nodes have this time to learn that the member has gone.
-const TURN_OVERLAP: Duration = Duration::from_secs(2);
 /// Deliveries pause once a write takes this long, because a later leader would repeat all that work. It is
 /// shorter than the timeout of acknowledgements.
 const STALLED_AFTER: Duration = Duration::from_secs(3);
@@ -52,6 +51,7 @@ pub(super) struct Queue {
     /// Fetches take turns, because all of them would read the same records.
     pub(super) reading: tokio::sync::Mutex<()>,
     pub(super) log: LogLimit,
+    given_up: Arc<GivenUp>,
 }
 
 pub(super) struct QueueState {
@@ -59,17 +59,13 @@ pub(super) struct QueueState {
     pub(super) readers: usize,
     /// The fetches that wait, the oldest first.
     pub(super) waiting: VecDeque<(Arc<Holder>, Arc<Notify>)>,
-    pub(super) fetched_at: Instant,
     /// A read has returned nothing. The next comes at this time, or when the partition changes.
     pub(super) pause: Option<(Instant, ReadState)>,
     /// An estimate from the last read.
     pub(super) record_bytes: usize,
     /// When the keeper has first tried the write that it waits for.
     pub(super) storing_since: Option<Instant>,
-    /// When the last write has asked for the turn, if it has.
-    pub(super) turn_asked_at: Option<Instant>,
-    pub(super) turn_until: Option<Instant>,
-    exhausted_at: Option<Instant>,
+    pub(super) turns: Turns,
     /// Why dead letters can't be written.
     pub(super) obstacle: Option<String>,
     /// The index of the metadata that the settings are from, and whether memory was scarce.
@@ -84,18 +80,16 @@ impl Queue {
         partition: Member,
         view: Arc<PartitionView>,
         memory: Permit,
+        given_up: Arc<GivenUp>,
     ) -> Self {
         let state = QueueState {
             window: Window::new(broker.share_settings(&group)),
             readers: 0,
             waiting: VecDeque::new(),
-            fetched_at: Instant::now(),
             pause: None,
             record_bytes: 1024,
             storing_since: None,
-            turn_asked_at: None,
-            turn_until: None,
-            exhausted_at: None,
+            turns: Turns::default(),
             obstacle: None,
             settings_from: None,
             memory,
@@ -114,6 +108,7 @@ impl Queue {
             has_news: Arc::default(),
             reading: tokio::sync::Mutex::new(()),
             log: LogLimit::default(),
+            given_up,
         }
     }
 
@@ -139,8 +134,8 @@ impl Queue {
             let settings = self.broker.share_settings(&self.group);
             let max_locks = if is_scarce { SCARCE_LOCKS } else { settings.max_locks };
             state.window.settings = ShareSettings { max_locks, ..settings };
+            state.turns.are_shared = self.broker.image().levels().helix() < Level::RESTRICTIONS;
         }
-        state.window.has_turn = state.turn_until.is_some_and(|until| Instant::now() < until);
         state
     }
 
@@ -149,15 +144,15 @@ impl Queue {
         let state = &mut *self.lock();
         let (version, outcome) = (state.window.version, change(state));
         self.note_exhausted(state);
-        state.window.version += u64::from(state.must_tell_of_turn());
+        let wish = state.wish();
+        state.window.version += u64::from(state.turns.must_tell(&wish));
         state.memory.resize(QUEUE_BYTES + 2 * self.group.len() + state.window.runs() * RUN_BYTES);
         if state.window.version != version {
             self.has_changes.notify_one();
         }
         // One at a time: each fetch wakes the next if it leaves records.
         if !state.waiting.is_empty()
-            && self.offer(state).is_some()
-            && let Some(at) = state.waiting.iter().position(|(holder, _)| state.window.may_take(holder))
+            && let Some(at) = self.next_served(state)
             && let Some((_, fetch)) = state.waiting.remove(at)
         {
             fetch.notify_one();
@@ -165,26 +160,28 @@ impl Queue {
         outcome
     }
 
+    /// The place of the first waiting fetch that would get records.
+    fn next_served(&self, state: &mut QueueState) -> Option<usize> {
+        self.offer(state, None)?;
+        (0..state.waiting.len()).find(|at| {
+            let holder = Arc::clone(&state.waiting[*at].0);
+            self.offer(state, Some(&holder)).is_some()
+        })
+    }
+
     fn note_exhausted(&self, state: &mut QueueState) {
-        for offset in state.window.exhausted.drain(..).flatten() {
-            state.exhausted_at = state.turn_asked_at.map(|_| Instant::now());
-            self.broker.metrics().delivery_limit_reached();
-            if let Some(suppressed) = self.log.admit() {
-                let (group, Member { topic, partition, .. }) = (&*self.group, &self.partition);
-                tracing::warn!(
-                    group,
-                    topic,
-                    partition,
-                    offset,
-                    suppressed,
-                    "a record has reached share.delivery.count.limit"
-                );
-            }
+        if !state.window.exhausted.is_empty() {
+            self.given_up.note(
+                &self.broker,
+                &self.group,
+                &self.partition,
+                &std::mem::take(&mut state.window.exhausted),
+            );
         }
     }
 
-    /// The next offsets to deliver.
-    pub(super) fn offer(&self, state: &QueueState) -> Option<Range<i64>> {
+    /// The next offsets to deliver to this member, or to any.
+    pub(super) fn offer(&self, state: &mut QueueState, to: Option<&Holder>) -> Option<Range<i64>> {
         let is_paused = |(until, seen)| Instant::now() < until && seen == self.view.read_state();
         if state.pause.is_some_and(is_paused) || state.is_stalled() {
             return None;
@@ -194,7 +191,12 @@ impl Queue {
         } else {
             self.view.high_watermark()
         };
-        state.window.offer(0..end).map(|(offsets, _)| offsets)
+        state.window.has_turn = state.turns.has(to);
+        state
+            .window
+            .offer(0..end)
+            .filter(|_| to.is_none_or(|it| state.window.may_take(it)))
+            .map(|(offsets, _)| offsets)
     }
 
     pub(super) fn end(&self, state: &mut QueueState, reason: ResponseError) {
@@ -209,20 +211,7 @@ impl QueueState {
             && !planted("delivers-while-stalled")
     }
 
-    pub(super) fn wants_turn(&self) -> bool {
-        let is_fetched =
-            || self.readers > 0 && (!self.waiting.is_empty() || self.fetched_at.elapsed() < TURN_TIME);
-        self.exhausted_at.is_some_and(|at| at.elapsed() < TURN_OVERLAP)
-            || self
-                .window
-                .open()
-                .any(|(_, it)| self.window.needs_turn(it) && (it.lock.is_some() || is_fetched()))
-    }
-
-    fn must_tell_of_turn(&self) -> bool {
-        match (self.wants_turn(), self.turn_asked_at) {
-            (true, Some(at)) => !self.window.has_turn && at.elapsed() >= TURN_PAUSE,
-            (wants, asked_at) => wants != asked_at.is_some(),
-        }
+    pub(super) fn wish(&mut self) -> Wish {
+        self.turns.wish(&self.window, self.pause.is_none(), self.waiting.iter().map(|(it, _)| &**it))
     }
 }

@@ -82,7 +82,8 @@ impl Reader {
     /// Its records count as failed deliveries.
     pub(super) fn leave(&self) {
         self.has_left.store(true, Ordering::Relaxed);
-        self.queue.update(|QueueState { window, .. }| {
+        self.queue.update(|QueueState { window, turns, .. }| {
+            turns.note_leaving(&self.holder);
             window.end_locks(|holder, _| *holder == *self.holder);
             if self.has_released.load(Ordering::Relaxed) {
                 window.suspect_released();
@@ -98,20 +99,23 @@ impl Reader {
         !self.has_left.load(Ordering::Relaxed) && state.window.may_take(&self.holder)
     }
 
-    fn offer_in(&self, state: &QueueState) -> Result<Option<Range<i64>>, ResponseError> {
-        self.queue.check().map(|_| self.queue.offer(state).filter(|_| self.may_take(state)))
+    fn offer_in(&self, state: &mut QueueState) -> Result<Option<Range<i64>>, ResponseError> {
+        self.queue.check().map(|_| {
+            self.queue.offer(state, Some(&self.holder)).filter(|_| !self.has_left.load(Ordering::Relaxed))
+        })
     }
 
     pub(super) fn offer(&self) -> Result<Option<Range<i64>>, ResponseError> {
-        let mut state = self.queue.lock();
-        state.fetched_at = Instant::now();
-        self.offer_in(&state)
+        if self.queue.lock().window.has_waiting_suspects() {
+            self.queue.update(|state| state.turns.note_fetch(&self.holder));
+        }
+        self.offer_in(&mut self.queue.lock())
     }
 
     /// Notifies the fetch when it is the next to get records.
     pub(super) fn wait(&self, fetch: &Arc<Notify>) {
         let mut state = self.queue.lock();
-        match self.offer_in(&state) {
+        match self.offer_in(&mut state) {
             Ok(None) => state.waiting.push_back((Arc::clone(&self.holder), Arc::clone(fetch))),
             _ => fetch.notify_one(),
         }
@@ -151,6 +155,7 @@ impl Reader {
             state.record_bytes = slice.bytes.div_ceil(offsets.max(1) as usize);
             queue.check().map(|_| {
                 if self.may_take(state) {
+                    state.window.has_turn = state.turns.has(Some(&self.holder));
                     state.window.acquire(&self.holder, from, &batches, demand, Instant::now())
                 } else {
                     Acquired::new()
@@ -173,7 +178,7 @@ impl Reader {
         if state.window.version != version {
             self.queue.has_changes.notify_one();
         }
-        Ok(self.offer_in(&state)?.and_then(|Range { start, .. }| {
+        Ok(self.offer_in(&mut state)?.and_then(|Range { start, .. }| {
             let records = state.window.wanted(start, demand.records, is_first)? as usize;
             Some((start, records * state.record_bytes + SPARE_BYTES, state.window.settings.reads_committed))
         }))

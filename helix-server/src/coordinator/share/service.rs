@@ -9,6 +9,8 @@ use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::first_fetches::FirstFetches;
+use super::given_up::GivenUp;
 use super::held::Held;
 use super::keeper::Keeper;
 use super::queue::{QUEUE_BYTES, Queue};
@@ -31,6 +33,8 @@ pub(crate) struct Shares {
     groups: Arc<GroupCoordinators>,
     sessions: Mutex<BTreeMap<SessionKey, Arc<ShareSession>>>,
     queues: Mutex<Queues>,
+    pub(crate) first_fetches: FirstFetches,
+    pub(crate) given_up: Arc<GivenUp>,
     room: Room,
     refusals: LogLimit,
     sequence: AtomicU64,
@@ -46,6 +50,8 @@ impl Shares {
             groups,
             sessions: Mutex::default(),
             queues: Mutex::default(),
+            first_fetches: FirstFetches::new(),
+            given_up: Arc::default(),
             refusals: LogLimit::default(),
             sequence: 1.into(),
             is_closing: false.into(),
@@ -185,6 +191,7 @@ impl Shares {
             partition,
             view,
             self.room.hold(QUEUE_BYTES),
+            Arc::clone(&self.given_up),
         ));
         let reader = Reader::new(&queue, &session.holder)?;
         if let Some(old) = queues.insert(key, Arc::clone(&queue)) {
@@ -196,7 +203,12 @@ impl Shares {
     }
 
     async fn keep(self: Arc<Self>, queue: Arc<Queue>, mut stop: watch::Receiver<bool>) {
-        let keeper = Keeper { queue: &queue, groups: &self.groups, sequence: &self.sequence };
+        let keeper = Keeper {
+            queue: &queue,
+            groups: &self.groups,
+            sequence: &self.sequence,
+            first_fetches: &self.first_fetches,
+        };
         let reason = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => ResponseError::NotLeaderOrFollower,

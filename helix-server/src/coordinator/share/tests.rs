@@ -5,10 +5,12 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use tokio::time::Instant;
 
+use super::turns::Turns;
 use super::window::Acknowledgement::{self, Accept, Reject, Release, Renew};
 use super::window::{Acquired, Batch, Demand, Holder, Window};
 use crate::config::BrokerConfig;
 use crate::config::group::ShareSettings;
+use crate::coordinator::groups::share::turns::TURN_TIME;
 
 fn window() -> Window {
     let mut window = Window::new(ShareSettings::of(&BrokerConfig::default(), &BTreeMap::new()));
@@ -97,6 +99,25 @@ fn a_renewal_extends_only_its_own_locks() {
     assert!(window.acknowledge(&holder, &vec![(1..2, Renew)], deadline));
     window.end_locks(|_, until| until <= deadline);
     assert_eq!(fetch(&mut window, &holder, 0..3, 3, true), [(0..1, 2), (2..3, 2)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_cannot_read_or_has_long_had_a_member_gives_its_turn_up() {
+    let (mut window, holder, mut turns) = (window(), holder(), Turns::default());
+    window.settings.delivery_limit = 2;
+    fetch(&mut window, &holder, 0..2, 2, true);
+    window.end_locks(|_, _| true);
+    turns.note_fetch(&holder);
+    assert!(turns.wish(&window, false, [].into_iter()).is_empty());
+    let wish = turns.wish(&window, true, [].into_iter());
+    turns.take(wish.candidates, Instant::now() + TURN_TIME);
+    fetch(&mut window, &holder, 0..2, 1, true);
+    assert!(turns.wish(&window, true, [].into_iter()).kept.len() == 1 && turns.has(Some(&holder)));
+    tokio::time::advance(TURN_TIME).await;
+    assert!(acknowledge(&mut window, &holder, 0..1, Accept));
+    assert!(turns.wish(&window, true, [].into_iter()).is_empty() && !turns.has(Some(&holder)));
+    tokio::time::advance(TURN_TIME).await;
+    assert!(!turns.wish(&window, true, [].into_iter()).is_empty());
 }
 
 proptest! {

@@ -78,7 +78,7 @@ pub(crate) struct Demand {
 #[derive(Debug)]
 pub(super) struct Window {
     pub(super) settings: ShareSettings,
-    /// Whether suspects may get their last deliveries.
+    /// Whether the member that is being served may get suspects on their last deliveries.
     pub(super) has_turn: bool,
     /// It rises with each change that has to be stored.
     pub(super) version: u64,
@@ -139,6 +139,10 @@ impl Window {
 
     pub(super) fn needs_turn(&self, state: &State) -> bool {
         state.fate == Fate::Suspect && self.narrowed(state, 1).is_some()
+    }
+
+    pub(super) fn has_waiting_suspects(&self) -> bool {
+        self.open().any(|(_, it)| it.is_available() && self.needs_turn(it))
     }
 
     fn is_last(&self, state: &State) -> bool {

@@ -5,6 +5,7 @@ pub(super) mod adoption;
 mod ambiguity;
 #[cfg(test)]
 mod client_tests;
+pub(crate) mod collisions;
 mod compatibility;
 mod contexts;
 mod contract_shape;
@@ -25,6 +26,6 @@ mod register;
 pub(super) mod routes;
 mod sent;
 mod settings;
-pub(super) mod state;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;

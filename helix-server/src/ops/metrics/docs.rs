@@ -75,8 +75,9 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ),
             ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
             ("kafka_consumergroup_lag", "Shows which partitions are late. See [Lag](#lag)."),
+            ("helix_share_records_exhausted_total", ""),
             (
-                "helix_share_records_exhausted_total",
+                "helix_share_group_records_exhausted_total",
                 "The log names them. See [Dead letters](share-groups.md#dead-letters).",
             ),
             ("kafka_consumergroup_lag_sum", "For dashboards with many partitions."),
@@ -317,6 +318,7 @@ fn exported() -> String {
     let metrics = Metrics::new([ApiKey::Produce]);
     metrics.request_error(ApiKey::Produce, 19);
     metrics.started(1000);
+    metrics.delivery_limit_reached("group", "topic");
     metrics.watch_wal(WalStats::default);
     metrics.watch_history(Default::default);
     metrics.watch_conditions(Vec::new);

@@ -96,7 +96,7 @@ fn state(
     } else if status.is_filling {
         ("filling", "copying the compacted records from another replica")
     } else if !rules.is_enabled {
-        ("disabled", "log.cleaner.enable is false on this node")
+        ("disabled", "log.cleaner.enable is false on some node")
     } else if status.activity == Activity::Running {
         ("running", "compacting")
     } else if status.activity == Activity::Waiting {

@@ -16,6 +16,8 @@ fn seeds() -> Vec<Vec<u8>> {
     let offset = [&b"\x0C\0\x01\0\x01g\0\x01t\0\0\0\0\0\x03"[..], &[0; 22]].concat();
     vec![
         export.to_vec(),
+        b"KAFKA_ADVERTISED_LISTENERS=A://:1,B://b:2".to_vec(),
+        b"KAFKA_INITIAL_CONTROLLERS=0@a:1:b,[::1]:5".to_vec(),
         offset,
         b"\xFF\xFE{\0}\0\r\0".to_vec(),
         b"\0\0\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x05\xFF\xFF\xFF\xFF".to_vec(),

@@ -22,7 +22,9 @@ fn run(input: &[u8]) {
         3 => drop(within(most_bytes, || jwks::read_keys(rest))),
         4 => match host::address(&text) {
             Some(address) => assert!(host::is_same(&text, &address.to_string())),
-            None => assert!(text == host::ANY_HOST || host::never_matches(&text).is_some()),
+            None => assert!(
+                text == host::ANY_HOST || host::never_matches(&text).is_some() || text.starts_with("range:")
+            ),
         },
         _ => {
             let subject = Subject { name: r"CN=a\=b".to_owned(), alias: "CN=a=b".to_owned() };

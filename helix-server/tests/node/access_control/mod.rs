@@ -6,6 +6,7 @@ mod large_requests;
 mod logins;
 mod patterns;
 mod properties;
+mod restrictions;
 mod rights;
 pub(crate) mod server;
 mod spellings;

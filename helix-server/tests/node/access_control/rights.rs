@@ -50,7 +50,7 @@ async fn rules_for_ipv4_clients_apply_on_an_ipv6_socket() {
 async fn a_host_that_never_matches_is_refused_or_marked() {
     let mut server = Server::started(&format!("{LOGINS}{RIGHTS}")).await;
     let rule = "--deny-principal alice --operation All --topic orders --host";
-    for host in ["localhost", "10.0.0.0/8", "10.0.*", "10.0.0.1:9092", "10.0.0.1,10.0.0.2"] {
+    for host in ["localhost", "10.0.0.0/33", "10.0.*", "10.0.0.1:9092", "10.0.0.1,10.0.0.2"] {
         assert!(server.run(&format!("acls add {rule} {host}")).error().contains("never matches"), "{host}");
     }
     let acl = AclCreation::default()

@@ -3,7 +3,9 @@
 mod access;
 mod backups;
 mod copying;
+mod losses;
 mod refusals;
+mod standby;
 mod troubles;
 
 use std::path::Path;
@@ -62,18 +64,16 @@ impl Pair {
 
     /// A running copier, and the address of its metrics.
     fn copier(&self) -> (Process, String) {
+        self.copier_with(&[])
+    }
+
+    fn copier_with(&self, flags: &[&str]) -> (Process, String) {
         let (source, helix, http) = (&self.source.node.kafka, &self.helix.node.kafka, free_address());
         (
-            Process::start(&mut program(&[
-                "mirror",
-                "run",
-                "--source",
-                source,
-                "-b",
-                helix,
-                "--metrics-listen",
-                &http,
-            ])),
+            Process::start(
+                program(&["mirror", "run", "--source", source, "-b", helix, "--metrics-listen", &http])
+                    .args(flags),
+            ),
             http,
         )
     }

@@ -15,6 +15,7 @@ mod demoted;
 mod ledger;
 mod mirrored;
 mod moved;
+mod ranged;
 mod registered;
 mod shared;
 mod tiered;
@@ -100,6 +101,9 @@ fn open(stored: &str) {
         moved::check(&cluster);
     }
     write_and_open_again(&mut cluster);
+    if version >= ranged::FROM {
+        ranged::check(&mut cluster);
+    }
 }
 
 #[test]
@@ -108,6 +112,7 @@ fn data_of_this_version_can_be_opened() {
         let mut cluster = prepare(&format!("stored-now-{nodes}"), nodes);
         cluster.start_all().or_panic();
         await_newest_level(&cluster);
+        ranged::write(&mut cluster);
         demoted::write(&cluster);
         contents::take_over(&mut cluster);
         contents::found(&cluster);
@@ -137,6 +142,7 @@ fn data_of_this_version_can_be_opened() {
         demoted::check(&cluster);
         mirrored::check(&cluster);
         write_and_open_again(&mut cluster);
+        ranged::check(&mut cluster);
     }
 }
 

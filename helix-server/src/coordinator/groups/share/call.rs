@@ -1,20 +1,17 @@
 //! The calls about a share group, and their responses.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::progress::{Owned, Owner, Progress, Refusal};
+use super::turns::Wish;
 use crate::coordinator::groups::call::{GroupError, OffsetResults};
 use crate::coordinator::groups::committed::{self, CommitOffsets, OffsetKey};
 use crate::coordinator::groups::consumer::call::{Beat, ConsumerHeartbeat, DescribedConsumers};
 use crate::coordinator::machine::Reply;
 use crate::coordinator::transactions::state::Member;
 use crate::ops::share_offsets::Backlog;
-
-/// A leader uses its turn for this long after it has asked. The coordinator reserves it for twice as long.
-pub(crate) const TURN_TIME: Duration = Duration::from_secs(5);
 
 /// The start offset in each partition.
 pub(crate) type Starts = Vec<(OffsetKey, Start)>;
@@ -44,8 +41,10 @@ pub(crate) enum ShareCall {
 pub(crate) enum LeaderCall {
     /// `start` counts only if there is no progress yet.
     Load { leader_epoch: i32, start: Option<i64> },
-    /// Only the partition that has the turn gives suspects their last delivery, so no member holds two.
+    /// Below level 18, all members share one turn.
     Store { owner: Owner, progress: Progress, wants_turn: bool },
+    /// A member gets suspects only from the partition that has its turn, so a crash has one possible cause.
+    StoreWithTurns { owner: Owner, progress: Progress, wish: Wish },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +52,7 @@ pub(crate) enum LeaderResponse {
     Loaded(Owned),
     Stored { has_turn: bool },
     Refused(Refusal),
+    StoredWithTurns(Vec<String>),
 }
 
 impl ShareCall {

@@ -7,3 +7,4 @@ mod model;
 pub(crate) mod progress;
 mod route;
 mod store;
+pub(crate) mod turns;

@@ -51,6 +51,13 @@ impl Progress {
     }
 }
 
+/// Where a partition ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Ends {
+    pub(crate) high_watermark: i64,
+    pub(crate) last_stable: i64,
+}
+
 /// Orders the writes of one progress.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Owner {

@@ -1,8 +1,9 @@
 //! Loads and stores progress for the leaders of partitions. Both write, so a deposed coordinator confirms
 //! neither.
 
-use super::call::{LeaderCall, LeaderResponse, ShareCall, TURN_TIME};
+use super::call::{LeaderCall, LeaderResponse, ShareCall};
 use super::progress::{Owned, Owner, PROGRESS_TAG, Progress, Refusal};
+use super::turns::{EVERYONE, Wish};
 use crate::coordinator::groups::Groups;
 use crate::coordinator::groups::call::GroupCall;
 use crate::coordinator::groups::committed::{CommittedOffset, OffsetKey};
@@ -72,10 +73,19 @@ impl Groups {
             }
             (LeaderCall::Store { owner, progress, wants_turn }, owned) => {
                 let owned = owned.ok_or(Refusal::Fenced)?.store(owner, progress)?;
-                group.turn.take_if(|(holder, until)| *holder == partition.group || *until <= now.instant);
-                let has_turn = wants_turn && group.turn.is_none();
-                group.turn = group.turn.or(has_turn.then(|| (partition.group, now.instant + 2 * TURN_TIME)));
+                let wish = Wish {
+                    candidates: Vec::from_iter(wants_turn.then(|| EVERYONE.to_owned())),
+                    ..Wish::default()
+                };
+                let has_turn = !group.turns.grant(partition.group, wish, now.instant).is_empty();
                 Ok((owned, LeaderResponse::Stored { has_turn }))
+            }
+            (LeaderCall::StoreWithTurns { owner, progress, wish }, owned) => {
+                let owned = owned.ok_or(Refusal::Fenced)?.store(owner, progress)?;
+                Ok((
+                    owned,
+                    LeaderResponse::StoredWithTurns(group.turns.grant(partition.group, wish, now.instant)),
+                ))
             }
         }
     }

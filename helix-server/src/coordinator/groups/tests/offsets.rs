@@ -77,10 +77,11 @@ fn offsets_are_deleted_with_their_topic() {
 }
 
 #[test]
-fn only_the_offsets_that_members_read_hold_up_compaction() {
-    for (has_members, expected) in
-        [(true, vec![(key("topic"), 5), (OffsetKey { partition: 1, ..key("topic") }, 0)]), (false, vec![])]
-    {
+fn what_members_read_and_what_a_stopped_group_has_committed_holds_up_compaction() {
+    for (has_members, expected) in [
+        (true, vec![(key("topic"), 5), (OffsetKey { partition: 1, ..key("topic") }, 0)]),
+        (false, vec![(key("other"), 5), (key("topic"), 5)]),
+    ] {
         let mut world = World::new();
         let (member, generation) =
             if has_members { (world.stable(1)[0].member.clone(), 1) } else { (String::new(), -1) };

@@ -10,7 +10,7 @@ use crate::client::topics::TopicPartition;
 use crate::mirror::lookups::{Found, Lookup};
 use crate::ops::tier_report::WHOLE_SIZE_TAG;
 
-pub(super) struct Sizes;
+pub(crate) struct Sizes;
 
 impl Lookup for Sizes {
     type Request = DescribeLogDirsRequest;

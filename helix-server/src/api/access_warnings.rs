@@ -1,0 +1,100 @@
+//! Warns of restrictions that protect less than they seem to.
+
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::context::Services;
+use crate::config::authorizer::PeerSecurity;
+use crate::controller::image::ClusterImage;
+use crate::coordinator::node_call::Callee;
+use crate::ops::move_report::Warning;
+use crate::ops::node_access::{self, NodeAccess};
+use crate::ordered::CollectOrdered;
+use crate::security::acl::{Acl, Permission};
+use crate::security::host;
+use crate::versioned;
+
+const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_NAMED: usize = 5;
+
+pub(crate) fn here(Services { broker, users, .. }: &Services) -> NodeAccess {
+    let (config, started) = (broker.config(), broker.live_config().started());
+    let is_secured = started.listeners.iter().any(|it| it.protocol.has_login() || it.protocol.has_tls());
+    let given = config.connection_limits();
+    NodeAccess {
+        users: digest(&SHA256, &versioned::encode(&Vec::from_iter(users.users().salts_in_file())))
+            .as_ref()
+            .to_vec(),
+        has_open_peer_port: is_secured
+            && started.peer_listen.is_some()
+            && config.peer_security != PeerSecurity::Tls,
+        waiting: given
+            .unusual()
+            .filter(|_| broker.connection_limits(&config) != given)
+            .map(str::to_owned)
+            .collect(),
+    }
+}
+
+/// Of the nodes that answer. Only a user who `sees_configs` learns where the weak spots are.
+pub(crate) async fn of_cluster(services: &Services, sees_configs: bool) -> Vec<Warning> {
+    let (broker, image) = (&services.broker, services.broker.image());
+    let others = Vec::from_iter(
+        image.brokers().map(|it| it.node).filter(|it| *it != broker.node() && broker.is_running(*it)),
+    );
+    let ask = async |node| Some((node, timeout(PATIENCE, Callee::new(broker, node).access()).await.ok()??));
+    let nodes = join_all(others.into_iter().map(ask))
+        .await
+        .into_iter()
+        .flatten()
+        .chain([(broker.node(), here(services))]);
+    let mut all = node_access::warnings(&nodes.collect_map());
+    all.extend(idle_acls(&image));
+    if sees_configs || all.is_empty() {
+        return all;
+    }
+    vec![Warning {
+        title: "Some restrictions are incomplete".to_owned(),
+        advice: "With the right DescribeConfigs on the cluster, you see which.".to_owned(),
+    }]
+}
+
+fn idle_acls(image: &ClusterImage) -> Vec<Warning> {
+    let idle =
+        Vec::from_iter(image.access().acls.iter().filter(|it| host::never_matches(&it.host).is_some()));
+    let kinds = [
+        (
+            Permission::Deny,
+            true,
+            "deny a range of hosts from feature level 18 on",
+            "Check that they shut out no client by mistake",
+        ),
+        (Permission::Deny, false, "deny nothing, because their hosts never match", "Replace them"),
+        (
+            Permission::Allow,
+            true,
+            "for a range of hosts allow nothing",
+            "At feature level 18, add those again that you want, and remove the others",
+        ),
+    ];
+    let warning = |(permission, is_range, what, advice): (_, _, &str, &str)| {
+        let found = Vec::from_iter(
+            idle.iter()
+                .filter(|it| it.permission == permission && host::range(&it.host).is_some() == is_range),
+        );
+        let named = found.iter().take(MAX_NAMED).map(|Acl { principal, host, name, .. }| {
+            format!("{principal:.100} from {host:.100} on {name:.100}")
+        });
+        (!found.is_empty()).then(|| Warning {
+            title: format!("{} ACL(s) {what}", found.len()),
+            advice: format!(
+                "{advice}: {}. `helix-server acls list` marks all.",
+                Vec::from_iter(named).join(", ")
+            ),
+        })
+    };
+    kinds.into_iter().filter_map(warning).collect()
+}

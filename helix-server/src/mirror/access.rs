@@ -1,0 +1,34 @@
+//! Users, ACLs and quotas as data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::acls;
+use super::quotas::{self, Quota};
+use super::site::Site;
+use super::users::{self, Users};
+use crate::security::acl::Acl;
+use crate::security::scram::ScramCredential;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Access {
+    /// Only a super user who has logged in gets the credentials.
+    pub(crate) users: BTreeMap<String, Vec<ScramCredential>>,
+    /// `None` without an authorizer.
+    pub(crate) acls: Option<BTreeSet<Acl>>,
+    pub(crate) quotas: BTreeMap<Quota, f64>,
+}
+
+impl Access {
+    /// With an authorizer it needs a super user, because hidden topics would look deleted.
+    pub(crate) async fn read(site: &mut Site) -> Result<Self, String> {
+        let (response, acls) = (site.any(&users::request(), 0..=0).await?, acls::list(site).await);
+        let users = Users::of(&response);
+        if !users.is_super && (response.error_code != 0 || matches!(acls, Ok(Some(_)))) {
+            return Err(site.side.says("it has an authorizer: log in as a member of super.users, and upgrade nodes of earlier releases"));
+        }
+        site.side.check(response.error_code, None)?;
+        Ok(Self { users: users.stored, acls: acls?, quotas: quotas::list(site).await? })
+    }
+}

@@ -1,0 +1,84 @@
+//! What a copier knew last. It keeps that in a hidden setting of one of its mirrors, where it outlives the
+//! source and the copier.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::DescribeConfigsRequest;
+use serde::{Deserialize, Serialize};
+
+use super::listing::Listing;
+use super::site::Site;
+use super::topics::{self, TOPICS_PER_REQUEST};
+use crate::client::cluster::text;
+use crate::config::topic::{MIRROR, MIRROR_REPORT};
+use crate::ops::mirror_fields::{tag_value, tagged};
+
+/// For the differences. The metadata's log gets them every minute.
+const MAX_TEXT_BYTES: usize = 4000;
+
+/// It is stored as JSON, so that fields can be added.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) scope: Scope,
+    /// When the source last answered.
+    pub(crate) checked_ms: i64,
+    /// The mirrors have all records that their sources had at this time.
+    pub(crate) complete_ms: Option<i64>,
+    pub(crate) lag: Option<i64>,
+    pub(crate) differences: Vec<String>,
+}
+
+/// The mirrors of a copier.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Scope {
+    pub(crate) cluster_id: String,
+    pub(crate) topics: Vec<String>,
+    pub(crate) excluded: Vec<String>,
+}
+
+pub(crate) fn shortened(mut lines: Vec<String>) -> Vec<String> {
+    let mut bytes = 0;
+    let fitting = lines.iter().take_while(|line| {
+        bytes += line.len();
+        bytes <= MAX_TEXT_BYTES
+    });
+    let more = lines.split_off(fitting.count()).len();
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    lines
+}
+
+/// By the mirrors that hold them. Only a login that may copy sees any.
+pub(crate) async fn load(helix: &mut Site, listing: &Listing) -> Result<BTreeMap<String, Report>, String> {
+    let (mirrors, mut reports) =
+        (listing.all_topics().filter(|(_, it)| it.source.is_some()), BTreeMap::new());
+    for some in Vec::from_iter(mirrors).chunks(TOPICS_PER_REQUEST) {
+        let resources = some.iter().map(|(name, _)| topics::resource(name, Some(vec![text(MIRROR)])));
+        let request = DescribeConfigsRequest::default()
+            .with_resources(resources.collect())
+            .with_unknown_tagged_fields(tagged(&()));
+        for result in helix.any(&request, 4..=4).await?.results {
+            let report = tag_value::<String>(&result.unknown_tagged_fields)
+                .and_then(|it| serde_json::from_str(&it).ok());
+            reports.extend(report.map(|it| (result.resource_name.to_string(), it)));
+        }
+    }
+    Ok(reports)
+}
+
+/// Stores the report only if a mirror `may_hold` it.
+pub(crate) async fn store(
+    helix: &mut Site,
+    listing: &Listing,
+    report: &Report,
+    may_hold: &dyn Fn(&str) -> bool,
+) -> Result<(), String> {
+    let stored = load(helix, listing).await?;
+    let mirrors =
+        listing.all_topics().filter(|(name, it)| it.mirrors(&report.scope.cluster_id) && may_hold(name));
+    // Its own place, then a free one, then that of the oldest other report.
+    let rank =
+        |name: &String| stored.get(name).map_or((true, 0), |it| (it.scope != report.scope, it.checked_ms));
+    let Some((name, mirror)) = mirrors.min_by_key(|(name, _)| rank(name)) else { return Ok(()) };
+    let json = serde_json::to_string(report).expect("it is plain data");
+    topics::alter(helix, name, mirror.id, vec![(MIRROR_REPORT, Some(&json))]).await
+}
