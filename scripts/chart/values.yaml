@@ -1,5 +1,8 @@
 # docs/kubernetes.md explains the Secrets, and how to grow and shrink.
 
+# The name of the objects and volumes, so it can't change later. By default that of the release.
+fullnameOverride: ""
+
 # 1, or 3 and more.
 nodes: 3
 
@@ -31,6 +34,8 @@ tls:
   peerSecret: ""
   # A running cluster needs one upgrade with `both` between no peerSecret and `tls`.
   peerSecurity: tls
+  # Also accepts clients without TLS and login, while they move. Outside clients need external.open too.
+  alsoPlaintext: false
 
 logins:
   # A Secret with `users`, a users file, and `password`, that of the administrator without a line break.
@@ -42,6 +47,8 @@ logins:
 
 # An upgrade that removes TLS, logins or ACLs is refused, unless this is the number of its revision.
 lessSecureRevision: 0
+# One that drops a value that protects data is refused, unless this is the code from its message.
+acceptDataRisk: ""
 
 # A Service for each node, for clients outside the cluster. {node} stands for the node's number.
 external:
@@ -55,6 +62,8 @@ external:
   # The NodePort of node 0. The others count up from it.
   firstNodePort: 30094
   annotations: {}
+  # A Secret with tls.crt and tls.key that these clients see in place of tls.secret.
+  tlsSecret: ""
   # Without logins, everyone who reaches these Services can read and delete all records. This agrees to that.
   open: false
 
@@ -101,5 +110,9 @@ podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 # For the nodes. By default they prefer different machines.
 affinity: {}

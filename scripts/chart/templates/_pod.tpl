@@ -1,16 +1,26 @@
 {{/* What the nodes and the backup have in common. */}}
 
+{{/* A dependency has the same default: with another one, existing releases would leave their volumes. */}}
+{{- define "helix.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
+{{/* What --set needs before the values of this chart: nothing, or "ALIAS." in a dependency. */}}
+{{- define "helix.prefix" -}}
+{{ range dir .Template.BasePath | splitList "/charts/" | rest }}{{ . }}.{{ end }}
+{{- end }}
+
 {{- define "helix.domain" -}}
-{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
+{{ include "helix.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{- define "helix.service" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.svc
+{{ include "helix.name" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{- define "helix.labels" -}}
 app.kubernetes.io/name: helix
-app.kubernetes.io/instance: {{ quote .Release.Name }}
+app.kubernetes.io/instance: {{ quote (include "helix.name" .) }}
 {{- end }}
 
 {{- define "helix.nodeLabels" -}}
@@ -31,6 +41,9 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{ toYaml (pick .Values "serviceAccountName" "nodeSelector" "tolerations") }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}

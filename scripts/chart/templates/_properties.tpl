@@ -9,7 +9,7 @@
 {{- end }}
 
 {{- define "helix.chartProperties" -}}
-{{- $name := .Release.Name }}
+{{- $name := include "helix.name" . }}
 {{- $service := include "helix.service" . }}
 {{- $protocol := include "helix.protocol" . -}}
 listeners: INTERNAL://0.0.0.0:9092{{ if .Values.external.enabled }},EXTERNAL://0.0.0.0:9094{{ end }}
@@ -20,6 +20,15 @@ helix.console.hosts: {{ $name }},{{ $name }}.{{ .Release.Namespace }},{{ $servic
 {{- if .Values.tls.secret }}
 ssl.keystore.location: /etc/helix/tls
 helix.http.ssl.keystore.location: /etc/helix/tls
+{{- end }}
+{{- if and .Values.external.enabled .Values.external.tlsSecret }}
+listener.name.external.ssl.keystore.location: /etc/helix/external
+{{- end }}
+{{- if and .Values.tls.secret .Values.tls.alsoPlaintext }}
+listener.name.internal.helix.also.accept: PLAINTEXT
+{{- if and .Values.external.enabled .Values.external.open }}
+listener.name.external.helix.also.accept: PLAINTEXT
+{{- end }}
 {{- end }}
 {{- if .Values.tls.peerSecret }}
 helix.peer.ssl.keystore.location: /etc/helix/peer
@@ -41,14 +50,17 @@ helix.remote.store: {{ quote . }}
 {{- end }}
 {{- end }}
 
+{{- define "helix.ofPods" -}}
+^(advertise|advertised.listeners|(broker|node).id|controller\..*|data.dir|(http.)?listen|log.dirs?|peer.advertise|peers)$
+{{- end }}
+
 {{- define "helix.serverProperties" -}}
 {{- $all := fromYaml (include "helix.chartProperties" .) }}
 {{- $separators := dict "super.users" ";" "sasl.enabled.mechanisms" "," "helix.console.hosts" "," }}
-{{- $ofPods := `^(advertise|advertised.listeners|(broker|node).id|controller\..*|data-dir|(http-)?listen|log.dirs?|peer-advertise|peers)$` }}
 {{- range $name, $value := .Values.config }}
   {{- if and (hasKey $all $name) (hasKey $separators $name) }}
     {{- $value = print (get $all $name) (get $separators $name) $value }}
-  {{- else if or (hasKey $all $name) (regexMatch $ofPods $name) }}
+  {{- else if or (hasKey $all $name) (regexMatch (include "helix.ofPods" $) $name) }}
     {{- fail (printf "The chart sets %s itself: remove it from config." $name) }}
   {{- end }}
   {{- if kindIs "float64" $value }}
@@ -72,5 +84,38 @@ ssl.truststore.location=/etc/helix/tls/ca.crt
 {{- if .Values.logins.secret }}
 sasl.mechanism=SCRAM-SHA-512
 sasl.username={{ .Values.logins.admin }}
+{{- end }}
+{{- end }}
+
+{{/* One spelling for a setting, its property and its variables. */}}
+{{- define "helix.canonical" -}}
+{{ regexReplaceAll `^(helix|kafka\.cfg|kafka)\.` (lower . | replace "_" "." | replace "-" ".") "" }}
+{{- end }}
+
+{{/* The names that have a value in `properties` or `env`, separated by spaces. */}}
+{{- define "helix.given" -}}
+{{ range regexFindAll `(?m)^[\w.-]+= *\S` .properties -1 }}{{ splitList "=" . | first }} {{ end }}
+{{- range .env }}{{ if or .valueFrom (trim (.value | default "")) }}{{ .name }} {{ end }}{{ end }}
+{{- end }}
+
+{{/* Those names, for the values of this revision. */}}
+{{- define "helix.newSettings" -}}
+{{ include "helix.given" (dict "properties" (include "helix.serverProperties" .) "env" .Values.extraEnv) }}
+{{- if .Values.racksFromZones }}HELIX_RACK {{ end }}
+{{- if .Values.backup.url }}backup.url{{ end }}
+{{- end }}
+
+{{/* Those with which the volumes were last used. */}}
+{{- define "helix.oldSettings" -}}
+{{- $name := include "helix.name" . }}
+{{- $namespace := .Release.Namespace }}
+{{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- $properties := dig "metadata" "annotations" "server.properties" "" .spec.template }}
+  {{- include "helix.given" (dict "properties" $properties "env" (first .spec.template.spec.containers).env) }}
+  {{- if lookup "apps/v1" "Deployment" $namespace (print $name "-backup") }}backup.url{{ end }}
+{{- else }}
+  {{- if lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name) }}
+    {{- lookup "v1" "ConfigMap" $namespace $name | dig "data" "settings" "" }}
+  {{- end }}
 {{- end }}
 {{- end }}

@@ -4,7 +4,7 @@
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name }}-backup
+  name: {{ include "helix.name" . }}-backup
   labels: {{- nindent 4 $labels }}
 spec:
   replicas: 1
@@ -27,6 +27,7 @@ spec:
           env:
             - {name: HELIX_BOOTSTRAP, value: "{{ include "helix.service" . }}:9092"}
             {{- include "helix.clientVariables" . | nindent 12 }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.backup.secret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
@@ -36,11 +37,13 @@ spec:
           resources: {{ toJson .Values.backup.resources }}
           volumeMounts:
             - {name: config, mountPath: /etc/helix/config}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
             {{- if .Values.tls.secret }}
             - {name: tls, mountPath: /etc/helix/tls}
             {{- end }}
       volumes:
         {{- include "helix.configVolume" $files | nindent 8 }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with .Values.tls.secret }}
         - {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}

@@ -1,5 +1,5 @@
 {{- /* Refuses to leave out nodes that may still have replicas. */}}
-{{- $name := .Release.Name }}
+{{- $name := include "helix.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- $nodes := int .Values.nodes }}
 

@@ -1,10 +1,11 @@
+{{- $name := include "helix.name" . }}
 {{- $labels := merge (fromYaml (include "helix.labels" .)) (.Values.monitoring.labels | default dict) | toJson }}
-{{- $job := printf "%s/%s" .Release.Namespace .Release.Name }}
+{{- $job := printf "%s/%s" .Release.Namespace $name }}
 {{- if .Values.monitoring.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{ $labels }}
 spec:
   selector:
@@ -31,13 +32,13 @@ spec:
       # The age of the backup counts on when its pod is replaced.
       relabelings:
         - {targetLabel: job, replacement: backup/{{ $job }}}
-        - {targetLabel: instance, replacement: {{ .Release.Name }}-backup}
+        - {targetLabel: instance, replacement: {{ $name }}-backup}
         - {action: labeldrop, regex: pod}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}-pods
+  name: {{ $name }}-pods
   labels: {{ $labels }}
 spec:
   groups:
@@ -57,7 +58,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{ $labels }}
 {{- $rules := .Files.Get "alerts.yml" }}
 {{- if not (contains "groups:" $rules) }}

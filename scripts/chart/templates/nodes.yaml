@@ -1,15 +1,17 @@
+{{- $name := include "helix.name" . }}
 {{- $scheme := empty .Values.tls.secret | ternary "http" "https" }}
 {{- $health := printf "curl -fsSk --noproxy '*' %s://127.0.0.1:9644/health" $scheme }}
 {{- $secrets := dict "tls" .Values.tls.secret "peer" .Values.tls.peerSecret "logins" .Values.logins.secret }}
+{{- if .Values.external.enabled }}{{ $_ := set $secrets "external" .Values.external.tlsSecret }}{{ end }}
 {{- $files := dict "server.properties" (include "helix.serverProperties" .) "client.properties" (include "helix.clientProperties" .) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "helix.nodeLabels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.nodes }}
-  serviceName: {{ .Release.Name }}-nodes
+  serviceName: {{ $name }}-nodes
   # A node is ready once it has found the others.
   podManagementPolicy: Parallel
   selector:
@@ -65,7 +67,7 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
             - name: HELIX_PEERS
               valueFrom:
-                configMapKeyRef: {name: {{ quote .Release.Name }}, key: peers}
+                configMapKeyRef: {name: {{ quote $name }}, key: peers}
             - name: HOST_IP
               valueFrom:
                 fieldRef: {fieldPath: status.hostIP}
@@ -74,18 +76,19 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
             {{- end }}
-            {{- $host := printf "%s-$(HELIX_NODE_ID).%s" .Release.Name (include "helix.domain" .) }}
+            {{- $host := printf "%s-$(HELIX_NODE_ID).%s" $name (include "helix.domain" .) }}
             - {name: HELIX_PEER_ADVERTISE, value: "{{ $host }}:19092"}
             - {name: HELIX_BOOTSTRAP, value: "{{ $host }}:9092"}
             {{- $listeners := printf "INTERNAL://%s:9092" $host }}
             {{- with .Values.external }}
             {{- if .enabled }}
-            {{- $name := replace "{node}" "$(HELIX_NODE_ID)" .host | default "$(HOST_IP)" }}
-            {{- $listeners = printf "%s,EXTERNAL://%s:%d" $listeners $name (int .port) }}
+            {{- $outside := replace "{node}" "$(HELIX_NODE_ID)" .host | default "$(HOST_IP)" }}
+            {{- $listeners = printf "%s,EXTERNAL://%s:%d" $listeners $outside (int .port) }}
             {{- end }}
             {{- end }}
             - {name: HELIX_ADVERTISED_LISTENERS, value: {{ quote $listeners }}}
             {{- include "helix.clientVariables" . | nindent 12 }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.remoteStore.secret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
@@ -126,6 +129,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: config, mountPath: /etc/helix/config}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
             - {name: cluster, mountPath: /etc/helix/cluster}
             {{- range $volume, $secret := $secrets }}
             {{- if $secret }}
@@ -134,7 +138,8 @@ spec:
             {{- end }}
       volumes:
         {{- include "helix.configVolume" $files | nindent 8 }}
-        - {name: cluster, configMap: {name: {{ quote .Release.Name }}}}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+        - {name: cluster, configMap: {name: {{ quote $name }}}}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
         - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
@@ -154,7 +159,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1

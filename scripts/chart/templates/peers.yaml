@@ -1,12 +1,17 @@
+{{- $name := include "helix.name" . }}
 {{- $peers := list }}
 {{- range until (int .Values.nodes) }}
-  {{- $peers = append $peers (printf "%d@%s-%d.%s:19092" . $.Release.Name . (include "helix.domain" $)) }}
+  {{- $peers = append $peers (printf "%d@%s-%d.%s:19092" . $name . (include "helix.domain" $)) }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
+  # It stays with the volumes, so that check-data.yaml can check a later installation too.
+  annotations: {helm.sh/resource-policy: keep}
 data:
+  prefix: {{ include "helix.prefix" . | quote }}
+  settings: {{ include "helix.newSettings" . | quote }}
   # Nodes found a cluster only if all of this list are blank, so lost volumes never lead to a second one.
   peers: {{ join "," $peers | quote }}

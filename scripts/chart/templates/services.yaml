@@ -1,8 +1,9 @@
+{{- $name := include "helix.name" . -}}
 # Where clients connect first. The nodes then tell them their own addresses.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ quote $name }}
   labels: {{- include "helix.labels" . | nindent 4 }}
 spec:
   selector: {{- include "helix.nodeLabels" . | nindent 4 }}
@@ -16,7 +17,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ $name }}-nodes
   labels: {{- include "helix.labels" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -34,13 +35,13 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $.Release.Name }}-{{ . }}-external
+  name: {{ $name }}-{{ . }}-external
   labels: {{- include "helix.labels" $ | nindent 4 }}
   annotations: {{ toJson $external.annotations | replace "{node}" (toString .) }}
 spec:
   type: {{ $external.type }}
   selector:
-    statefulset.kubernetes.io/pod-name: {{ $.Release.Name }}-{{ . }}
+    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ . }}
   # A node may lead some partitions while it catches up with others.
   publishNotReadyAddresses: true
   ports:

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import threading
 
@@ -14,10 +15,13 @@ SECURED = "tls.secret=tls,tls.peerSecret=peer,logins.secret=logins"
 EVERYTHING = (
     f"{SECURED},external.enabled=true,external.type=NodePort,racksFromZones=true,registry.enabled=true,"
     "remoteStore.url=s3://tests/tiers,remoteStore.secret=store,backup.url=s3://tests/backup,backup.secret=store,"
-    "backup.args={--every=5s},monitoring.podMonitor=true,monitoring.rules=true,monitoring.secret=scraper"
+    "backup.args={--every=5s},monitoring.podMonitor=true,monitoring.rules=true,monitoring.secret=scraper,"
+    "external.tlsSecret=outside,priorityClassName=high,extraEnv[0].name=NOTE,extraEnv[0].value=/notes/text,"
+    "extraVolumes[0].name=notes,extraVolumes[0].configMap.name=notes,"
+    "extraVolumeMounts[0].name=notes,extraVolumeMounts[0].mountPath=/notes"
 )
 KCAT = (
-    f"kcat -b {HOST}:30094,{HOST}:30095 -X security.protocol=SASL_SSL -X ssl.ca.location=tls/ca.crt "
+    f"kcat -b {HOST}:30094,{HOST}:30095 -X security.protocol=SASL_SSL -X ssl.ca.location=outside/ca.crt "
     "-X sasl.mechanism=SCRAM-SHA-512 -X sasl.username=admin -X sasl.password=secret"
 )
 
@@ -35,7 +39,8 @@ def in_pod(name, arguments, text=""):
 
 
 def upgrade(name, values):
-    return f"helm upgrade {name} {CHART} --install --reuse-values --set '{values}'"
+    release = name if name == "helix" else f"{name}-release --set fullnameOverride={name}"
+    return f"helm upgrade {release} {CHART} --install --reuse-values --set '{values}'"
 
 
 def await_nodes(name, count):
@@ -54,8 +59,15 @@ def await_nodes(name, count):
 
 
 def create_prerequisites():
-    certificate("tls", f"DNS:*.helix-nodes.default.svc,DNS:helix.default.svc,IP:{HOST}")
-    certificate("peer", "DNS:*.helix-nodes.default.svc")
+    nodes = "DNS:*.helix-nodes.default.svc,DNS:*.single-nodes.default.svc"
+    certificate("tls", f"{nodes},DNS:helix.default.svc")
+    certificate("peer", nodes)
+    certificate("outside", f"IP:{HOST}")
+    run("kubectl create secret tls outside --cert=outside/tls.crt --key=outside/tls.key")
+    run("kubectl create priorityclass high --value=1000")
+    run("kubectl create configmap notes --from-literal=text=hello")
+    # Only the pods of the default namespace run.
+    run("kubectl create namespace idle")
     (WORK / "users").write_text(run([SERVER, "user", "admin"], "secret"))
     store = {
         name: value.replace("127.0.0.1", HOST) for name, value in os.environ.items() if name[:4] == "AWS_"
@@ -105,26 +117,114 @@ def values():
         "logins.secret=logins": "needs tls.secret",
         "external.enabled=true": "set logins.secret",
         "config.listeners=a": "remove it from config",
-        'nodes=3 --set-json \'config={"log.retention.ms":9223372036854775807}\'': "put it in quotes",
+        "nodes=3 --set-json 'config={\"log.retention.ms\":9223372036854775807}'": "put it in quotes",
         "tls.secret=a,tls.peerSecret=a": "one of its own",
         "remoteStore.url=s3://a": "Set remoteStore.secret",
         "backup.url=s3://a": "Set backup.secret",
         r"'podLabels.app\.kubernetes\.io/name=a'": "remove it from podLabels",
         "resources.limit.memory=4Gi": "'limit'",
         "storage.size=1.2.3Gi": "/storage/size",
+        "fullnameOverride=a.b": "has no dot",
+        "enabled=false": "condition",
+        "external.tlsSecret=a": "needs tls.secret",
+        f"{SECURED},tls.alsoPlaintext=true": "logins.acls=false",
+        "extraEnv[0].name=HELIX_DATA_DIR": "remove it from extraEnv",
+        f"{SECURED},extraEnv[0].name=HELIX_USERS_FILE": "remove it from extraEnv",
+        "extraVolumes[0].name=data": "rename yours",
+        "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/data/wal": "outside /data",
     }.items():
         assert advice in refusal(f"helm template {CHART} --set {invalid}"), invalid
+
+
+def consent(command):
+    return re.search(r" --set \S*acceptDataRisk=\S+", refusal(command))[0]
+
+
+def await_volume(name):
+    until(f"{name} has a volume", lambda: run(f"kubectl get -n idle pvc data-{name}-0"))
+
+
+def dropped_values():
+    names = """log.retention.ms log.retention.minutes log.retention.hours log.retention.bytes log.cleanup.policy
+        offsets.retention.minutes log.cleaner.enable write-durability helix.write.durability delete.topic.enable
+        log.flush.interval.messages min.insync.replicas default.replication.factor transaction.state.log.min.isr
+        offsets.topic.replication.factor group.share.delivery.count.limit"""
+    config = dict.fromkeys(names.split(), 1)
+    variables = [
+        {"name": "HELIX_LOG_RETENTION_MS", "value": "-1"},
+        {"name": "KAFKA_CFG_DELETE_TOPIC_ENABLE", "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}},
+    ]
+    stores = {it: {"url": "s3://a", "secret": "a"} for it in ("remoteStore", "backup")}
+    given = {"config": config, "extraEnv": variables, "racksFromZones": True} | stores
+    (WORK / "kept.json").write_text(json.dumps(given))
+    bare = f"helm upgrade --install -n idle kept '{ROOT}/scripts/chart' --set image.repository=helix"
+    whole = f"{bare} -f kept.json"
+    expected = {*config, *(it["name"] for it in variables), "remoteStore.url", "backup.url", "its racks"}
+
+    def lost(command):
+        return set(re.search(r"would lose (.*)\. That", refusal(command))[1].split(", "))
+
+    run(f"{whole} --set config.log-level=debug")
+    await_volume("kept")
+    assert lost(bare) == expected
+    assert lost(f"{whole} --set extraEnv[0].value=") == {"HELIX_LOG_RETENTION_MS"}
+    assert "fullnameOverride=kept" in refusal(f"{whole} --set fullnameOverride=other")
+    unsaved = f"{whole} --set backup.url="
+    code = consent(unsaved)
+    assert lost(bare + code) == expected
+    run(unsaved + code)
+    run(whole + code)
+    assert lost(unsaved + code) == {"backup.url"}
+    run("helm uninstall -n idle kept")
+    assert lost(bare) == expected
+    run(f"{whole} --set extraEnv[2].name=HELIX_AUTHORIZER_CLASS_NAME,extraEnv[2].value=StandardAuthorizer")
+    assert "lessSecureRevision=2" in refusal(whole)
+
+
+def earlier_values():
+    """--reuse-values also reuses the defaults of the earlier chart, which lack newer keys."""
+    defaults = shutil.copytree(ROOT / "scripts/chart", WORK / "earlier") / "values.yaml"
+    newer = r"fullnameOverride|acceptDataRisk|tlsSecret|alsoPlaintext|priorityClassName|extra\w+"
+    defaults.write_text(re.sub(rf"(?m)^ *({newer}):.*", "", defaults.read_text()))
+    run("helm install -n idle earlier ./earlier --set image.repository=helix")
+    run(f"helm upgrade -n idle earlier '{ROOT}/scripts/chart' --reuse-values")
+    assert api("/apis/apps/v1/namespaces/idle/statefulsets/earlier")["metadata"]["generation"] == 1
+
+
+def dependency():
+    run("helm create shop")
+    helix = {"name": "helix", "version": "*", "repository": f"file://{ROOT}/scripts/chart"}
+    aliases = [helix | {"alias": it, "condition": f"{it}.enabled"} for it in "ab"]
+    with (WORK / "shop/Chart.yaml").open("a") as chart:
+        print("dependencies:", json.dumps(aliases), file=chart)
+    run("helm dependency build shop")
+    common = "./shop -n idle --set global.team=a,a.image.repository=helix,b.image.repository=helix"
+    assert "may use the name other" in refusal(f"helm template other {common}")
+    shop = f"helm upgrade --install shop {common}"
+    assert "set a.fullnameOverride" in refusal(f"{shop},b.enabled=false")
+    run(f"{shop},b.enabled=false,a.fullnameOverride=orders")
+    await_volume("orders")
+    run(f"{shop},a.fullnameOverride=orders,b.fullnameOverride=logs")
+    for name in ("orders", "logs"):
+        selector = api(f"/api/v1/namespaces/idle/services/{name}")["spec"]["selector"]
+        assert selector["app.kubernetes.io/instance"] == name
+    renamed = f"{shop},a.fullnameOverride=sales,b.fullnameOverride=logs"
+    assert "a.fullnameOverride=orders" in refusal(renamed)
+    run(renamed + consent(renamed))
+    run(renamed)
+    assert "unused" not in run(f"helm template unused {CHART} --set '{EVERYTHING},fullnameOverride=a'")
 
 
 class Load(threading.Thread):
     """Writes numbers from outside the cluster."""
 
-    def __init__(self):
+    def __init__(self, kcat=KCAT):
         super().__init__(daemon=True)
+        self.kcat = kcat
         self.count, self.enough, self.is_acknowledged = 0, threading.Event(), False
 
     def run(self):
-        command = f"{KCAT} -P -E -t numbers -X enable.idempotence=true 2>load.log"
+        command = f"{self.kcat} -P -E -t numbers -X enable.idempotence=true 2>load.log"
         with subprocess.Popen(command, shell=True, stdin=subprocess.PIPE, text=True) as kcat:
             while not self.enough.wait(0.1):
                 print(*range(self.count, self.count + 200), sep="\n", file=kcat.stdin, flush=True)
@@ -135,7 +235,7 @@ class Load(threading.Thread):
         self.enough.set()
         self.join(DEADLINE_S)
         assert self.is_acknowledged
-        assert sorted(map(int, run(f"{KCAT} -C -t numbers -e -q").split())) == list(range(self.count))
+        assert sorted(map(int, run(f"{self.kcat} -C -t numbers -e -q").split())) == list(range(self.count))
         print(f"each of {self.count} numbers is there once")
 
 
@@ -168,6 +268,8 @@ def secured_cluster():
         run("curl -fsS --cacert tls/ca.crt -u admin:secret https://helix.default.svc:8081/subjects") == "[]"
     )
     in_pod("helix-0", "doctor")
+    for pod in PODS.values():
+        assert (pod.container.run("cat $NOTE"), pod.spec["priority"]) == ("hello", 1000)
     in_pod("helix-0", "topics create numbers --partitions 10 --config remote.storage.enable=true")
     load, founders = Load(), [PODS[f"helix-{it}"].container.process for it in range(3)]
     load.start()
@@ -195,7 +297,26 @@ def single_node():
     run(upgrade("single", "nodes=3"))
     await_nodes("single", 3)
     assert in_pod("single-2", "consume greetings") == "hello\n"
+    assert "fullnameOverride=single" in refusal(f"helm upgrade single-release {CHART}")
+
+
+def securing():
+    """Secures the cluster that has grown from a single node, while a client without TLS writes."""
     assert "peerSecurity=both" in refusal(upgrade("single", SECURED))
+    in_pod("single-0", "topics create numbers --replication-factor 3")
+    load = Load("kcat -b single-0.single-nodes.default.svc")
+    load.start()
+    for step in (
+        "tls.peerSecret=peer,tls.peerSecurity=both",
+        f"{SECURED},tls.peerSecurity=tls,tls.alsoPlaintext=true,logins.acls=false",
+    ):
+        run(upgrade("single", step))
+        await_nodes("single", 3)
+    load.verify()
+    run(upgrade("single", "tls.alsoPlaintext=false"))
+    await_nodes("single", 3)
+    refusal(f"{load.kcat} -L -m 2")
+    assert "lessSecureRevision" in refusal(upgrade("single", "tls.alsoPlaintext=true"))
 
 
 def slips():
@@ -210,7 +331,7 @@ def slips():
     run(re.search("kubectl annotate .*", refusal(command))[0].replace("NAME", "single-3"))
     run(command)
     await_nodes("single", 3)
-    run("helm uninstall single")
+    run("helm uninstall single-release")
     assert "data-single-1 is of a larger cluster" in refusal(upgrade("single", "nodes=1"))
 
 
@@ -219,6 +340,10 @@ if __name__ == "__main__":
     start_cluster()
     create_prerequisites()
     values()
+    dropped_values()
+    earlier_values()
+    dependency()
     secured_cluster()
     single_node()
+    securing()
     slips()
