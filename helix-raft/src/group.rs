@@ -8,6 +8,7 @@ mod leader;
 mod leader_state;
 mod membership;
 mod output;
+mod pair;
 mod replication;
 mod state;
 mod step;

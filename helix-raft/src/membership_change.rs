@@ -93,6 +93,7 @@ pub(crate) fn plan(
         }
     }
     let same_voters = current.voters.len() == target.voters.len()
+        && current.lone_voter() == target.lone_voter()
         && current.voters.iter().all(|voter| target.voters.contains(voter));
     let outgoing = if same_voters { Vec::new() } else { current.voters.clone() };
     Ok(Membership { outgoing, ..target.clone() })
@@ -105,7 +106,8 @@ fn check_form(target: &Membership) -> Result<(), ChangeError> {
     if target.is_joint() {
         return Err(ChangeError::Invalid("only the leader creates joint configurations"));
     }
-    if target.members().len() != target.voters.len() + target.learners.len() {
+    let voters = target.lone_voter().map_or(target.voters.len(), |_| 1);
+    if target.members().len() != voters + target.learners.len() {
         return Err(ChangeError::Invalid("it names a replica twice"));
     }
     Ok(())

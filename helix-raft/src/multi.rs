@@ -294,6 +294,13 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.follow_takeover(cx, takeover)).unwrap_or(false)
     }
 
+    /// Says that a recovering replica may have lost synced entries too. If its pair has
+    /// [shrunk](Membership::shrunk_to) to it, it then waits for a takeover. So it does if it may have led
+    /// alone in the term `alone_in`, and no log reaches that.
+    pub fn set_damaged(&mut self, id: GroupId, alone_in: Term) {
+        self.with_group(id, |group, cx| group.set_damaged(cx, alone_in));
+    }
+
     /// Advances the timers of the active groups.
     pub fn tick(&mut self) {
         for id in self.indexes.tick() {

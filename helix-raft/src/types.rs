@@ -229,6 +229,22 @@ impl Membership {
         target
     }
 
+    /// The *shrunk* configuration in which `voter` holds both votes of a pair, and all others are learners.
+    /// Unlike the log of a group with one replica, its log is synced before anything in it counts.
+    #[must_use]
+    pub fn shrunk_to(&self, voter: ReplicaId) -> Membership {
+        let learners = self.members().into_iter().filter(|member| *member != voter).collect();
+        Membership { learners, ..Membership::of_voters(vec![voter; 2]) }
+    }
+
+    /// The voter to which this configuration has shrunk, or is shrinking.
+    pub fn lone_voter(&self) -> Option<ReplicaId> {
+        match self.voters[..] {
+            [one, other] if one == other => Some(one),
+            _ => None,
+        }
+    }
+
     /// Whether `replica` is the only voter.
     pub fn is_sole_voter(&self, replica: ReplicaId) -> bool {
         self.is_voter(replica) && self.all_voters().len() == 1

@@ -55,8 +55,10 @@ impl Level {
     pub const ATTACHMENTS: Self = Self(17);
     /// Adds ranges of hosts in ACLs, limits on connections, and retries of share groups side by side.
     pub const RESTRICTIONS: Self = Self(18);
+    /// Adds partitions with two replicas that continue on one during a planned stop, and leader racks.
+    pub const ISR_SHRINKING: Self = Self(19);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::RESTRICTIONS;
+    pub const NEWEST: Self = Self::ISR_SHRINKING;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -16,6 +16,7 @@ impl<P: Payload> Group<P> {
         let mut possible = self.memberships.since(self.log.committed());
         !self.following.diverged
             && !self.is_superseded()
+            && !self.may_lack_lone_entries(cx)
             && (self.log.last().covers(self.floor) || planted("founder-begins-empty"))
             && possible.any(|membership| membership.is_voter(cx.me()))
     }
@@ -25,7 +26,9 @@ impl<P: Payload> Group<P> {
     fn is_electable(&self, last: Position) -> bool {
         let has_left = self.log.last().index == Index::ZERO && self.membership().voters.is_empty();
         let is_complete = last.covers(self.floor) && (self.recovering || !has_left);
-        self.log.candidate_is_up_to_date(last) && (is_complete || planted("founder-begins-empty"))
+        self.log.candidate_is_up_to_date(last)
+            && !self.is_before_damage(last.term)
+            && (is_complete || planted("founder-begins-empty"))
     }
 
     /// Whether this replica may campaign without waiting for others to go first.

@@ -16,7 +16,8 @@ impl<P: Payload> Group<P> {
     /// This replica has won an election; `clean` if a majority of the voters was verified.
     pub(super) fn become_leader(&mut self, cx: &Context, clean: bool) {
         let ballot = |voter| self.votes.get(&voter).copied();
-        self.out.unclean_recovery |= !clean && may_lack_entries(self.election, self.membership(), ballot);
+        let is_whole = clean || (self.is_alone(cx) && !matches!(self.election, Election::Takeover { .. }));
+        self.out.unclean_recovery |= !is_whole && may_lack_entries(self.election, self.membership(), ballot);
         self.role = Role::Leader;
         self.leader = Some(cx.me());
         self.leader_confirmed = true;
@@ -73,7 +74,7 @@ impl<P: Payload> Group<P> {
 
     /// Whether an uncommitted entry through `index` must be synced before it counts.
     pub(super) fn requires_sync_through(&self, index: Index) -> bool {
-        self.required == Durability::Synced || self.memberships.changes_within(self.log.committed(), index)
+        self.syncs_everything() || self.memberships.changes_within(self.log.committed(), index)
     }
 
     /// Sets how durably entries must be stored before they count. Returns whether the setting changed.

@@ -258,7 +258,7 @@ impl<P: Payload> Group<P> {
         };
         let synced = reached(Durability::Synced);
         let mut candidate = synced;
-        if self.required == Durability::PageCache {
+        if !self.syncs_everything() {
             let must_be_synced = self.memberships.first_after(committed.max(synced));
             let stored = reached(Durability::PageCache);
             candidate = synced.max(must_be_synced.map_or(stored, |index| stored.min(index.prev())));

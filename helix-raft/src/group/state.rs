@@ -36,6 +36,8 @@ pub(crate) struct Group<P> {
     pub(super) id: GroupId,
     pub(super) required: Durability,
     pub(super) recovering: bool,
+    /// See [`MultiRaft::set_damaged`](crate::MultiRaft::set_damaged).
+    pub(super) damage: Option<Term>,
     /// A committed entry. No replica with a log that ends before it may lead.
     pub(super) floor: Position,
     pub(super) log: RaftLog<P>,
@@ -144,6 +146,7 @@ impl<P: Payload> Group<P> {
             id,
             required: options.required,
             recovering: options.recovering,
+            damage: None,
             floor: options.floor,
             following: FollowerState::new(log.committed()),
             pending_log_start: None,

@@ -32,7 +32,7 @@ use crate::partition::table::PartitionTable;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
 use crate::shard::Shards;
-use crate::shard::mailbox::QuorumStatus;
+use crate::shard::mailbox::{PairMessage, QuorumStatus};
 use crate::tier::Tier;
 use crate::versioned::{self, VersionedError};
 
@@ -94,6 +94,8 @@ pub(super) enum LaterRequest {
     AcceptClock,
     // From `Protocol::STORES` on.
     HealthWithStore,
+    // From `Level::ISR_SHRINKING` on.
+    Stopping(ReplicaId, helix_raft::Incarnation),
 }
 
 /// Their version byte.
@@ -291,6 +293,13 @@ impl LeaderRequests {
             && self.ask::<()>(node, LaterRequest::AcceptClock, until).await.is_some()
     }
 
+    /// Tells all nodes, this one included, that this process is stopping.
+    pub(crate) async fn announce_stop(&self, process: helix_raft::Incarnation, until: Instant) {
+        let RequestContext { cluster, node, .. } = &*self.shared;
+        let tell = |node| self.ask::<()>(node, LaterRequest::Stopping(cluster.own_disk(), process), until);
+        join_all(cluster.nodes().into_iter().chain([*node]).map(tell)).await;
+    }
+
     /// The standings of a node's replicas of these groups; none if it does not respond.
     pub(crate) async fn standings(
         &self,
@@ -383,6 +392,10 @@ impl LeaderRequests {
             }
             LaterRequest::AcceptClock => {
                 self.shared.env.clock().accept_step();
+                versioned::encode(&())
+            }
+            LaterRequest::Stopping(disk, process) => {
+                self.shared.shards.tell_pairs(|| PairMessage::Stopping(disk, process));
                 versioned::encode(&())
             }
             LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),

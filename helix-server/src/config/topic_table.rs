@@ -337,6 +337,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         effect: Text(|_, _| ()),
     },
     TopicProperty {
+        name: super::topic::ISR_SHRINK,
+        kind: ConfigKind::Boolean,
+        valid: Any,
+        default: Retired,
+        doc: "Whether a partition with two replicas [continues on one](guarantees.md#two-replicas-that-stay-available). Without it, each write needs both.",
+        effect: Text(|_, _| ()),
+    },
+    TopicProperty {
         name: MIRROR,
         kind: ConfigKind::String,
         valid: Any,

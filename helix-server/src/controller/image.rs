@@ -26,7 +26,8 @@ use super::registration::{Disk, NodeDetails};
 use super::takeovers::{ProposedTakeover, Takeovers};
 use super::topics::{BrokerLoad, TopicChange, Topics};
 use crate::config::agreement::NodeSettings;
-use crate::config::topic::MIRROR;
+use crate::config::tiering::is_true;
+use crate::config::topic::{ISR_SHRINK, MIRROR};
 use crate::ids::NodeId;
 use crate::levels::{Level, Levels};
 use crate::partition::epochs::EpochNumbering;
@@ -81,6 +82,11 @@ impl TopicImage {
     /// Only creation makes a mirror. So a topic that is writable in any image stays so.
     pub(crate) fn is_mirror(&self) -> bool {
         self.configs.contains_key(MIRROR)
+    }
+
+    /// Whether its partitions may continue on one of two replicas, if `min.insync.replicas` allows that.
+    pub(crate) fn shrinks_isr(&self) -> bool {
+        self.configs.get(ISR_SHRINK).is_some_and(|it| is_true(it)) || helix_raft::planted("any-pair-shrinks")
     }
 }
 

@@ -15,6 +15,8 @@ use crate::durable::suspect::{Recovering, SuspectLogUpdate};
 use crate::ids::GroupId;
 
 const TEMPORARY_FILE: &str = "state.tmp";
+/// Lists the suspect logs that may lack synced entries too, unlike after a power failure.
+const DAMAGE_FILE: &str = "damaged";
 
 /// Why the state could not be read or updated at the start.
 #[derive(Debug, Error)]
@@ -81,7 +83,9 @@ pub enum SyncedChangeError<E: std::error::Error + 'static> {
 pub fn start(disk: Arc<dyn Disk>, around: &StartContext) -> Result<Starting, StartError> {
     let previous = read(&*disk).map_err(StartError::Read)?;
     let previous = previous.as_deref().map(NodeState::decode).transpose()?;
+    let suspect = previous.as_ref().map(|state| state.recovering.clone()).unwrap_or_default();
     let decision = decide(previous, around)?;
+    change_damaged(&*disk, |damaged| damaged.intersect(&suspect)).map_err(WriteStateError::Io)?;
     write(&*disk, &decision.state).map_err(WriteStateError::Io)?;
     Ok(Starting { disk, decision })
 }
@@ -102,6 +106,7 @@ impl Starting {
 
     /// Records that any log may lack entries, also synced ones.
     pub(crate) fn mark_all_recovering(&mut self) -> Result<(), WriteStateError> {
+        change_damaged(&*self.disk, |damaged| *damaged = Recovering::all())?;
         (self.decision.state.recovering, self.decision.writes_intact) = (Recovering::all(), false);
         Ok(write(&*self.disk, &self.decision.state)?)
     }
@@ -185,6 +190,7 @@ impl StateFile {
     /// # Errors
     /// If the state can't be stored.
     pub fn mark_recovering(&mut self, groups: &[GroupId]) -> Result<(), WriteStateError> {
+        change_damaged(&*self.disk, |damaged| damaged.mark(groups.iter().copied()))?;
         self.change_recovering(|recovering| recovering.mark(groups.iter().copied()))
     }
 
@@ -202,6 +208,13 @@ impl StateFile {
     /// # Errors
     /// If the state can't be stored. `updates` is then unchanged, and no sender is notified.
     pub fn record(&mut self, updates: &mut Vec<SuspectLogUpdate>) -> Result<(), WriteStateError> {
+        if updates.iter().any(|update| matches!(update, SuspectLogUpdate::Suspect { .. })) {
+            let suspect = updates.iter().filter_map(|update| match update {
+                SuspectLogUpdate::Suspect { group, .. } => Some(*group),
+                _ => None,
+            });
+            change_damaged(&*self.disk, |damaged| damaged.mark(suspect))?;
+        }
         let relaxed = updates.iter().any(|update| matches!(update, SuspectLogUpdate::Relaxed { .. }));
         self.change(|state| {
             state.recovering.apply(updates);
@@ -283,6 +296,26 @@ impl StateFile {
             self.state = state;
         }
         Ok(())
+    }
+}
+
+/// The suspect logs that may lack synced entries; all of them if that is unknown.
+pub(crate) fn damaged(disk: &dyn Disk) -> Recovering {
+    match whole_file::read(disk, DAMAGE_FILE) {
+        Ok(None) => Recovering::Nothing,
+        Ok(Some(bytes)) => Recovering::decode(&bytes),
+        Err(_) => Recovering::all(),
+    }
+}
+
+fn change_damaged(disk: &dyn Disk, change: impl FnOnce(&mut Recovering)) -> io::Result<()> {
+    let before = damaged(disk);
+    let mut now = before.clone();
+    change(&mut now);
+    match now {
+        _ if now == before => Ok(()),
+        Recovering::Nothing => disk.remove(DAMAGE_FILE),
+        _ => whole_file::replace(disk, DAMAGE_FILE, TEMPORARY_FILE, &now.encode()),
     }
 }
 

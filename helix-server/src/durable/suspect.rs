@@ -138,6 +138,30 @@ impl Recovering {
         self.shrink();
     }
 
+    /// Keeps only the groups that `other` has too.
+    pub(super) fn intersect(&mut self, other: &Self) {
+        match other {
+            Self::Nothing => *self = Self::Nothing,
+            Self::AllBut(sound) => self.mark_verified(sound.iter().copied()),
+            Self::Groups(suspect) => self.narrow_to(suspect.iter().copied()),
+        }
+    }
+
+    /// The content of a file, with a checksum.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let body = postcard::to_stdvec(self).expect("lists of numbers always encode");
+        [&crc32c::crc32c(&body).to_le_bytes()[..], &body].concat()
+    }
+
+    /// If the file is damaged, every group is suspect.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Self {
+        let whole =
+            bytes.split_first_chunk().filter(|(sum, body)| crc32c::crc32c(body).to_le_bytes() == **sum);
+        whole.and_then(|(_, body)| postcard::from_bytes(body).ok()).unwrap_or_else(Self::all)
+    }
+
     fn shrink(&mut self) {
         if matches!(self, Self::Groups(suspect) if suspect.is_empty()) {
             *self = Self::Nothing;

@@ -126,6 +126,7 @@ pub(super) fn start(
     let state = disk.state.state();
     let me = joining::identity(state, Some(founded.cluster));
     let recovering = Arc::new(state.recovering.clone());
+    let damaged = crate::durable::state_file::damaged(&*disk.directory);
     let cluster = cluster_link(parts, &me, peers);
     let (applied, metadata_applied) = watch::channel(Index::ZERO);
     let controller = controller(parts, &cluster, metadata_applied.clone());
@@ -153,6 +154,7 @@ pub(super) fn start(
         image: Arc::clone(&parts.image),
         applied: applied.clone(),
         recovering: Arc::clone(&recovering),
+        damaged: damaged.clone(),
         findings: suspect_log_updates.clone(),
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),

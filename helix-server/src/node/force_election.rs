@@ -237,9 +237,16 @@ fn report(image: &ClusterImage, hosted: &BTreeMap<GroupId, Hosted>, status: &Rep
         None if group == METADATA_GROUP => "the cluster's metadata",
         None => "a partition of an unknown topic",
     };
+    let topic = hosted.get(&group).and_then(|it| image.topic(it.topic_id));
+    let is_outside = leader.is_none()
+        && topic.is_some_and(|it| it.shrinks_isr())
+        && status.standing.as_ref().is_some_and(|it| !it.may_campaign);
     GroupReport {
         group: group.0,
-        name: name.to_owned(),
+        name: format!(
+            "{name}{}",
+            if is_outside { " (outside the ISR: it may lack acknowledged records)" } else { "" }
+        ),
         // The leader's node may be missing from this node's metadata.
         led_by: leader.map(|leader| node(leader).unwrap_or(-1)),
         voters,

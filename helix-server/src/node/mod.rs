@@ -12,6 +12,7 @@ mod erasure;
 mod events;
 pub mod force_election;
 mod foreign_peers;
+mod hand_over;
 mod health;
 mod joining;
 mod leader_return;
@@ -78,9 +79,7 @@ pub use own_directory::{DataElsewhere, check_directory};
 pub use parts::NodeError;
 pub use storage::OpenStorageError;
 
-/// How long a stopping node may take to hand over its leaderships.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(5);
-/// How long it waits for a stalled disk.
+/// How long a stopping node waits for a stalled disk.
 const STALLED_STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The ports for clients and nodes, bound first so that a taken port fails the start.
@@ -457,7 +456,7 @@ async fn serve(
         upkeep.abort();
         services.shares.note_closing();
         if outcome.is_ok() {
-            hand_over(parts).await;
+            hand_over::run(parts, &engine).await;
             // Group members may wait for each other much longer than the node waits for its connections.
             stop_coordinators.send_replace(true);
             stop_clients.send_replace(true);
@@ -511,13 +510,6 @@ async fn give_up_if_stalled(
     // Dropping it would wait for its thread.
     std::mem::forget(votes);
     NodeError::Fatal("the disk doesn't respond, so the stop is not clean; check the disk".to_owned())
-}
-
-async fn hand_over(parts: &Parts) {
-    info!("handing over leadership");
-    if tokio::time::timeout(HAND_OVER_LIMIT, parts.shards.hand_over()).await.is_err() {
-        warn!("could not hand over all leadership in time; the other nodes will hold elections");
-    }
 }
 
 /// Stops the shards, the connections to other nodes and the WAL, and then marks the stop as clean.

@@ -78,6 +78,8 @@ pub struct PartitionView {
     in_sync: AtomicU32,
     /// As leader: the number of replicas that could be in sync.
     replicas: AtomicU32,
+    /// As leader: it is the last one of two replicas, and its topic no longer allows that.
+    needs_partner: AtomicBool,
     pending_bytes: AtomicUsize,
     committed_bytes: AtomicU64,
     tail: RwLock<VecDeque<TailEntry>>,
@@ -143,6 +145,7 @@ impl PartitionView {
             following: AtomicBool::new(false),
             in_sync: AtomicU32::new(0),
             replicas: AtomicU32::new(u32::MAX),
+            needs_partner: AtomicBool::new(false),
             pending_bytes: AtomicUsize::new(0),
             committed_bytes: AtomicU64::new(0),
             tail: RwLock::default(),
@@ -248,7 +251,8 @@ impl PartitionView {
 
     /// `min.insync.replicas`. As in Kafka 4, it demands no more replicas than the partition has.
     pub(crate) fn min_in_sync(&self) -> u32 {
-        self.config().min_insync_replicas.min(self.replicas.load(Ordering::Acquire))
+        let least = if self.needs_partner.load(Ordering::Acquire) { 2 } else { 0 };
+        self.config().min_insync_replicas.max(least).min(self.replicas.load(Ordering::Acquire))
     }
 
     /// The bytes of records committed here since the replica was opened. A reader compares two values to see
@@ -498,6 +502,10 @@ impl PartitionView {
     pub(crate) fn set_quorum_contact(&self, quorum_contact: bool, in_sync: u32) {
         self.quorum_contact.store(quorum_contact, Ordering::Release);
         self.in_sync.store(in_sync, Ordering::Release);
+    }
+
+    pub(crate) fn set_needs_partner(&self, needs: bool) {
+        self.needs_partner.store(needs, Ordering::Release);
     }
 
     pub(crate) fn set_replicas(&self, replicas: usize) {

@@ -79,6 +79,8 @@ pub(crate) struct ShardContext {
     pub(crate) applied: watch::Sender<Index>,
     /// Groups whose local log may lack acknowledged entries after a machine crash.
     pub(crate) recovering: Arc<crate::durable::suspect::Recovering>,
+    /// Those of them that may lack synced entries too.
+    pub(crate) damaged: crate::durable::suspect::Recovering,
     /// Records in the node's state file which logs are suspect, and which are verified again.
     pub(crate) findings: mpsc::UnboundedSender<SuspectLogUpdate>,
     /// Groups whose log in the WAL is unusable.
@@ -139,7 +141,7 @@ pub(crate) struct Shard {
     pub(super) released: HashMap<GroupId, HardState>,
     /// The size of `reconfiguring` last reported to the metrics.
     pub(super) reconfiguring_reported: usize,
-    /// Groups that this node has started to lead since it last published the in-sync replicas.
+    /// Groups with a new leader, and pairs with new voters, since the in-sync replicas were published.
     pub(super) newly_led: BTreeSet<GroupId>,
     /// Whether this node may acknowledge unsynced data.
     pub(super) relaxation: Relaxation,
@@ -149,6 +151,7 @@ pub(crate) struct Shard {
     pub(super) without_room: Vec<ReplicaId>,
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
+    pub(super) pairs: super::pair_state::Pairs,
     pub(super) checkpoints: CheckpointQueue,
     /// Set while the shard has slept since it handed entries to the WAL.
     pub(super) nap: Option<Nap>,
@@ -192,6 +195,7 @@ impl Shard {
             without_room: Vec::new(),
             handing_over: None,
             ticks: 0,
+            pairs: Default::default(),
             checkpoints: CheckpointQueue::default(),
             nap: None,
         }
@@ -316,6 +320,7 @@ impl Shard {
                 drop(reply.send(self.changing_members(joining)));
             }
             ShardMessage::Move(message) => self.on_move_message(message),
+            ShardMessage::Pair(message) => self.on_pair_message(message),
             ShardMessage::Producers { group, reply } => drop(reply.send(self.producers(group))),
             ShardMessage::HandOver { done } => self.hand_over(done),
             // Unreachable: the loop handles it.

@@ -21,12 +21,15 @@ impl Shard {
         self.continue_hand_over();
     }
 
-    /// Continues to transfer leaderships, and signals when none is left to transfer.
+    /// Continues to transfer leaderships, and signals when no group needs this node.
     pub(super) fn continue_hand_over(&mut self) {
         let (health, me) = (self.context.cluster.health().view(), self.context.me);
         if self.handing_over.is_some() {
             let left = self.transfer_all(usize::MAX, |_, status| last_successor(&health, status));
-            if let Some(done) = self.handing_over.take_if(|_| left == 0) {
+            if left == 0
+                && !self.awaits_shrinking()
+                && let Some(done) = self.handing_over.take()
+            {
                 // The node may have given up waiting.
                 let _sent = done.send(());
             }

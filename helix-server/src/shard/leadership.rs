@@ -104,12 +104,15 @@ impl Shard {
 
     /// Replicas that a move adds are not missing.
     fn show_in_sync(&mut self, group: GroupId, status: &Status, in_sync: usize) {
+        let needs_partner =
+            status.membership.lone_voter().is_some() && !self.pairs.enabled.contains_key(&group);
         let Some(replica) = self.replicas.get_mut(group) else { return };
         let before = self.context.image.load().moves().of(group).map_or(usize::MAX, |one| one.before.len());
         let replicas = replica.target_replicas.len().min(before);
         if let Some(partition) = replica.partition() {
             partition.view().set_quorum_contact(status.quorum_contact, in_sync as u32);
             partition.view().set_replicas(replicas);
+            partition.view().set_needs_partner(needs_partner);
         }
     }
 

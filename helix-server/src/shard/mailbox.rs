@@ -148,6 +148,8 @@ pub(crate) enum ShardMessage {
     ChangingMembers { joining: ReplicaId, reply: oneshot::Sender<Vec<GroupId>> },
     /// Concerns partitions that move.
     Move(MoveMessage),
+    /// Concerns partitions that may continue on one of two replicas.
+    Pair(PairMessage),
     /// List the producers that a partition remembers.
     Producers { group: GroupId, reply: oneshot::Sender<Option<Vec<ProducerBatch>>> },
     /// Transfer all leaderships to other nodes. `done` is signalled once this node leads nothing that another
@@ -176,6 +178,12 @@ pub(crate) enum MoveMessage {
     ListSole(oneshot::Sender<Vec<GivenUpFile>>),
     /// These partitions have left this node, each with its floor. The reply has those that are released.
     Release(Arc<[(GroupId, Position)]>, oneshot::Sender<Vec<GroupId>>),
+}
+
+#[derive(Debug)]
+pub(crate) enum PairMessage {
+    /// This process has begun to stop.
+    Stopping(ReplicaId, Incarnation),
 }
 
 /// What a shard is told about the head of a group.
@@ -403,6 +411,10 @@ impl Shards {
 
     pub(crate) fn tell_all(&self, message: impl Fn() -> MoveMessage) {
         (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Move(message())));
+    }
+
+    pub(crate) fn tell_pairs(&self, message: impl Fn() -> PairMessage) {
+        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Pair(message())));
     }
 
     /// Asks all shards for lists, and joins them.

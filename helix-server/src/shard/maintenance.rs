@@ -34,6 +34,7 @@ const CHECKPOINT_TICKS: u64 = 60_000 / TICK.as_millis() as u64;
 impl Shard {
     /// Does the periodic work that is due at this tick.
     pub(super) fn maintain(&mut self) {
+        self.list_pairs();
         if self.ticks.is_multiple_of(STATUS_TICKS) {
             self.publish_status();
             self.publish_digests();

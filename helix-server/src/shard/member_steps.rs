@@ -41,9 +41,10 @@ pub(super) fn next_step(
     surplus.retain(|voter| !target.voters.contains(voter));
     let first_to_leave = surplus.into_iter().min_by_key(|voter| is_live(*voter));
     // While some new members lag, the others need not wait. Each takes a place, so the group keeps its size.
-    let with_one = |&new: &ReplicaId| match first_to_leave {
-        Some(old) => with_voters(current.replacing(old, new).voters),
-        None => with_voters(current.voters.iter().copied().chain([new]).collect()),
+    let with_one = |&new: &ReplicaId| match (current.lone_voter(), first_to_leave) {
+        (Some(lone), _) => with_voters(vec![lone, new]),
+        (None, Some(old)) => with_voters(current.replacing(old, new).voters),
+        (None, None) => with_voters(current.voters.iter().copied().chain([new]).collect()),
     };
     let missing = target.voters.iter().filter(|voter| !current.voters.contains(voter));
     // Two voters need both, so a single one waits until it can get more.
@@ -52,6 +53,19 @@ pub(super) fn next_step(
     candidates.insert(0, target.clone());
     candidates.retain(|next| quorum::has_majority(next, &is_live) || planted("step-to-dead-voters"));
     Step::ChangeVoters(candidates)
+}
+
+/// The target for a pair that has shrunk during a move. Its `former` replica has most of the log, so it is the
+/// quickest way back to two copies.
+pub(super) fn by_way_of(
+    target: &Membership,
+    lone: ReplicaId,
+    former: ReplicaId,
+    is_live: bool,
+) -> Membership {
+    let voters = if is_live { vec![lone, former] } else { target.voters.clone() };
+    let learners = target.voters.iter().copied().chain([former]).filter(|it| !voters.contains(it)).collect();
+    Membership { learners, ..Membership::of_voters(voters) }
 }
 
 /// Whether a group has the voters that the metadata assigns, apart from a new disk that is only joining.

@@ -11,12 +11,14 @@ use crate::ids::METADATA_GROUP;
 use crate::levels::Level;
 use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
-use crate::shard::member_steps::{Step, is_settled, next_step};
+use crate::shard::member_steps::{Step, by_way_of, is_settled, next_step};
 use crate::shard::slots::Slot;
 use crate::shard::stage::{Changing, Stage};
 
 /// Ticks between two attempts to change the members of groups.
 pub(super) const RECONCILE_TICKS: u64 = 4;
+/// The same for pairs that wait for a node. Thousands may do so for days.
+const SILENT_TICKS: u64 = 5 * RECONCILE_TICKS;
 /// A shard copies eight large partitions at a time, or a thousand small ones. That bounds the memory for
 /// entries on their way.
 const COPYING_BYTES: u64 = 32 << 20;
@@ -101,6 +103,13 @@ impl Shard {
         let mut copying_bytes =
             self.reconfiguring.iter().filter(is_copying).map(|it| self.counted_bytes(*it)).sum();
         for group in self.reconfiguring.clone() {
+            let is_silent = self.replicas.get(group).is_some_and(|it| matches!(it.stage, Stage::Silent(_)));
+            if is_silent
+                && !self.ticks.is_multiple_of(SILENT_TICKS)
+                && self.pairs.enabled.contains_key(&group)
+            {
+                continue;
+            }
             self.guarded(group, |shard| {
                 if !shard.reconcile_group(group, &mut copying_bytes) {
                     shard.reconfiguring.remove(&group);
@@ -122,13 +131,24 @@ impl Shard {
             return false;
         };
         let Some(status) = self.raft.status(group) else { return false };
+        if let Some(shrunk) = self.shrinking_step(group, &status.membership) {
+            self.change_members(group, &shrunk);
+            return true;
+        }
         let is_current = group == METADATA_GROUP && !image.voters().is_empty();
         let voters = if is_current { image.voters().to_vec() } else { replica.target_replicas.clone() };
         let target = Membership {
             learners: self.learners_of(group, &image).collect(),
             ..Membership::of_voters(voters)
         };
-        let step = next_step(&status.membership, &target, |member| is_live(&status, member));
+        let counts = |member| is_live(&status, member) && !self.is_kept_out(group, &status, member);
+        let mut before = image.moves().of(group).into_iter().flat_map(|one| &one.before).map(|it| it.replica);
+        let former = before.find(|it| status.membership.learners.contains(it) && !target.contains(*it));
+        let target = match status.membership.lone_voter().zip(former) {
+            Some((lone, former)) => by_way_of(&target, lone, former, counts(former)),
+            None => target,
+        };
+        let step = next_step(&status.membership, &target, counts);
         let is_moving = image.moves().of(group).is_some();
         if step == Step::Done && !is_moving {
             return false;
@@ -200,7 +220,7 @@ impl Shard {
                 let silent = status
                     .progress
                     .iter()
-                    .filter(|progress| !progress.heard)
+                    .filter(|it| !it.heard || self.is_kept_out(group, status, it.replica))
                     .map(|progress| progress.replica);
                 let (mut learners, silent) = (status.membership.learners.clone(), silent.collect::<Vec<_>>());
                 learners.retain(|learner| !silent.contains(learner));
@@ -264,8 +284,8 @@ impl Shard {
         }
         let (voters, learners) = (&target.voters, &target.learners);
         match self.raft.change_membership(group, target) {
-            // A drain moves thousands, and logs their number.
-            Ok(index) if self.context.image.load().moves().of(group).is_some() => {
+            // A drain or a restart changes thousands.
+            Ok(index) if self.context.image.load().moves().of(group).is_some() || self.may_shrink(group) => {
                 debug!(%group, %index, ?voters, ?learners, "changing the members of a group");
             }
             Ok(index) => {

@@ -27,6 +27,8 @@ mod member_steps;
 mod members;
 mod move_pace;
 mod open;
+mod pair_state;
+mod pairs;
 mod process_ready;
 mod queries;
 mod release;

@@ -178,7 +178,14 @@ impl Shard {
         if group == METADATA_GROUP {
             self.trim_over_damage(index);
         }
-        if let Some(Slot::AwaitsRepair(waiting)) = self.replicas.slot_mut(group)
+        let (health, is_enabled) =
+            (self.context.cluster.health().view(), self.pairs.enabled.contains_key(&group));
+        // This may be the only copy of later entries, and the absent replica may have the damaged one.
+        let awaits = |it: &[ReplicaId]| {
+            is_enabled && it.len() == 2 && it.iter().any(|it| !health.nodes.contains_key(it))
+        };
+        if let Some(Slot::AwaitsRepair(waiting)) =
+            self.replicas.slot_mut(group).filter(|it| !awaits(it.target_replicas()))
             && waiting.damaged == index
         {
             self.open_waiting(group, AtDamage::Truncate);
@@ -257,7 +264,7 @@ impl Shard {
         match damaged {
             Ok(None) => self.add(group, Marking { options, track, machine, target_replicas })?,
             Ok(Some(damaged)) if at_damage == AtDamage::Wait => return Ok(Some(damaged)),
-            Ok(Some(_)) if options.recovering => {
+            Ok(Some(_)) if options.recovering && self.context.damaged.contains(group) => {
                 self.add(group, Marking { options, track, machine, target_replicas })?;
             }
             Ok(Some(damaged)) => {
@@ -303,7 +310,7 @@ impl Shard {
         let membership = options.memberships.last().map_or(&options.membership, |(_, membership)| membership);
         let sole = membership.is_sole_voter(self.context.me);
         if let Some(damaged) = after.damaged {
-            if sole {
+            if sole && membership.lone_voter().is_none() {
                 return Err(Unreadable::Other(format!(
                     "entry {damaged} is damaged and no other replica has it: nothing after it can be applied"
                 )));
@@ -361,6 +368,9 @@ impl Shard {
             self.context.partitions.insert(Arc::clone(partition.view()));
         }
         self.replicas.insert(group, Slot::Open(Box::new(replica)));
+        if recovering && self.context.damaged.contains(group) {
+            self.note_damage(group);
+        }
         self.assume_founders(group);
         self.apply_durability(group);
         self.follow_takeover(group);

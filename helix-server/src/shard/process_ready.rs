@@ -155,6 +155,7 @@ impl Shard {
         }
         if ready.membership.is_some() {
             self.reconfiguring.insert(group);
+            self.newly_led.extend(self.may_shrink(group).then_some(group));
         }
         if let Some(change) = ready.role_changed {
             self.on_role_changed(group, change);

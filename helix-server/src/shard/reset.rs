@@ -67,12 +67,18 @@ impl Shard {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
+        self.list_pairs();
+        let may_be_lone = target_replicas.len() == 2 && self.pairs.enabled.contains_key(&group);
         let hard_state = hard_state(&self.context, group)?;
         self.begin_reset(
             group,
             Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
         );
-        self.mark_suspect(group);
+        if may_be_lone {
+            self.keep(group, self.given_up_file(group), MoveMessage::KeptBeforeReset(group));
+        } else {
+            self.mark_suspect(group);
+        }
         Ok(())
     }
 
@@ -105,6 +111,7 @@ impl Shard {
 
     /// The state file records the replica as recovering, so its log may now be truncated or deleted.
     pub(super) fn on_marked_recovering(&mut self, group: GroupId) {
+        self.context.damaged.mark([group]);
         match self.replicas.remove(group) {
             Some(Slot::Marking(marking)) => {
                 if let Err(reason) = self.add(group, *marking) {

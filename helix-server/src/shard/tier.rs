@@ -88,7 +88,12 @@ impl Shard {
             && !view.config().compacts
             && image.moving(moving).is_some_and(|(it, _)| is_enabled(&it.configs));
         let has_history = !is_checked || view.tier_status().has_found_all;
-        now.voters.iter().all(|it| next.voters.contains(it) || is_lost(*it))
+        let former = moving
+            .before
+            .iter()
+            .map(|it| &it.replica)
+            .filter(|it| now.lone_voter().is_some() && now.contains(**it));
+        now.voters.iter().chain(former).all(|it| next.voters.contains(it) || is_lost(*it))
             || (has_history && next.voters.iter().all(|it| *it == me || is_down(*it) || stores.is_same(*it)))
             || planted("released-without-store")
     }

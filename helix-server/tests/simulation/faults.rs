@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::clients::mover;
 use crate::machine::Ended;
 use crate::network::Place;
-use crate::plan::{self, Plan};
+use crate::plan::{self, Plan, Shrinking};
 use crate::witness::is_upgrade_needed;
 use crate::world::World;
 
@@ -110,13 +110,15 @@ impl Fault {
 }
 
 /// The faults of a schedule in which `focus` is the most frequent one.
-pub(crate) fn weights(focus: Fault, few_replicas: bool) -> Vec<(Fault, u32)> {
+pub(crate) fn weights(focus: Fault, few_replicas: bool, shrinking: Shrinking) -> Vec<(Fault, u32)> {
     let weight = |&(fault, usual): &(Fault, u32)| match fault {
+        Fault::DiskLost | Fault::Damage if shrinking == Shrinking::Main => (fault, 0),
+        // Nothing can repair a single replica.
+        Fault::Damage if few_replicas => (fault, 0),
         // Healing begins only if few other nodes are down.
         Fault::Death if fault == focus => (fault, 400),
         _ if fault == focus => (fault, 40),
-        // Nothing can repair a single replica.
-        Fault::Damage if few_replicas => (fault, 0),
+        Fault::Restart | Fault::Power if shrinking != Shrinking::None => (fault, 20),
         Fault::DiskLost if few_replicas => (fault, 25),
         _ if fault.needs_few_replicas() && !few_replicas => (fault, 0),
         _ => (fault, usual),

@@ -32,6 +32,29 @@ pub(crate) struct FewReplicas {
     pub(crate) forced_up_to: usize,
 }
 
+/// All of these seeds have topics that continue on one of two replicas. Of the others, a fifth has.
+const PAIR_SEEDS: std::ops::Range<u64> = 1_000_000_000..2_000_000_000;
+
+/// The topics with `helix.isr.shrink.enable`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shrinking {
+    None,
+    /// Those of [`FewReplicas`], whose last disk may be lost.
+    Small,
+    /// The main, the compacted and the transactional ones. No disk is lost, so no record may be.
+    Main,
+}
+
+impl Shrinking {
+    fn new(seed: u64, focus: Fault) -> Self {
+        match seed % if PAIR_SEEDS.contains(&seed) { 3 } else { 5 } {
+            0 | 1 if !focus.needs_few_replicas() && focus != Fault::DiskLost => Self::Main,
+            0..=2 => Self::Small,
+            _ => Self::None,
+        }
+    }
+}
+
 /// The compacted topic, and how the nodes compact.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Compaction {
@@ -100,6 +123,7 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<(Fault, u32)>,
     pub(crate) partitions: i32,
     pub(crate) few_replicas: Option<FewReplicas>,
+    pub(crate) shrinking: Shrinking,
     pub(crate) producers: Vec<Habits>,
     pub(crate) conditions: LinkConditions,
     /// Mean pause between two faults, in ms.
@@ -159,6 +183,11 @@ impl Plan {
         let nodes = if random.random_bool(0.25) { 5 } else { 3 };
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
+        let is_of_pairs = PAIR_SEEDS.contains(&seed);
+        let (is_long, releases) = (has_few || is_of_pairs, releases.filter(|_| !is_of_pairs));
+        let shrinking =
+            if is_long && releases.is_none() { Shrinking::new(seed, focus) } else { Shrinking::None };
+        let has_few = is_long && shrinking != Shrinking::Main;
         let changes_nodes = matches!(focus, Fault::Join | Fault::Drain | Fault::Death);
         // The first level stores none, and nobody may join without TLS between the nodes.
         let acls = releases.is_none() && !changes_nodes && random.random_bool(0.25);
@@ -174,7 +203,8 @@ impl Plan {
             synced,
             harsh,
             may_lose: harsh && !synced,
-            faults: faults::weights(focus, has_few),
+            shrinking,
+            faults: faults::weights(focus, has_few, shrinking),
             few_replicas: has_few
                 .then(|| FewReplicas { of_groups: random.random_range(1..=3), forced_up_to: 2 }),
             partitions: random.random_range(1..=3),
@@ -203,7 +233,7 @@ impl Plan {
             releases,
             compaction: Compaction::new(random),
             // More partitions use up more steps, and healing takes seconds.
-            steps: steps * if focus == Fault::Death { 4 } else { 1 + u64::from(has_few) },
+            steps: steps * if focus == Fault::Death { 4 } else { 1 + u64::from(is_long) },
             random: random.clone(),
         }
     }
@@ -214,7 +244,14 @@ impl Plan {
 
     pub(crate) fn promises(&self) -> Promises {
         let (synced, may_lose, few_replicas) = (self.synced, self.may_lose, self.few_replicas.is_some());
-        Promises { synced, founders: self.nodes, may_lose, few_replicas }
+        let may_shrink = self.shrinking != Shrinking::None;
+        Promises {
+            synced,
+            founders: self.nodes,
+            may_lose,
+            few_replicas: few_replicas || may_shrink,
+            may_shrink,
+        }
     }
 }
 

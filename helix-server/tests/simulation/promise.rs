@@ -24,6 +24,7 @@ fn run(synced: bool, harsh: bool, faults: &'static [(Fault, u32)]) -> Summary {
         may_lose: false,
         faults: faults.to_vec(),
         few_replicas: None,
+        shrinking: crate::plan::Shrinking::None,
         ..Plan::new(seed, STEPS)
     };
     explore::run_plans(0..SEEDS, plan, None, |seed, outcome| {
@@ -82,6 +83,7 @@ fn two_replicas_continue_by_themselves_after_a_disk_is_replaced() {
         faults: FAULTS.to_vec(),
         few_replicas,
         spares: 0,
+        shrinking: crate::plan::Shrinking::None,
         moves_pause_ms: None,
         ..Plan::new(seed, STEPS)
     };

@@ -8,6 +8,7 @@ mod costs;
 mod disks;
 mod missing_data;
 mod moves;
+mod pairs;
 mod scaling;
 mod schemas;
 mod shares;
@@ -60,6 +61,7 @@ fn calm_plan(nodes: usize, seed: u64) -> Plan {
         releases: None,
         transactors: Vec::new(),
         few_replicas: None,
+        shrinking: crate::plan::Shrinking::None,
         retention_bytes: None,
         leader_return_delay_ms: None,
         sizes: random.sizes.calm(),

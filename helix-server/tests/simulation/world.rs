@@ -19,7 +19,7 @@ use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::network::{LinkConditions, Network, Place};
-use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
+use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, Shrinking, TOPIC};
 use crate::sickness::Visitors;
 use crate::store::Store;
 use crate::witness::{Promises, Seen, Witness};
@@ -395,13 +395,23 @@ async fn empty_store(world: &mut World, faults: &mut Faults) {
 /// disturbance.
 async fn found(world: &World, plan: &Plan, ledger: &Ledger) -> Result<(), String> {
     let founding = async {
-        admin::create(&world.nodes, ledger, TOPIC, plan.partitions, 3).await;
+        let replicas = if plan.shrinking == Shrinking::Main { 2 } else { 3 };
+        admin::create(&world.nodes, ledger, TOPIC, plan.partitions, replicas).await;
         for (topic, replicas) in plan.few_replicas.iter().flat_map(|_| SMALL_TOPICS) {
             admin::create(&world.nodes, ledger, topic, SMALL_PARTITIONS, replicas).await;
         }
-        keyed::create(&world.nodes, ledger, plan.compaction).await;
+        keyed::create(&world.nodes, ledger, plan.compaction, replicas).await;
         if !plan.transactors.is_empty() {
-            outputs::create(&world.nodes, ledger).await;
+            outputs::create(&world.nodes, ledger, replicas).await;
+        }
+        let pairs = match plan.shrinking {
+            Shrinking::None => Vec::new(),
+            Shrinking::Small => SMALL_TOPICS.map(|it| it.0).into(),
+            Shrinking::Main if plan.transactors.is_empty() => vec![TOPIC, keyed::TABLE],
+            Shrinking::Main => [[TOPIC, keyed::TABLE], outputs::TOPICS].concat(),
+        };
+        for topic in pairs {
+            admin::configure(&world.nodes, Some(topic), &[(admin::ISR_SHRINK, "true")]).await;
         }
         if plan.extras.acls {
             admin::create(&world.nodes, ledger, access::CLOSED, 1, 3).await;

@@ -11,6 +11,8 @@ use crate::client::nodes::{Node, NodeState};
 use crate::client::topics::{Partition, partition_list};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, counted};
+use crate::config::tiering::is_true;
+use crate::config::topic::ISR_SHRINK;
 use crate::ops::conditions::{Finding, Fitness, fitness_of};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +28,7 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     let state = State::read(cluster).await?;
     let conditions = cluster.conditions().await;
     let found = conditions.as_ref().ok().and_then(Option::as_deref);
-    let problems = problems(&state, found.unwrap_or_default(), &min_in_sync(cluster, &state).await);
+    let problems = problems(&state, found.unwrap_or_default(), &isr_rules(cluster, &state).await);
     let verdict = problems.iter().map(|(verdict, _)| *verdict).max().unwrap_or(Verdict::Healthy);
     let word = format!("{verdict:?}").to_lowercase();
     let up = state.nodes.iter().filter(|node| node.state == NodeState::Up).count();
@@ -63,15 +65,19 @@ pub(super) async fn run(cluster: &mut Cluster, output: &mut Output) -> Result<()
     }
 }
 
-/// `min.insync.replicas` of the topics that lack replicas, as far as the user may see it.
-async fn min_in_sync(cluster: &mut Cluster, state: &State) -> BTreeMap<String, usize> {
+/// `min.insync.replicas`, and `helix.isr.shrink.enable` if it is set.
+type IsrRule = (usize, Option<bool>);
+
+/// Those of the topics that lack replicas, as far as the user may see them.
+async fn isr_rules(cluster: &mut Cluster, state: &State) -> BTreeMap<String, IsrRule> {
     let mut found = BTreeMap::new();
     for topic in
         state.topics.iter().filter(|topic| topic.partitions.iter().any(Partition::is_under_replicated))
     {
         let configs = cluster.configs(&Resource::Topic(topic.name.clone())).await.unwrap_or_default();
-        let config = configs.into_iter().find(|config| config.name == "min.insync.replicas");
-        found.extend(config.and_then(|config| Some((topic.name.clone(), config.value?.parse().ok()?))));
+        let value = |name| configs.iter().find(|config| config.name == name)?.value.as_deref();
+        let least = value("min.insync.replicas").and_then(|it| it.parse().ok());
+        found.extend(least.map(|least| (topic.name.clone(), (least, value(ISR_SHRINK).map(is_true)))));
     }
     found
 }
@@ -79,7 +85,7 @@ async fn min_in_sync(cluster: &mut Cluster, state: &State) -> BTreeMap<String, u
 fn problems(
     state: &State,
     conditions: &[Finding],
-    min_in_sync: &BTreeMap<String, usize>,
+    rules: &BTreeMap<String, IsrRule>,
 ) -> Vec<(Verdict, String)> {
     let mut problems: Vec<_> =
         state.nodes.iter().filter_map(of_node).map(|text| (Verdict::Degraded, text)).collect();
@@ -90,14 +96,21 @@ fn problems(
     }
     let mut by_fault: BTreeMap<(Verdict, &str), Vec<(&str, i32)>> = BTreeMap::new();
     for (topic, partition) in
-        state.partitions().filter(|(_, it)| it.is_under_replicated() || is_held_up(it, conditions))
+        state.partitions().filter(|(_, it)| it.is_under_replicated() || is_held_up(it, conditions, false))
     {
-        let fault = match min_in_sync.get(topic) {
+        let shrinks = rules.get(topic).and_then(|it| it.1).filter(|_| partition.replicas.len() == 2);
+        let is_lone = shrinks == Some(true) && partition.in_sync.len() == 1;
+        let fault = match rules.get(topic) {
+            _ if partition.leader.is_none() && shrinks.is_some() => (
+                Verdict::Unavailable,
+                "without a leader (start both replicas' nodes; if they run, see `helix-server recover`)",
+            ),
             _ if partition.leader.is_none() => (Verdict::Unavailable, "without a leader"),
-            _ if is_held_up(partition, conditions) => (Verdict::Unavailable, "held up by a disk"),
-            Some(least) if partition.in_sync.len() < partition.replicas.len().min(*least) => {
+            _ if is_held_up(partition, conditions, is_lone) => (Verdict::Unavailable, "held up by a disk"),
+            Some((least, _)) if partition.in_sync.len() < partition.replicas.len().min(*least) => {
                 (Verdict::Unavailable, "below min.insync.replicas")
             }
+            _ if shrinks == Some(false) => (Verdict::Unavailable, "waiting for the second replica"),
             _ => (Verdict::Degraded, "under-replicated"),
         };
         by_fault.entry(fault).or_default().push((topic, partition.index));
@@ -111,12 +124,14 @@ fn problems(
 }
 
 /// Whether the leader can't read or write, or no majority can store records.
-fn is_held_up(partition: &Partition, conditions: &[Finding]) -> bool {
+fn is_held_up(partition: &Partition, conditions: &[Finding], is_lone: bool) -> bool {
     let fitness = |node: i32| fitness_of(conditions.iter().filter(|it| it.node.get() == node));
     let storing = |nodes: &[i32]| nodes.iter().filter(|node| fitness(**node).stores_records()).count();
     let replicas = partition.replicas.len();
     partition.leader.is_some_and(|leader| fitness(leader) >= Fitness::Unreadable)
-        || (storing(&partition.replicas) < replicas && 2 * storing(&partition.in_sync) <= replicas)
+        || (!is_lone
+            && storing(&partition.replicas) < replicas
+            && 2 * storing(&partition.in_sync) <= replicas)
 }
 
 fn of_node(Node { id, address, state, .. }: &Node) -> Option<String> {
@@ -143,8 +158,23 @@ mod tests {
         let partition = Partition { index: 0, leader: Some(1), replicas: vec![1, 2, 3], in_sync: vec![1, 2] };
         let topics = vec![Topic { name: "t".to_owned(), is_internal: false, partitions: vec![partition] }];
         let state = State { nodes: Vec::new(), controller: Some(1), topics };
-        let with = |least| problems(&state, &[], &[("t".to_owned(), least)].into());
+        let with = |least| problems(&state, &[], &[("t".to_owned(), (least, None))].into());
         assert_eq!(with(2), [(Verdict::Degraded, "1 partition is under-replicated: t-0".to_owned())]);
         assert_eq!(with(3)[0].0, Verdict::Unavailable);
+    }
+
+    #[test]
+    fn a_lone_replica_is_available_only_while_its_topic_allows_that() {
+        let partition = Partition { index: 0, leader: Some(1), replicas: vec![1, 2], in_sync: vec![1] };
+        let topics = vec![Topic { name: "t".to_owned(), is_internal: false, partitions: vec![partition] }];
+        let state = State { nodes: Vec::new(), controller: Some(1), topics };
+        let worst = |found: &[Finding], rule| {
+            problems(&state, found, &[("t".to_owned(), rule)].into()).into_iter().map(|it| it.0).max()
+        };
+        let stalled = [crate::ops::conditions::Condition::DiskStalled.found(crate::ids::NodeId(2), "")];
+        assert_eq!(worst(&stalled, (1, Some(true))), Some(Verdict::Degraded));
+        assert_eq!(worst(&stalled, (1, None)), Some(Verdict::Unavailable));
+        assert_eq!(worst(&[], (1, Some(false))), Some(Verdict::Unavailable));
+        assert_eq!(worst(&[], (2, Some(true))), Some(Verdict::Unavailable));
     }
 }

@@ -40,6 +40,15 @@ impl Nodes {
         info.map_or(0, |info| info.in_sync.iter().filter(|replica| self.ready.contains(replica)).count())
     }
 
+    /// The effect on a partition that may continue on one of its two replicas.
+    pub(super) fn effect_on_pair(&self, info: Option<&LeaderInfo>) -> Effect {
+        match info.and_then(|it| it.leader).filter(|it| *it == self.me || self.ready.contains(it)) {
+            None => Effect::NoLeader,
+            Some(_) if self.left_in_sync(info) > 0 => Effect::Continues,
+            Some(_) => Effect::Stops,
+        }
+    }
+
     /// The effect on a group that is changing its voters. Both halves of a joint configuration need a majority.
     pub(super) fn effect_on(&self, members: &Membership, info: Option<&LeaderInfo>) -> Effect {
         let halves = [&members.voters, &members.outgoing].into_iter().filter(|half| half.contains(&self.me));
@@ -172,5 +181,18 @@ mod tests {
         assert_eq!(effect(&[1, 2, 3], &[1, 2, 3, 4, 5]), Effect::Stops);
         assert_eq!(effect(&[1, 2, 3], &[]), Effect::Continues);
         assert_eq!(effect(&[2, 3, 4], &[]), Effect::NoReplica);
+    }
+
+    #[test]
+    fn a_pair_lets_a_node_stop_only_if_the_other_is_in_sync_and_ready() {
+        let (me, other) = (ReplicaId(1), ReplicaId(2));
+        let effect = |in_sync: &[ReplicaId], ready: &[ReplicaId]| {
+            let info =
+                LeaderInfo { leader: in_sync.first().copied(), term: Term(1), in_sync: in_sync.to_vec() };
+            Nodes { me, ready: ready.iter().copied().collect() }.effect_on_pair(Some(&info))
+        };
+        assert_eq!([effect(&[me, other], &[other]), effect(&[other], &[other])], [Effect::Continues; 2]);
+        assert_eq!([effect(&[me], &[other]), effect(&[me, other], &[])], [Effect::Stops; 2]);
+        assert_eq!(effect(&[other, me], &[]), Effect::NoLeader);
     }
 }

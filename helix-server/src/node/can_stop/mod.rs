@@ -15,6 +15,7 @@ use helix_raft::{GroupId, Membership};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::config::topic::ISR_SHRINK;
 use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
 use crate::controller::levels::metadata_replicas;
@@ -117,6 +118,7 @@ impl Member {
         let effect =
             nodes.effect(&metadata_replicas, info.as_ref()).max(on_voters.unwrap_or(Effect::NoReplica));
         add(effect, &|| "the cluster's metadata".to_owned());
+        let mut could_shrink = false;
         for topic in image.topics() {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 let info = broker.leaders().get(partition.group);
@@ -125,10 +127,14 @@ impl Member {
                     None => nodes.effect(&partition.target_replicas(), info.as_ref()),
                 };
                 let name = || format!("{}-{number}", topic.name);
-                add(effect, &name);
                 let least = broker
                     .partition(partition.group)
                     .map_or(1, |view| view.config().min_insync_replicas as usize);
+                let is_pair = effect == Effect::Pauses && image.expected_in_sync(partition) == 2 && least < 2;
+                let shrinks = is_pair && topic.shrinks_isr();
+                could_shrink |= is_pair && !shrinks;
+                let effect = if shrinks { nodes.effect_on_pair(info.as_ref()) } else { effect };
+                add(effect, &name);
                 if effect == Effect::Continues && nodes.left_in_sync(info.as_ref()) < least {
                     if least < partition.replicas.len() {
                         refusing.add(name);
@@ -145,6 +151,7 @@ impl Member {
         ];
         let warnings = [
             paused.after("unavailable while this node is stopped, with only one or two replicas"),
+            could_shrink.then(|| format!("topics with two replicas stay available with {ISR_SHRINK}=true")),
             refusing_anyway
                 .after("no writes with acks=all while this node is stopped, because of min.insync.replicas"),
         ];

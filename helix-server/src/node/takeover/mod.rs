@@ -30,7 +30,7 @@ const GROUPS_PER_MESSAGE: usize = 1000;
 pub(super) struct Hosted {
     /// Its topic and number.
     pub(super) name: String,
-    topic_id: Uuid,
+    pub(super) topic_id: Uuid,
     number: u32,
     /// Those of its target and those that it is leaving, except on dead nodes that are being drained.
     pub(super) replicas: Vec<ReplicaAssignment>,

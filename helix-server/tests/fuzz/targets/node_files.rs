@@ -98,6 +98,9 @@ fn max_allocated(bytes: &[u8]) -> usize {
 }
 
 fn state(bytes: &[u8]) {
+    let file = [&crc32c::crc32c(bytes).to_le_bytes()[..], bytes].concat();
+    let damaged = within(max_allocated(bytes), || Recovering::decode(&file));
+    assert_eq!(Recovering::decode(&damaged.encode()), damaged);
     if let Ok(state) = within(max_allocated(bytes), || NodeState::decode(bytes)) {
         assert_eq!(NodeState::decode(&state.encode()), Ok(state));
     }

@@ -28,6 +28,7 @@ const DELETE_VERSION: i16 = 6;
 const ELECT_VERSION: i16 = 2;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+pub(crate) const ISR_SHRINK: &str = "helix.isr.shrink.enable";
 /// These have an effect only in schedules with a store.
 const TIERED: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),

@@ -59,12 +59,12 @@ const fn policy(plan: Compaction) -> &'static str {
 }
 
 /// Creates the topic, and has the witness keep its records.
-pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction) {
+pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, plan: Compaction, replicas: i16) {
     let mut configs = vec![("cleanup.policy", policy(plan))];
     if plan.is_eager {
         configs.extend([("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")]);
     }
-    admin::create_with(nodes, ledger, TABLE, (1, 3), &configs).await;
+    admin::create_with(nodes, ledger, TABLE, (1, replicas), &configs).await;
     ledger.witness().keep_payloads(ledger.group(&partition()));
 }
 

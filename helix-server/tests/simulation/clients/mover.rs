@@ -95,8 +95,11 @@ fn choose(
     if image.moves().of(partition.group).is_some() && random.random_bool(0.4) {
         return Some((named, None));
     }
+    let is_pair = image.topic_named(&named.0)?.configs.contains_key(super::admin::ISR_SHRINK)
+        && crate::plan::SMALL_TOPICS.iter().all(|it| it.0 != named.0);
     let count = match partition.replicas.len() {
         count if named.0.starts_with("__") => count,
+        _ if is_pair => 2 + usize::from(random.random_bool(0.2)),
         1 | 2 => random.random_range(1..=2),
         _ => 3 + usize::from(random.random_bool(0.2)),
     };

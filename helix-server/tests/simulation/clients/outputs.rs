@@ -72,12 +72,12 @@ fn partition(topic: &str, number: i32) -> Partition {
 }
 
 /// Creates the topics, the internal ones too.
-pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger) {
+pub(crate) async fn create(nodes: &Nodes, ledger: &Ledger, replicas: i16) {
     let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")];
     for (topic, configs) in
         [(LOG, &[("retention.bytes", "20000"), ("retention.ms", "-1")][..]), (TABLE, &compacted)]
     {
-        admin::create_with(nodes, ledger, topic, (1, 3), configs).await;
+        admin::create_with(nodes, ledger, topic, (1, replicas), configs).await;
         ledger.witness().keep_payloads(ledger.group(&partition(topic, 0)));
     }
     for (target, topic) in [(Target::Group, GROUPS_TOPIC), (Target::Transaction, TRANSACTIONS_TOPIC)] {

@@ -11,7 +11,7 @@ pub(super) const MARKED: &str = "a value that is nowhere else";
 
 pub(super) async fn table(world: &World) -> Keyed {
     let (ledger, plan) = (Ledger::new(Arc::clone(&world.witness)), Plan::new(0, 0).compaction.at_once());
-    keyed::create(&world.nodes, &ledger, plan).await;
+    keyed::create(&world.nodes, &ledger, plan, 3).await;
     Keyed { nodes: world.nodes.clone(), ledger, plan, node_count: world.machines.len() }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod asked;
 mod brief;
 mod committed;
 mod holdings;
+mod pairs;
 mod recovering;
 mod released;
 mod seen;
@@ -92,6 +93,8 @@ pub(crate) struct Promises {
     pub(crate) may_lose: bool,
     /// Some topics have one or two replicas.
     pub(crate) few_replicas: bool,
+    /// Some of those continue on one of two.
+    pub(crate) may_shrink: bool,
 }
 
 /// Observes all nodes of a simulation.
@@ -637,6 +640,7 @@ impl Inner {
         if let Body::Membership(members) = &entry.body {
             let logged = Logged { term: entry.term, digest: Digest::of(&entry.body) };
             self.configurations.entry(group).or_default().push((entry.index, logged, members.clone()));
+            self.judge_shrinking(group, members);
             if members.is_joint() && [&members.voters, &members.outgoing].iter().any(|half| half.len() == 2) {
                 self.changed_pairs.insert(group);
             }
@@ -735,6 +739,7 @@ impl Inner {
             return;
         }
         let must_be_synced = self.promises.synced || group == METADATA_GROUP || logged.digest.is_membership();
+        let must_be_synced = must_be_synced || self.is_shrunk(group);
         let voters = self.voters(group);
         let entry = (index, logged.term);
         let Some(held_by) = self.holdings.holders(group, entry, must_be_synced, known_incarnations) else {
@@ -765,7 +770,7 @@ impl Inner {
 
     fn voters(&self, group: GroupId) -> usize {
         match self.committed.members(group) {
-            Some(membership) => membership.voters.len(),
+            Some(membership) => membership.lone_voter().map_or(membership.voters.len(), |_| 1),
             None if group == METADATA_GROUP => self.promises.founders,
             None if self.promises.few_replicas => self.founders.get(&group).copied().unwrap_or(1),
             None => REPLICATION_FACTOR,
@@ -816,7 +821,7 @@ impl Inner {
         let Some(winner) = self.replicas.get(&(place, group)) else { return };
         let (forced, term) = (winner.takes_over, winner.log.last_term());
         // A sole voter asks nobody, not even the learner that is to join it.
-        let is_alone = self.voters(group) == 1;
+        let is_alone = self.voters(group) == 1 && !self.is_shrunk(group);
         let was_alone = self.committed.members(group).is_some_and(|members| members.outgoing.len() == 1);
         self.seen.reach(if forced { Path::ForcedTakeover } else { Path::UncleanRecovery });
         if self.is_left_behind(group, winner) {
@@ -824,7 +829,8 @@ impl Inner {
         }
         // A joint configuration with a half of two voters has no majority while one is recovering.
         // Nothing may be lost then.
-        let is_exchanging = self.voters(group) <= 2 && self.changed_pairs.contains(&group);
+        let is_exchanging =
+            (self.voters(group) <= 2 || self.promises.may_shrink) && self.changed_pairs.contains(&group);
         if !self.promises.may_lose && !is_alone && !was_alone && !is_exchanging {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);

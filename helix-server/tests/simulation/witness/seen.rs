@@ -24,6 +24,7 @@ paths! {
     UncleanRecovery,
     Takeover,
     ForcedTakeover,
+    ShrunkForStop,
     DiskReturned,
     SnapshotInstalled,
     MembershipChanged,

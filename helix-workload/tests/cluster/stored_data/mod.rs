@@ -18,6 +18,7 @@ mod moved;
 mod ranged;
 mod registered;
 mod shared;
+mod shrunk;
 mod tiered;
 
 use std::fs;
@@ -94,6 +95,9 @@ fn open(stored: &str) {
     if version >= attached::FROM {
         attached::check(&cluster);
     }
+    if version >= shrunk::FROM {
+        shrunk::check(&cluster);
+    }
     if version >= demoted::FROM {
         demoted::check(&cluster);
     }
@@ -115,6 +119,7 @@ fn data_of_this_version_can_be_opened() {
         ranged::write(&mut cluster);
         demoted::write(&cluster);
         contents::take_over(&mut cluster);
+        shrunk::write(&mut cluster);
         contents::found(&cluster);
         contents::write_table(&cluster);
         contents::check_table(&cluster, contents::TABLE_UPDATES);
@@ -140,6 +145,7 @@ fn data_of_this_version_can_be_opened() {
         attached::check(&cluster);
         tiered::check(&cluster);
         demoted::check(&cluster);
+        shrunk::check(&cluster);
         mirrored::check(&cluster);
         write_and_open_again(&mut cluster);
         ranged::check(&mut cluster);

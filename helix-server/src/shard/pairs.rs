@@ -1,0 +1,109 @@
+//! Lets partitions with two replicas continue on one (`helix.isr.shrink.enable`). Their voters are their ISR:
+//! the leader makes the replica of a stopping node a learner, and promotes it after the restart.
+
+use std::sync::Arc;
+
+use helix_raft::{GroupId, Incarnation, Membership, ReplicaId, Status, Term};
+
+use super::core::Shard;
+use super::mailbox::PairMessage;
+use super::pair_state::Pairs;
+use crate::levels::Level;
+
+impl Shard {
+    pub(super) fn on_pair_message(&mut self, message: PairMessage) {
+        self.list_pairs();
+        match message {
+            PairMessage::Stopping(disk, process) => self.on_stopping(disk, process),
+        }
+    }
+
+    /// Follows the image, at the cost of what has changed in it.
+    pub(super) fn list_pairs(&mut self) {
+        let (image, context) = (self.context.image.load_full(), &self.context);
+        if Arc::ptr_eq(&image, &self.pairs.image) {
+            return;
+        }
+        for change in image.topics_changed_since(&self.pairs.image) {
+            for partition in change.before.iter().filter(|it| it.shrinks_isr()).flat_map(|it| &it.partitions)
+            {
+                self.pairs.enabled.remove(&partition.group);
+            }
+            let Some(topic) = change.now.filter(|it| it.shrinks_isr()) else { continue };
+            let all = (0..).zip(&topic.partitions).map(|(number, it)| (it.group, (topic.topic_id, number)));
+            self.pairs.enabled.extend(all.filter(|it| context.shards.shard_of(it.0) == context.number));
+        }
+        self.pairs.image = image;
+    }
+
+    pub(super) fn may_shrink(&self, group: GroupId) -> bool {
+        let Pairs { image, enabled, .. } = &self.pairs;
+        let was_pair = || image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
+        self.replicas.get(group).is_some_and(|it| it.target_replicas.len() == 2 || was_pair())
+            && enabled.contains_key(&group)
+            && image.levels().helix() >= Level::ISR_SHRINKING
+            && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
+    }
+
+    fn on_stopping(&mut self, disk: ReplicaId, process: Incarnation) {
+        let known = self.pairs.stopping.entry(disk).or_default();
+        *known = process.max(*known);
+        let led = self.pairs.enabled.keys().filter(|it| self.replicas.get(**it).is_some_and(|it| it.leads()));
+        self.reconfiguring.extend(led);
+    }
+
+    fn is_stopping(&self, disk: ReplicaId) -> bool {
+        self.pairs.stopping.get(&disk).is_some_and(|process| *process >= self.raft.incarnation_of(disk))
+    }
+
+    /// The configuration for a leader whose only other voter is stopping, or was lost in a takeover.
+    pub(super) fn shrinking_step(&self, group: GroupId, members: &Membership) -> Option<Membership> {
+        let me = self.context.me;
+        let is_due = partner(members, me).is_some_and(|it| self.is_stopping(it)) && !self.is_stopping(me);
+        let wants_copies = self.replicas.get(group).is_some_and(|it| it.target_replicas.len() > 1);
+        let is_survivor = members.voters == [me]
+            && !members.is_joint()
+            && self.pairs.image.moves().of(group).is_none_or(|it| it.before.len() > 1 && wants_copies);
+        ((is_due || is_survivor) && self.may_shrink(group) && self.has_current_metadata())
+            .then(|| members.shrunk_to(me))
+    }
+
+    /// Whether a lone leader would soon have to drop this learner again.
+    pub(super) fn is_kept_out(&self, group: GroupId, status: &Status, learner: ReplicaId) -> bool {
+        status.membership.lone_voter().is_some_and(|lone| lone != learner)
+            && self.is_stopping(learner)
+            && self.may_shrink(group)
+    }
+
+    /// Whether this stopping node still has a vote that another replica is about to take.
+    pub(super) fn awaits_shrinking(&self) -> bool {
+        let health = self.context.cluster.health().view();
+        let is_able = |other| {
+            !self.is_stopping(other) && health.nodes.get(&other).is_some_and(|it| it.fitness.stores_records())
+        };
+        let waits = |status: Status| {
+            [&status.membership, &status.committed_membership.membership]
+                .into_iter()
+                .any(|members| partner(members, self.context.me).is_some_and(is_able))
+        };
+        self.pairs
+            .enabled
+            .keys()
+            .filter(|it| self.may_shrink(**it))
+            .filter_map(|it| self.raft.status(*it))
+            .any(waits)
+    }
+
+    /// A recovering replica may have lost synced entries, which only it had.
+    pub(super) fn note_damage(&mut self, group: GroupId) {
+        self.raft.set_damaged(group, Term::ZERO);
+    }
+}
+
+/// The other one of two voters.
+fn partner(members: &Membership, me: ReplicaId) -> Option<ReplicaId> {
+    match members.all_voters()[..] {
+        [one, other] | [other, one] if one == me => Some(other),
+        _ => None,
+    }
+}
