@@ -151,7 +151,7 @@ fn resolve(
         partitions: broker.partitions_or_default(topic.num_partitions),
         replication_factor: broker.replication_or_default(topic.replication_factor),
         assignments: assignments(topic)?,
-        configs,
+        configs: broker.new_topic_configs(&topic.name, configs),
     })
 }
 
@@ -195,8 +195,9 @@ fn configs(broker: &Broker, topic: &CreatableTopic) -> Vec<CreatableTopicConfigs
         .configs
         .iter()
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.trim().to_owned())));
+    let own = broker.new_topic_configs(&topic.name, own.collect_map());
     let image = broker.image();
-    let entries = describe::topic(broker.live_config(), &own.collect_map(), broker.altered(&image));
+    let entries = describe::topic(broker.live_config(), &own, broker.altered(&image));
     let shape = |entry: describe::ConfigEntry| {
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(entry.name))

@@ -19,6 +19,7 @@ use super::names;
 use super::response_budget::{ResponseBudget, part_bytes};
 use crate::broker::Broker;
 use crate::controller::image::{ClusterImage, PartitionImage, TopicImage};
+use crate::ops::conditions::Fitness;
 use crate::ordered::CollectOrdered;
 
 /// Kafka's election types: the preferred leader, or any live replica.
@@ -134,21 +135,22 @@ async fn elect_each_once(
     deadline: Instant,
 ) -> Outcomes {
     let mut elections = Vec::new();
-    for (group, partition) in distinct(requested) {
+    for (group, (topic, partition)) in distinct(requested) {
         elections.push(async move {
             match election_type {
                 UNCLEAN => (group, unclean(broker, partition)),
-                _ => (group, prefer(broker, partition, deadline).await),
+                _ => (group, prefer(broker, topic, partition, deadline).await),
             }
         });
     }
     stream::iter(elections).buffer_unordered(MAX_ELECTIONS).collect().await
 }
 
-fn distinct(requested: &[RequestedPartitions]) -> BTreeMap<GroupId, &PartitionImage> {
-    let named =
-        requested.iter().flat_map(|topic| topic.numbers.iter().map(|number| topic.partition(*number)));
-    named.flatten().map(|partition| (partition.group, partition)).collect_map()
+fn distinct(requested: &[RequestedPartitions]) -> BTreeMap<GroupId, (&TopicImage, &PartitionImage)> {
+    let named = requested.iter().flat_map(|topic| {
+        topic.numbers.iter().map(|number| topic.topic.as_deref().zip(topic.partition(*number)))
+    });
+    named.flatten().map(|(topic, partition)| (partition.group, (topic, partition))).collect_map()
 }
 
 fn is_needless(error: &ApiError) -> bool {
@@ -184,12 +186,20 @@ fn unclean(broker: &Broker, partition: &PartitionImage) -> Result<(), ApiError> 
     ))
 }
 
-async fn prefer(broker: &Broker, partition: &PartitionImage, deadline: Instant) -> Result<(), ApiError> {
+async fn prefer(
+    broker: &Broker,
+    topic: &TopicImage,
+    partition: &PartitionImage,
+    deadline: Instant,
+) -> Result<(), ApiError> {
     let unavailable = |why: &str| {
         let message = format!("The preferred leader was not available: {why}");
         ApiError::new(ResponseError::PreferredLeaderNotAvailable, message)
     };
-    let preferred = partition.replicas.first().ok_or_else(|| unavailable("there is none"))?;
+    // An operator need not wait until a recovered node counts as fit again.
+    let preferred = broker
+        .preferred_leader(topic, partition, Fitness::Recovered)
+        .ok_or_else(|| unavailable("there is none"))?;
     let Some(leader) = broker.live_leader(partition.group) else {
         return Err(unavailable("the partition has no leader that could hand over leadership"));
     };

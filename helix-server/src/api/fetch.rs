@@ -181,6 +181,7 @@ async fn fetch(
         Ok(answer) => answer,
         Err(error) => return FetchReply::failed(error.code(), claim.session_id),
     };
+    broker.count_fetched(options.rack.as_deref(), partitions.iter().map(|it| it.records.bytes).sum());
     let included = planned
         .into_iter()
         .map(|planned| planned.requested)

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::context::Services;
 use crate::broker::Broker;
-use crate::config::topic::{REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS};
+use crate::config::tiering::is_true;
+use crate::config::topic::{ISR_SHRINK, LEADER_RACKS, REGISTRY, SCHEMA_VALIDATION, TAKES_DEAD_LETTERS};
 use crate::controller::image::TopicImage;
 use crate::levels::Level;
 use crate::partition::append_request::AppendError;
@@ -38,10 +39,12 @@ pub(super) fn check_configs(
             "the topic of the schema registry is always compacted and synced: leave {name} as it is"
         ));
     }
+    let shrinks = after.get(ISR_SHRINK).is_some_and(|it| is_true(it));
     let needs = SCHEMA_VALIDATION
         .map(|name| (name, Level::SCHEMAS))
         .into_iter()
-        .chain([(TAKES_DEAD_LETTERS, Level::SHARE_GROUPS)]);
+        .chain([(TAKES_DEAD_LETTERS, Level::SHARE_GROUPS), (LEADER_RACKS, Level::ISR_SHRINKING)])
+        .chain(shrinks.then_some((ISR_SHRINK, Level::ISR_SHRINKING)));
     for (name, level) in needs {
         if after.contains_key(name) && broker.image().levels().helix() < level {
             return Err(format!(

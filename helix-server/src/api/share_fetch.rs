@@ -92,6 +92,9 @@ async fn run(services: &Services, from: &Request, step: &Step, mut fetch: Fetch,
     {
         step.session.note_served(first.partition);
     }
+    // A member tells its rack only to its coordinator.
+    let delivered = fetch.sources.iter().flat_map(|it| &it.outcome);
+    services.broker.count_fetched(None, delivered.map(|it| it.records.bytes).sum());
     let failed = failed.into_iter().map(|(partition, error)| (partition, Err(error)));
     for (partition, outcome) in fetch.sources.into_iter().map(|it| (it.partition, it.outcome)).chain(failed) {
         match outcome {

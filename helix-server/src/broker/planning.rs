@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::Broker;
 use super::controller::SubmitError;
 use super::load::{Detail, allot};
+use crate::config::leader_racks::LeaderRacks;
 use crate::controller::balance::{self, Balancer};
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::controller::moves::{Reason, Reassignment};
@@ -71,6 +72,7 @@ impl Broker {
             Facts { disks, nodes, partitions: Vec::new(), names: Vec::new(), places: HashMap::new() };
         for (topic_number, topic) in image.topics().enumerate() {
             let wanted = self.wanted_replicas(topic, staying);
+            let leader_racks = LeaderRacks::of(&topic.configs);
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let group = partition.group;
                 facts.places.insert(group, facts.names.len());
@@ -82,6 +84,7 @@ impl Broker {
                     bytes: facts.disks.sizes.get(&group).copied().unwrap_or(0),
                     is_fixed: image.moves().of(group).is_some() || image.intents().by_hand.contains(&group),
                     is_healing: image.healed_of(partition).next().is_some(),
+                    leader_racks: leader_racks.clone(),
                 });
             }
         }

@@ -11,12 +11,16 @@ use uuid::Uuid;
 use super::Broker;
 use super::placing::in_parts;
 use crate::broker::controller::SubmitError;
+use crate::config::leader_racks::LeaderRacks;
+use crate::config::tiering::is_true;
+use crate::config::topic::ISR_SHRINK;
 use crate::controller::attachments::Attachment;
 use crate::controller::commands::{CommandError, CommandOutcome, MetadataCommand, NewTopic};
 use crate::controller::image::{PartitionImage, TopicImage};
-use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::controller::internal_topics::{GROUPS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, config_of};
 use crate::controller::later_commands::Command;
 use crate::ids::NodeId;
+use crate::levels::Level;
 
 /// How long an automatic creation may take before the client has to retry.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,8 +60,8 @@ impl NewPartitions {
 }
 
 /// What users must know of a topic with two replicas.
-const NEEDS_BOTH: &str =
-    "a partition with two replicas needs both, unlike in Kafka: use three to survive the loss of a node";
+const NEEDS_BOTH: &str = "a partition with two replicas needs both, unlike in Kafka: to survive \
+    the loss of a node, use three, or helix.isr.shrink.enable=true with min.insync.replicas=1";
 
 /// Whether to skip the rest of a request because its time is up. The first part is always tried, because
 /// clients may send a timeout of zero and check later.
@@ -66,6 +70,21 @@ fn is_too_late(outcomes: &[Result<CommandOutcome, SubmitError>], deadline: Insta
 }
 
 impl Broker {
+    /// What a new topic stores. The default is copied, so that a change of it weakens no existing topic.
+    pub(crate) fn new_topic_configs(
+        &self,
+        name: &str,
+        mut own: BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        if self.config().default_isr_shrink()
+            && self.image().levels().helix() >= Level::ISR_SHRINKING
+            && ![GROUPS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&name)
+        {
+            own.entry(ISR_SHRINK.to_owned()).or_insert_with(|| "true".to_owned());
+        }
+        own
+    }
+
     /// Creates topics concurrently, and waits for a limited time until their partitions have leaders. Returns
     /// the outcomes in the order of the topics. Missing leaders are not an error.
     pub(crate) async fn create_topics(
@@ -88,7 +107,8 @@ impl Broker {
             let unplaced: Vec<_> =
                 part.iter().map(|it| it.assignments.is_none().then(|| it.clone())).collect();
             for topic in part.iter_mut().filter(|topic| topic.assignments.is_none()) {
-                topic.assignments = placer.place(topic.partitions, topic.replication_factor, &[]);
+                let racks = LeaderRacks::of(&topic.configs);
+                topic.assignments = placer.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
             }
             let choice =
                 self.count_chosen(part.iter().filter_map(|topic| topic.assignments.as_ref()).flatten());
@@ -113,7 +133,9 @@ impl Broker {
         });
         let image = self.image();
         for topic in created.clone().filter_map(|topic_id| image.topic(topic_id)) {
-            if topic.partitions.first().is_some_and(|partition| partition.replicas.len() == 2) {
+            let shrinks = topic.configs.get(ISR_SHRINK).is_some_and(|it| is_true(it))
+                && config_of(topic, &self.config()).min_insync_replicas < 2;
+            if !shrinks && topic.partitions.first().is_some_and(|partition| partition.replicas.len() == 2) {
                 tracing::warn!(topic = topic.name, "{NEEDS_BOTH}");
             }
         }
@@ -129,7 +151,9 @@ impl Broker {
         timeout: Duration,
     ) -> Result<CommandOutcome, SubmitError> {
         let deadline = Instant::now() + timeout;
-        topic.assignments = self.placer().await.place(topic.partitions, topic.replication_factor, &[]);
+        let racks = LeaderRacks::of(&topic.configs);
+        topic.assignments =
+            self.placer().await.place_in(&racks, topic.partitions, topic.replication_factor, &[]);
         self.controller().submit_any(Command::CreateAttached(topic, history), deadline).await
     }
 
@@ -156,7 +180,7 @@ impl Broker {
                 partitions: self.partitions_or_default(-1),
                 replication_factor: self.replication_or_default(-1),
                 assignments: None,
-                configs: BTreeMap::new(),
+                configs: self.new_topic_configs(name, BTreeMap::new()),
             },
         };
         self.create_topics(names.iter().map(topic).collect(), AUTO_CREATE_TIMEOUT).await
@@ -179,7 +203,11 @@ impl Broker {
             let place = |wanted: &NewPartitions| {
                 let topic = &wanted.topic.partitions;
                 let replicas = topic[0].replicas.len() as i16;
-                wanted.assignments.clone().or_else(|| placer.place(wanted.added(), replicas, topic))
+                let racks = LeaderRacks::of(&wanted.topic.configs);
+                wanted
+                    .assignments
+                    .clone()
+                    .or_else(|| placer.place_in(&racks, wanted.added(), replicas, topic))
             };
             let placed: Vec<_> = part.iter().map(place).collect();
             let choice = self.count_chosen(placed.iter().flatten().flatten());

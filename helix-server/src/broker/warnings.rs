@@ -6,6 +6,8 @@ use super::Broker;
 use super::move_report::names;
 use crate::config::HostPort;
 use crate::config::agreement::{AllSettings, Difference};
+use crate::config::leader_racks::LeaderRacks;
+use crate::config::topic::LEADER_RACKS;
 use crate::controller::image::ClusterImage;
 use crate::controller::internal_topics::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::ids::NodeId;
@@ -29,6 +31,7 @@ impl Broker {
             let title = format!("{users} can't write to {name}");
             all.extend(self.internal_obstacle(name).map(|advice| Warning { title, advice }));
         }
+        all.extend(outside_leader_racks(&image));
         if image.rack_count() > 1 {
             all.extend(crowded_voters(&image).into_iter().chain(crowded_partitions(&image)));
         }
@@ -98,6 +101,24 @@ fn crowded_voters(image: &ClusterImage) -> Option<Warning> {
     (image.is_crowded(&voters) || (image.rack_count() > 2 && 2 * most >= voters.len())).then(|| Warning {
         title: format!("One rack has {most} of the {} voters of the metadata", voters.len()),
         advice: "Its loss may stop the cluster. Start or add nodes in other racks.".to_owned(),
+    })
+}
+
+/// Setting the racks moves no replica, and a name may be mistyped.
+fn outside_leader_racks(image: &ClusterImage) -> Option<Warning> {
+    let topics = image.topics().map(|topic| (topic, LeaderRacks::of(&topic.configs)));
+    let outside = topics.filter(|(_, racks)| !racks.is_empty()).map(|(topic, racks)| {
+        let home = racks.home(image.staying_nodes().map(|node| image.rack_of(node)));
+        let is_home = |node| home.is_some() && image.rack_of(node) == home;
+        topic.partitions.iter().filter(|one| !one.replicas.iter().any(|it| is_home(it.node))).count()
+    });
+    let count: usize = outside.sum();
+    (count > 0).then(|| Warning {
+        title: format!("{count} partition(s) have no replica in their preferred leader rack"),
+        advice: format!(
+            "Check that {LEADER_RACKS} names racks with nodes, and run `helix-server node rebalance`. \
+             Partitions that were placed by hand need `--release TOPIC`."
+        ),
     })
 }
 

@@ -28,3 +28,4 @@ mod tls;
 pub(crate) mod token;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+pub(crate) mod two_replicas;

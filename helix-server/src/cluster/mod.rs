@@ -70,6 +70,12 @@ impl ClusterLink {
             .sum()
     }
 
+    /// The bytes of all kinds that this node has sent to each other one.
+    pub(crate) fn sent_by_node(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let all = self.peers.iter().flat_map(|peers| peers.roster());
+        all.map(|it| (it.node, it.control.sent_bytes + it.data.sent_bytes + it.bulk.sent_bytes))
+    }
+
     pub(crate) fn marks(&self) -> PeerMarks {
         self.peers.as_ref().map(|peers| peers.marks()).unwrap_or_default()
     }

@@ -29,6 +29,7 @@ mod java_security;
 pub(crate) mod kafka_variables;
 pub(crate) mod kafka_volume;
 pub mod kind;
+pub(crate) mod leader_racks;
 pub mod listeners;
 pub mod live;
 pub(crate) mod log_filter;

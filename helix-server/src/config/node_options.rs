@@ -27,6 +27,8 @@ pub(super) struct NodeOptions {
     pub(super) registry_listen: Option<HostPort>,
     /// `errors.deadletterqueue.topic.name.prefix`.
     pub(super) dead_letter_prefix: Option<String>,
+    /// `helix.default.isr.shrink.enable`.
+    pub(super) default_isr_shrink: bool,
     /// `helix.restored.from`.
     pub(super) restored_from: Option<String>,
     /// `helix.standby.of`.

@@ -183,6 +183,7 @@ macro_rules! properties {
             DEAD_LETTER_PREFIX,
             SCRUB_INTERVAL,
             HEAL_AFTER,
+            DEFAULT_ISR_SHRINK,
             TRANSACTIONS_MIN_ISR,
             REMOTE_STORE,
             SWEEP_INTERVAL,
@@ -212,6 +213,22 @@ const DEAD_LETTER_PREFIX: Property = Property {
         Ok(())
     },
     show: |config| config.dead_letter_prefix().to_owned(),
+};
+
+const DEFAULT_ISR_SHRINK: Property = Property {
+    name: "helix.default.isr.shrink.enable",
+    doc: "Whether new topics get `helix.isr.shrink.enable=true` unless they set it, from feature level 19 \
+          on. Existing topics, internal topics and `_schemas` never get it this way.",
+    type_name: <bool as Value>::TYPE,
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::Boolean,
+    dynamic: true,
+    set: |config, text, range| {
+        config.node_options_mut().default_isr_shrink = bool::read(text, range)?;
+        Ok(())
+    },
+    show: |config| config.default_isr_shrink().show(),
 };
 
 const SCRUB_INTERVAL_MS: i64 = 14 * 86_400_000;
@@ -438,7 +455,8 @@ properties! {
     /// Whether clients may delete topics.
     "delete.topic.enable" => delete_topic_enable: bool = true, "", None;
     /// Whether leadership returns by itself to a partition's preferred leader, the first of its replicas,
-    /// after that was down. `helix.leader.return.delay.ms` says when.
+    /// after that was down. `helix.leader.return.delay.ms` says when. Leaderships of topics with
+    /// `helix.leader.racks` always return.
     "auto.leader.rebalance.enable" => auto_leader_rebalance_enable: bool = true, "", None;
     /// Size of the largest record batch that is accepted, as the client sends it (compressed). Topics can
     /// override it with `max.message.bytes`.
@@ -776,6 +794,10 @@ properties! {
 }
 
 impl BrokerConfig {
+    pub(crate) fn default_isr_shrink(&self) -> bool {
+        self.node_options().default_isr_shrink
+    }
+
     pub(crate) fn dead_letter_prefix(&self) -> &str {
         self.node_options().dead_letter_prefix.as_deref().unwrap_or(USUAL_PREFIX)
     }

@@ -68,6 +68,7 @@ pub(super) const SHARED: &[(Rule, &[&str])] = &[
         &[
             "num.partitions",
             "default.replication.factor",
+            "helix.default.isr.shrink.enable",
             "auto.create.topics.enable",
             "delete.topic.enable",
             "auto.leader.rebalance.enable",

@@ -28,6 +28,8 @@ pub(crate) const OF_MIRRORS: [&str; 3] = [MIRROR, MIRROR_OWN_CONFIGS, MIRROR_REP
 pub(crate) const REGISTRY: &str = "helix.registry";
 /// Whether a partition with two replicas may continue on one.
 pub(crate) const ISR_SHRINK: &str = "helix.isr.shrink.enable";
+/// The racks in which the leaders of a topic should be, the best first.
+pub(crate) const LEADER_RACKS: &str = "helix.leader.racks";
 /// Whether share groups may write dead letters to a topic.
 pub(crate) const TAKES_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// Whether keys, and whether values, need a schema id.

@@ -345,6 +345,14 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         effect: Text(|_, _| ()),
     },
     TopicProperty {
+        name: super::topic::LEADER_RACKS,
+        kind: ConfigKind::List,
+        valid: Any,
+        default: Retired,
+        doc: "The [racks for the leaders](scaling.md#traffic-between-racks), the best first.",
+        effect: List(|_, _| ()),
+    },
+    TopicProperty {
         name: MIRROR,
         kind: ConfigKind::String,
         valid: Any,

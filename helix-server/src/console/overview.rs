@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use helix_wal::DiskSpace;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
@@ -18,6 +18,8 @@ use crate::api::access_warnings;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::node_states::NodeState;
 use crate::ids::NodeId;
+use crate::monitor::reports;
+use crate::ops::journal::RackRates;
 use crate::ops::move_report::MoveReport;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
@@ -53,6 +55,7 @@ struct NodeRow {
     leaders: usize,
     replicas: usize,
     disk: Option<Disk>,
+    rack_rates: Option<RackRates>,
 }
 
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -179,6 +182,10 @@ async fn nodes(
     let rows = brokers.into_iter().map(|broker| async move {
         let is_alive = viewer.broker().is_alive(broker.node);
         let (leaders, replicas) = places.get(&broker.node).copied().unwrap_or_default();
+        let (disk, rack_rates) = match is_alive && sees_cluster {
+            true => join(disk(viewer, broker.node), reports::rack_rates(&viewer.services, broker.node)).await,
+            false => (None, None),
+        };
         NodeRow {
             node: broker.node,
             host: broker.host,
@@ -188,7 +195,8 @@ async fn nodes(
             leads_metadata: Some(broker.node) == controller,
             leaders,
             replicas,
-            disk: if is_alive && sees_cluster { disk(viewer, broker.node).await } else { None },
+            disk,
+            rack_rates,
         }
     });
     join_all(rows).await

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use super::room::Room;
+use crate::config::leader_racks::LeaderRacks;
 use crate::ids::NodeId;
 use crate::ordered::OrderBy;
 
@@ -40,6 +41,7 @@ pub(crate) struct Partition {
     /// The balancer leaves it alone.
     pub(crate) is_fixed: bool,
     pub(crate) is_healing: bool,
+    pub(crate) leader_racks: LeaderRacks,
 }
 
 /// Which nodes may take the place of a replica.
@@ -65,6 +67,8 @@ pub(crate) struct Balancer<'a> {
     partitions: &'a [Partition],
     /// For each partition.
     replicas: Vec<Vec<usize>>,
+    /// For each partition, the rack in which it needs a replica for its leader.
+    homes: Vec<Option<&'a str>>,
     loads: Vec<Load>,
     /// By topic and node.
     of_topics: Vec<Load>,
@@ -79,10 +83,12 @@ impl<'a> Balancer<'a> {
     pub(crate) fn new(nodes: &'a [Node], partitions: &'a [Partition]) -> Self {
         let places: HashMap<NodeId, usize> = nodes.iter().map(|node| node.id).zip(0..).collect();
         let topics = partitions.iter().map(|one| one.topic + 1).max().unwrap_or(0);
+        let racks = || nodes.iter().filter(|node| !node.is_draining).map(|node| node.rack.as_deref());
         let mut balancer = Self {
             nodes,
             partitions,
             replicas: vec![Vec::new(); partitions.len()],
+            homes: partitions.iter().map(|one| one.leader_racks.home(racks())).collect(),
             loads: vec![Load::default(); nodes.len()],
             of_topics: vec![Load::default(); topics * nodes.len()],
             added_bytes: vec![0; nodes.len()],
@@ -153,6 +159,7 @@ impl<'a> Balancer<'a> {
                 self = moved;
             }
         }
+        self.improve(&movable, Self::with_leader_first);
         if self.is_uneven(|load| load.leaders, 0.5) {
             self.improve(&movable, |plan, partition| plan.with_other_leader(partition, true));
             self.improve(&movable, |plan, partition| plan.with_other_leader(partition, false));
@@ -195,16 +202,32 @@ impl<'a> Balancer<'a> {
         others.filter(|other| self.nodes[**other].rack == self.nodes[node].rack).count()
     }
 
+    /// Whether `node` is in the rack of the leaders, and none of the other replicas is.
+    fn is_needed(&self, partition: usize, node: usize, replicas: &[usize], except: usize) -> bool {
+        self.homes[partition].is_some_and(|home| self.nodes[node].rack.as_deref() == Some(home))
+            && self.in_rack(node, replicas, except) == 0
+    }
+
+    fn rank(&self, partition: usize, node: usize) -> usize {
+        self.partitions[partition].leader_racks.rank(self.nodes[node].rack.as_deref())
+    }
+
+    /// The place of the replica that leads while all are healthy.
+    fn leader(&self, partition: usize, replicas: &[usize]) -> usize {
+        (0..replicas.len()).min_by_key(|place| self.rank(partition, replicas[*place])).unwrap_or(0)
+    }
+
     fn set(&mut self, partition: usize, replicas: Vec<usize>) {
         let before = std::mem::replace(&mut self.replicas[partition], replicas);
         let Partition { topic, bytes, .. } = self.partitions[partition];
         for (sign, replicas) in [(-1.0, &before), (1.0, &self.replicas[partition])] {
+            let leader = self.leader(partition, replicas);
             for (place, &node) in replicas.iter().enumerate() {
                 self.added_bytes[node] += sign as i64 * bytes.cast_signed();
                 for load in [&mut self.loads[node], &mut self.of_topics[topic * self.nodes.len() + node]] {
                     load.bytes += sign * bytes as f64;
                     load.replicas += sign;
-                    load.leaders += if place == 0 { sign } else { 0.0 };
+                    load.leaders += if place == leader { sign } else { 0.0 };
                 }
             }
         }
@@ -261,19 +284,23 @@ impl<'a> Balancer<'a> {
         while replicas.len() > wanted {
             let worst = replicas.iter().copied().max_by_key(|&node| {
                 let in_rack = self.in_rack(node, &replicas, node);
-                (!self.takes(node), in_rack, node != before[0], self.fullness(partition, node))
+                let is_spare = !self.is_needed(partition, node, &replicas, node);
+                (!self.takes(node), in_rack, is_spare, node != before[0], self.fullness(partition, node))
             })?;
             replicas.retain(|node| *node != worst);
         }
         while replicas.len() < wanted {
             let best = self.takers().filter(|node| !replicas.contains(node)).min_by_key(|&node| {
                 let in_rack = self.in_rack(node, &replicas, node);
-                (!self.has_room(node, partition), in_rack, self.fullness(partition, node))
+                let is_spare = !self.is_needed(partition, node, &replicas, node);
+                (!self.has_room(node, partition), in_rack, is_spare, self.fullness(partition, node))
             })?;
             replicas.push(best);
         }
-        if replicas.first() != before.first() {
-            let leaders = |node: usize| (!self.takes(node), self.loads[node].leaders as u64);
+        if replicas.first() != before.first() || self.leader(partition, &replicas) != 0 {
+            let leaders = |node: usize| {
+                (!self.takes(node), self.rank(partition, node), self.loads[node].leaders as u64)
+            };
             let first = (0..replicas.len()).min_by_key(|place| leaders(replicas[*place]))?;
             replicas.swap(0, first);
         }
@@ -287,10 +314,12 @@ impl<'a> Balancer<'a> {
         free.flat_map(move |to| replicas.iter().map(move |from| (*from, to)))
     }
 
-    /// How many fewer replicas share a rack after a step.
+    /// How many fewer replicas share a rack after a step. The only replica in the rack of the leaders counts
+    /// as one more gain or loss. It shares no rack, so the two aims never conflict.
     fn rack_gain(&self, partition: usize, (from, to): (usize, usize)) -> isize {
         let in_rack = |node| self.in_rack(node, &self.replicas[partition], from).cast_signed();
-        in_rack(from) - in_rack(to)
+        let needed = |node| isize::from(self.is_needed(partition, node, &self.replicas[partition], from));
+        in_rack(from) - in_rack(to) + needed(to) - needed(from)
     }
 
     /// By how much a step lowers the unevenness.
@@ -321,6 +350,16 @@ impl<'a> Balancer<'a> {
         self.best(partition, self.steps(partition).filter(is_useful))
     }
 
+    /// Kafka's tools take the first replica for the preferred leader.
+    fn with_leader_first(&self, partition: usize) -> Option<Vec<usize>> {
+        let leader = self.leader(partition, &self.replicas[partition]);
+        (leader != 0).then(|| {
+            let mut replicas = self.replicas[partition].clone();
+            replicas.swap(0, leader);
+            replicas
+        })
+    }
+
     fn with_other_leader(&self, partition: usize, spreads_topic: bool) -> Option<Vec<usize>> {
         let mut replicas = self.replicas[partition].clone();
         let leaders =
@@ -328,7 +367,9 @@ impl<'a> Balancer<'a> {
         let (all, of_topic) = leaders(*replicas.first()?);
         let is_useful = |place: &usize| {
             let (fewer, fewer_of_topic) = leaders(replicas[*place]);
-            all > fewer + 1 && (!spreads_topic || of_topic > fewer_of_topic + 1)
+            all > fewer + 1
+                && (!spreads_topic || of_topic > fewer_of_topic + 1)
+                && self.rank(partition, replicas[*place]) == self.rank(partition, replicas[0])
         };
         let best = (1..replicas.len()).filter(is_useful).min_by_key(|place| leaders(replicas[*place]))?;
         replicas.swap(0, best);

@@ -13,6 +13,7 @@ use rand::seq::SliceRandom;
 use super::commands::MAX_TOPIC_PARTITIONS;
 use super::image::PartitionImage;
 use super::topics::BrokerLoad;
+use crate::config::leader_racks::LeaderRacks;
 use crate::ids::NodeId;
 use crate::ordered::OrderBy;
 
@@ -55,6 +56,17 @@ impl Placer {
         replication_factor: i16,
         existing: &[PartitionImage],
     ) -> Option<Vec<Vec<NodeId>>> {
+        self.place_in(&LeaderRacks::default(), partitions, replication_factor, existing)
+    }
+
+    /// The same for a topic whose leaders should be in these racks.
+    pub(crate) fn place_in(
+        &mut self,
+        racks: &LeaderRacks,
+        partitions: i32,
+        replication_factor: i16,
+        existing: &[PartitionImage],
+    ) -> Option<Vec<Vec<NodeId>>> {
         let replicas = usize::try_from(replication_factor).ok()?;
         if !(1..=self.candidates.len()).contains(&replicas)
             || !(1..=MAX_TOPIC_PARTITIONS).contains(&partitions)
@@ -62,15 +74,26 @@ impl Placer {
             return None;
         }
         let mut topic_load = BTreeMap::new();
+        let rack_of = |node| self.candidates.iter().find(|one| one.node == node)?.rack.as_deref();
         for partition in existing {
-            note(&mut topic_load, partition.replicas.iter().map(|place| place.node));
+            let mut nodes = partition.target_nodes();
+            if let Some(leader) = racks.best(nodes.iter().map(|node| rack_of(*node)).enumerate()) {
+                nodes.swap(0, leader);
+            }
+            note(&mut topic_load, nodes.into_iter());
         }
-        Some((0..partitions).map(|_| self.place_one(replicas, &mut topic_load)).collect())
+        Some((0..partitions).map(|_| self.place_one(racks, replicas, &mut topic_load)).collect())
     }
 
-    fn place_one(&mut self, replicas: usize, topic_load: &mut BTreeMap<NodeId, BrokerLoad>) -> Vec<NodeId> {
+    fn place_one(
+        &mut self,
+        racks: &LeaderRacks,
+        replicas: usize,
+        topic_load: &mut BTreeMap<NodeId, BrokerLoad>,
+    ) -> Vec<NodeId> {
         self.candidates.shuffle(&mut self.random);
         let topic_load_on = |one: &Candidate| topic_load.get(&one.node).copied().unwrap_or_default();
+        let home = racks.home(self.candidates.iter().map(|one| one.rack.as_deref()));
         let mut left: Vec<&Candidate> = self.candidates.iter().collect();
         let mut chosen: Vec<&Candidate> = Vec::with_capacity(replicas);
         // The partition is only available with a live majority.
@@ -83,14 +106,16 @@ impl Placer {
                     return (
                         !one.is_alive,
                         is_avoided,
-                        0,
+                        (racks.rank(one.rack.as_deref()), false),
                         false,
                         [topic.leaders, all.leaders, topic.replicas, all.replicas],
                     );
                 }
                 let in_rack = chosen.iter().filter(|other| other.rack == one.rack).count();
                 let balance = [topic.replicas, all.replicas, topic.leaders, all.leaders];
-                (!one.is_alive && may_be_down == 0, is_avoided, in_rack, !one.is_alive, balance)
+                // The leaders' rack may be down now, and needs a replica for later.
+                let is_needed = in_rack == 0 && home.is_some() && one.rack.as_deref() == home;
+                (!one.is_alive && may_be_down == 0, is_avoided, (in_rack, !is_needed), !one.is_alive, balance)
             };
             let best = (0..left.len()).min_by_key(|at| suitability(left[*at]));
             let Some(best) = best.map(|at| left.swap_remove(at)) else { break };
@@ -240,6 +265,18 @@ mod tests {
         let mut placed = cluster(&["a", "a", "a", "a"]).place(1, 2, &[existing]).unwrap().remove(0);
         placed.sort();
         assert_eq!(placed, [NodeId(3), NodeId(4)]);
+    }
+
+    #[test]
+    fn leaders_are_spread_over_the_best_rack_that_is_up() {
+        let wanted = LeaderRacks::parse("x,b,c");
+        let mut placer = cluster(&["a", "b", "b", "c"]);
+        let placed = placer.place_in(&wanted, 20, 2, &[]).unwrap();
+        assert_eq!([2, 3].map(|node| placed.iter().filter(|it| it[0] == NodeId(node)).count()), [10, 10]);
+        assert!(racks(&placer, &placed).iter().all(|racks| racks != "bb"));
+        for replicas in cluster(&["a", "B", "c", "d"]).place_in(&wanted, 20, 3, &[]).unwrap() {
+            assert_eq!([replicas[0], replicas[2]], [NodeId(3), NodeId(2)]);
+        }
     }
 
     #[test]

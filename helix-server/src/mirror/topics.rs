@@ -19,6 +19,7 @@ use super::settings::{self, COPIED, Rules, Values};
 use super::shared::{Shared, now_ms};
 use super::site::{Site, Sites};
 use crate::client::cluster::{text, topic_name};
+use crate::client::two_replicas;
 use crate::config::describe::ConfigSource;
 use crate::config::topic::{MIRROR, OF_MIRRORS};
 use crate::ops::mirror_fields::tagged;
@@ -85,13 +86,14 @@ pub(crate) async fn configs(
     Ok(names.iter().map(read).collect())
 }
 
-/// Creates the missing mirrors, or only checks whether that would work. Returns the outcome for each.
+/// Creates the missing mirrors, or only checks whether that would work. Returns the outcome for each, with
+/// advice if it needs both of two replicas.
 pub(crate) async fn create(
     sites: &mut Sites,
     [source, helix]: [&Listing; 2],
     choices: &Choices,
     is_dry_run: bool,
-) -> Result<BTreeMap<String, Result<(), String>>, String> {
+) -> Result<BTreeMap<String, Result<Option<String>, String>>, String> {
     let missing = source.user_topics().filter(|(name, _)| !helix.topics.contains_key(*name));
     let (mut missing, mut outcomes) = (missing.peekable(), BTreeMap::new());
     while let Some((first, topic)) = missing.next() {
@@ -115,7 +117,8 @@ pub(crate) async fn create(
         let results = sites.helix.any(&request, 5..=7).await?.topics.into_iter().map(|it| {
             let code =
                 if it.error_code == ResponseError::TopicAlreadyExists.code() { 0 } else { it.error_code };
-            (it.name.to_string(), Side::Helix.check(code, it.error_message.as_ref()))
+            let outcome = Side::Helix.check(code, it.error_message.as_ref());
+            (it.name.to_string(), outcome.map(|()| two_replicas::advice(&it)))
         });
         outcomes.extend(results);
     }

@@ -14,7 +14,8 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::coordinator::node_call::Callee;
 use crate::ids::NodeId;
-use crate::ops::journal::{Excerpt, NO_COMMIT, Rates, ReportCall, Stall};
+use crate::levels::Level;
+use crate::ops::journal::{Excerpt, NO_COMMIT, RackRates, Rates, ReportCall, Stall};
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::stored_bytes;
 use crate::partition::view::PartitionView;
@@ -76,6 +77,7 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<
             stalls.retain(|stall| stall.offset != NO_COMMIT || !has_older);
             versioned::encode(&stalls)
         }
+        ReportCall::Racks => versioned::encode(&services.journal.lock().rack_rates),
         ReportCall::Usage => {
             let (measured, topic_rates) = (Arc::clone(broker), services.journal.lock().topic_rates.clone());
             let measure = move || {
@@ -158,6 +160,16 @@ pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
 /// The disk use and the traffic of each node.
 pub(crate) async fn usage(services: &Services) -> BTreeMap<NodeId, Option<Usage>> {
     ask_all(services, ReportCall::Usage).await
+}
+
+/// What leaves the rack of a node; `None` if that is unknown.
+pub(crate) async fn rack_rates(services: &Services, node: NodeId) -> Option<RackRates> {
+    let image = services.broker.image();
+    // Earlier releases can't decode the question.
+    if image.levels().helix() < Level::ISR_SHRINKING || image.rack_of(node).is_none() {
+        return None;
+    }
+    ask(services, node, ReportCall::Racks).await?
 }
 
 /// Adds the news of the other nodes to this node's journal. Returns the nodes that sent none.

@@ -21,6 +21,7 @@ use crate::controller::moves::Reason;
 use crate::controller::node_states::NodeState;
 use crate::controller::voters;
 use crate::levels::Level;
+use crate::ops::conditions::Fitness;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a plan that has found nothing to do, while something is left.
@@ -160,11 +161,11 @@ impl Steward {
         let deadline = Instant::now() + SUBMIT_TIMEOUT;
         broker.parts.planned.lock().retain(|&(topic_id, number)| {
             let image = broker.image();
-            let partition = image.topic(topic_id).and_then(|topic| topic.partitions.get(number as usize));
-            let Some(partition) = partition.filter(|_| broker.config().auto_leader_rebalance_enable) else {
-                return false;
-            };
-            let (group, preferred) = (partition.group, partition.replicas[0]);
+            let found = image.topic(topic_id).filter(|it| broker.returns_leaders(it)).and_then(|topic| {
+                let partition = topic.partitions.get(number as usize)?;
+                Some((partition.group, broker.preferred_leader(topic, partition, Fitness::Fit)?))
+            });
+            let Some((group, preferred)) = found else { return false };
             let is_moving = image.moves().of(group).is_some();
             let leader = broker.live_leader(group).filter(|leader| !is_moving && *leader != preferred.node);
             transfers.extend(

@@ -40,6 +40,15 @@ impl Rates {
     }
 }
 
+/// The bytes in each second that leave the rack of a node.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct RackRates {
+    pub(crate) to_nodes: f64,
+    pub(crate) to_consumers: f64,
+    /// The receivers name no rack, so these bytes may or may not leave it.
+    pub(crate) to_unknown: f64,
+}
+
 /// What one node has measured in one interval.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sample {
@@ -108,6 +117,8 @@ pub(crate) enum ReportCall {
     Stalls,
     /// For what fills its disk, and its traffic.
     Usage,
+    /// For its [`RackRates`], if it has any. Only from level 19 on.
+    Racks,
 }
 
 /// Entries for another node.
@@ -129,6 +140,8 @@ pub(crate) struct Journal {
     copied_ms: BTreeMap<NodeId, i64>,
     /// The traffic of the topics that had any on this node in the last interval; `None` before the first.
     pub(crate) topic_rates: Option<Vec<(String, Rates)>>,
+    /// Of the last interval; `None` before the first, and on a node without a rack.
+    pub(crate) rack_rates: Option<RackRates>,
     /// Each with the time at which its coordinator has last reported it.
     stalls: Vec<(Stall, i64)>,
 }

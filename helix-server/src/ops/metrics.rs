@@ -9,6 +9,7 @@ mod docs;
 mod histogram;
 mod pauses;
 mod process;
+mod racks;
 mod scrape;
 
 use std::fmt;
@@ -35,6 +36,7 @@ use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
 pub use pauses::watch_pauses;
 use process::ProcessCollector;
 pub use process::resident_bytes;
+use racks::RackMetrics;
 pub(crate) use scrape::HistorySample;
 pub use scrape::{BudgetSample, NodeSample};
 use scrape::{
@@ -139,6 +141,7 @@ struct NodeMetrics {
     move_bytes_left: Gauge,
     move_seconds_left: Gauge<f64, std::sync::atomic::AtomicU64>,
     move_sent_bytes: Counter,
+    racks: RackMetrics,
     unclean_recoveries: Counter,
     begun_anew: Counter,
     damaged_places: Gauge,
@@ -292,6 +295,10 @@ impl Metrics {
             .and_then(|()| encode_eof(&mut text))
             .expect("writing to a string does not fail");
         escape_controls(text)
+    }
+
+    pub(crate) fn racks(&self) -> &RackMetrics {
+        &self.node.racks
     }
 
     fn api(&self, api: ApiKey) -> &ApiMetrics {
@@ -548,6 +555,7 @@ impl NodeMetrics {
     }
 
     fn register_families(&self, registry: &mut Registry) {
+        self.racks.register(registry);
         let help = "Open client connections by listener";
         registry.register("listener_connections", help, self.listener_connections.clone());
         let help = "Records that each share group gave up after too many deliveries";

@@ -43,14 +43,17 @@ pub(super) async fn run(
     let mut findings = Findings { table: Table::new(&["level", "kind", "name", "finding"]), errors: 0 };
     let (source, survey) = (listings.source()?, survey(sites, listings).await);
     for (name, outcome) in topics::create(sites, [source, &listings.helix], choices, true).await? {
-        match outcome {
-            Ok(()) => findings.add(
+        match &outcome {
+            Ok(_) => findings.add(
                 "ok",
                 "topic",
                 &name,
                 &format!("{} would be mirrored", counted(source.topics[&name].leaders.len(), "partition")),
             ),
-            Err(error) => findings.add("error", "topic", &name, &error),
+            Err(error) => findings.add("error", "topic", &name, error),
+        }
+        if let Ok(Some(advice)) = outcome {
+            findings.add("warning", "topic", &name, &format!("its mirror would get two replicas: {advice}"));
         }
     }
     for ((name, index), line) in &survey {

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::client::cluster::{Cluster, text, topic_name};
 use crate::client::error::check;
+use crate::client::two_replicas;
 use crate::commands::arguments::configuration;
 use crate::commands::failure::Failure;
 use crate::commands::output::{Change, Output};
@@ -72,12 +73,11 @@ impl CreateArgs {
 
 /// Old brokers don't say how many partitions the topic got.
 fn created(topic: &CreatableTopicResult) -> String {
+    let advice = two_replicas::advice(topic).map(|it| format!("; {it}")).unwrap_or_default();
     match (topic.num_partitions, topic.replication_factor) {
-        (partitions @ 1.., 2) => format!(
-            "created; partitions: {partitions}, replicas: 2; Helix needs both, unlike Kafka: use three to survive \
-             the loss of a node"
-        ),
-        (partitions @ 1.., replicas) => format!("created; partitions: {partitions}, replicas: {replicas}"),
+        (partitions @ 1.., replicas) => {
+            format!("created; partitions: {partitions}, replicas: {replicas}{advice}")
+        }
         _ => "created".to_owned(),
     }
 }

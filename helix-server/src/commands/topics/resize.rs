@@ -4,6 +4,8 @@ use crate::client::cluster::Cluster;
 use crate::client::nodes::NodeState;
 use crate::client::topics::Topic;
 use crate::commands::failure::Failure;
+use crate::config::leader_racks::LeaderRacks;
+use crate::config::topic::LEADER_RACKS;
 use crate::controller::balance::{self, Balancer};
 use crate::controller::room::Room;
 use crate::ids::NodeId;
@@ -16,7 +18,10 @@ pub(super) async fn begin(cluster: &mut Cluster, name: &str, wanted: usize) -> R
         )));
     }
     let (topics, nodes) = (cluster.topics(&[name.to_owned()]).await?, nodes(cluster).await?);
-    let targets = topics.iter().map(|topic| plan(topic, &nodes, wanted)).next().unwrap_or(Ok(Vec::new()))?;
+    let racks = cluster.visible_configs(name).await.into_iter().find(|it| it.name == LEADER_RACKS);
+    let racks = LeaderRacks::parse(&racks.and_then(|it| it.value).unwrap_or_default());
+    let targets =
+        topics.iter().map(|topic| plan(topic, &racks, &nodes, wanted)).next().unwrap_or(Ok(Vec::new()))?;
     if !targets.is_empty() {
         cluster.resize(name, &targets).await?;
     }
@@ -35,7 +40,12 @@ async fn nodes(cluster: &mut Cluster) -> Result<Vec<balance::Node>, Failure> {
     Ok(nodes.collect())
 }
 
-fn plan(topic: &Topic, nodes: &[balance::Node], wanted: usize) -> Result<Vec<(i32, Vec<i32>)>, Failure> {
+fn plan(
+    topic: &Topic,
+    racks: &LeaderRacks,
+    nodes: &[balance::Node],
+    wanted: usize,
+) -> Result<Vec<(i32, Vec<i32>)>, Failure> {
     let partitions = topic.partitions.iter().map(|partition| balance::Partition {
         topic: 0,
         replicas: partition.replicas.iter().copied().map(NodeId).collect(),
@@ -43,6 +53,7 @@ fn plan(topic: &Topic, nodes: &[balance::Node], wanted: usize) -> Result<Vec<(i3
         bytes: 0,
         is_fixed: false,
         is_healing: false,
+        leader_racks: racks.clone(),
     });
     let partitions: Vec<balance::Partition> = partitions.collect();
     let plan = Balancer::new(nodes, &partitions).resize();
@@ -77,8 +88,9 @@ mod tests {
         let nodes = [node(1, true), node(2, false), node(3, true)];
         let partition = Partition { index: 0, leader: Some(1), replicas: vec![1], in_sync: vec![1] };
         let topic = Topic { name: "orders".to_owned(), is_internal: false, partitions: vec![partition] };
-        assert_eq!(plan(&topic, &nodes, 1).ok(), Some(vec![]));
-        assert_eq!(plan(&topic, &nodes, 2).ok(), Some(vec![(0, vec![1, 3])]));
-        assert!(plan(&topic, &nodes, 3).unwrap_err().to_string().contains("only 2 can take any"));
+        let racks = LeaderRacks::default();
+        assert_eq!(plan(&topic, &racks, &nodes, 1).ok(), Some(vec![]));
+        assert_eq!(plan(&topic, &racks, &nodes, 2).ok(), Some(vec![(0, vec![1, 3])]));
+        assert!(plan(&topic, &racks, &nodes, 3).unwrap_err().to_string().contains("only 2 can take any"));
     }
 }

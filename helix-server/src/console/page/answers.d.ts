@@ -36,6 +36,7 @@ export interface NodeRow {
   leaders: number;
   replicas: number;
   disk: { total_bytes: number; free_bytes: number } | null;
+  rack_rates: { to_nodes: number; to_consumers: number; to_unknown: number } | null;
 }
 export interface Overview {
   cluster: string;

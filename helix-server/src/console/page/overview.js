@@ -32,6 +32,24 @@ const COLUMNS = [
 ];
 
 /**
+ * @param {string} title
+ * @param {"to_nodes" | "to_consumers" | "to_unknown"} name
+ * @returns {Column<NodeRow>}
+ */
+const rate = (title, name) => ({
+  title,
+  kind: "number",
+  cell: ({ rack_rates: all }) => (all ? `${bytes(Math.round(all[name]))}/s` : marked("soft", "unknown")),
+});
+
+const RACK_COLUMNS = [
+  ...COLUMNS.filter(({ title }) => title === "Node" || title === "Rack"),
+  rate("To nodes in other racks", "to_nodes"),
+  rate("To consumers in other racks", "to_consumers"),
+  rate("To unknown racks", "to_unknown"),
+];
+
+/**
  * @param {HTMLElement} main
  * @param {Page} page
  */
@@ -41,7 +59,15 @@ export function overview(main, page) {
   const [warnings, warn] = alarms(() => h("p", { class: "good all-clear" }, allClear));
   // `activity` is for what the cluster is doing now, such as moving partitions. It takes no room while empty.
   const [nodes, activity, history] = [card("nodes"), h("section", { id: "activity" }), h("section", null)];
-  replace(main, h("h1", null, "Cluster"), summary, warnings, nodes, activity, history);
+  const rates = card("racks");
+  const traffic = h(
+    "section",
+    { hidden: true },
+    h("h2", null, "Traffic between racks"),
+    rates,
+    h("p", { class: "soft" }, "Producers name no rack, so their traffic is not included."),
+  );
+  replace(main, h("h1", null, "Cluster"), summary, warnings, nodes, activity, traffic, history);
   page.watch(
     SECONDS,
     "overview",
@@ -60,6 +86,10 @@ export function overview(main, page) {
         nodes,
         table("Nodes", columns, now.nodes, { key: (row) => row.node, empty: "No node has registered yet." }),
       );
+      traffic.hidden = !now.sees_cluster || !now.nodes.some((row) => row.rack);
+      if (!traffic.hidden) {
+        show(rates, table("Bytes sent", RACK_COLUMNS, now.nodes, { key: (row) => row.node, empty: "" }));
+      }
       show(activity, ...moves(now.moves));
       if (history.hasChildNodes()) return;
       const denied = h(

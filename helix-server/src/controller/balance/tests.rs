@@ -24,6 +24,7 @@ fn partitions(topics: &[usize], replicas: usize, mut bytes: impl FnMut(usize) ->
         bytes: bytes(topic),
         is_fixed: false,
         is_healing: false,
+        leader_racks: LeaderRacks::default(),
     };
     all.enumerate().map(partition).collect()
 }
@@ -153,4 +154,37 @@ fn a_new_node_takes_its_share_of_the_copies_that_wait() {
     let plan = Balancer::new(&nodes, &all).replace(&Vec::from_iter(wishes));
     carry_out(&mut all, plan);
     assert_eq!([1, 2, 3, 4, 5].map(|node| on(node, &all).count()), [3, 3, 3, 0, 3]);
+}
+
+fn led_from(racks: &str, replicas: usize) -> Vec<Partition> {
+    let all = partitions(&[30], replicas, |_| 1 << 30).into_iter();
+    all.map(|one| Partition { leader_racks: LeaderRacks::parse(racks), ..one }).collect()
+}
+
+fn led_by(node: i32, partitions: &[Partition]) -> usize {
+    partitions.iter().filter(|one| one.replicas[0] == NodeId(node)).count()
+}
+
+#[test]
+fn leaders_move_to_their_rack_and_stay_there() {
+    for replicas in 1..=3 {
+        let (nodes, mut all) = (nodes("abcdd"), led_from("x,d,a", replicas));
+        spread(&nodes, &mut all);
+        assert_eq!([4, 5].map(|node| led_by(node, &all)), [15, 15], "{replicas}");
+        assert_eq!(Balancer::new(&nodes, &all).spread(), [], "{replicas}");
+    }
+}
+
+#[test]
+fn resizing_draining_and_healing_keep_a_replica_in_the_rack_of_the_leaders() {
+    let (mut nodes, mut all) = (nodes("abccd"), led_from("c", 3));
+    all.iter_mut().for_each(|one| one.wanted = 2);
+    resize(&nodes, &mut all);
+    assert_eq!(led_by(3, &all), 30);
+    let wishes = Vec::from_iter((0..30).map(|place| (place, NodeId(3), Wish::AnyNode)));
+    let mut healed = all.clone();
+    carry_out(&mut healed, Balancer::new(&nodes, &all).replace(&wishes));
+    nodes[2].is_draining = true;
+    resize(&nodes, &mut all);
+    assert_eq!([led_by(4, &healed), led_by(4, &all)], [30, 30]);
 }

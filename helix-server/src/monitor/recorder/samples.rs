@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::controller::internal_topics::GROUPS_TOPIC;
 use crate::monitor::reports;
 use crate::monitor::survey::Surveyor;
-use crate::ops::journal::{NO_COMMIT, Rates, SAMPLE_INTERVAL_MS, Sample};
+use crate::ops::journal::{NO_COMMIT, RackRates, Rates, SAMPLE_INTERVAL_MS, Sample};
 use crate::ops::metrics::{ClusterSample, Traffic};
 
 /// The other nodes have taken their samples this long after this one.
@@ -25,6 +25,7 @@ struct Counters {
     topics: HashMap<Arc<str>, Traffic>,
     /// Upper bounds in microseconds, each with the number of requests between it and the previous one.
     produce_us: Vec<(u64, u64)>,
+    leaving_rack: Option<[u64; 3]>,
 }
 
 pub(super) async fn record(services: &Arc<Services>) {
@@ -50,6 +51,7 @@ pub(super) async fn record(services: &Arc<Services>) {
             let mut journal = services.journal.lock();
             journal.add_samples([sample], at_ms);
             journal.topic_rates = Some(topic_rates);
+            journal.rack_rates = now.rack_rates_since(before);
         }
         let stalled = stalls.update(&survey.groups, &reported, at_ms);
         services.journal.lock().add_stalls(stalled, at_ms);
@@ -75,7 +77,15 @@ impl Counters {
             at: Instant::now(),
             topics: survey.topics.iter().map(|topic| (Arc::clone(&topic.name), topic.traffic)).collect(),
             produce_us: broker.metrics().request_latency_us(ApiKey::Produce),
+            leaving_rack: broker.rack().map(|own| broker.metrics().racks().leaving(own)),
         }
+    }
+
+    fn rack_rates_since(&self, before: &Self) -> Option<RackRates> {
+        let (now, then) = self.leaving_rack.zip(before.leaving_rack)?;
+        let [to_nodes, to_consumers, to_unknown] =
+            std::array::from_fn(|at| (now[at] - then[at]) as f64 / (self.at - before.at).as_secs_f64());
+        Some(RackRates { to_nodes, to_consumers, to_unknown })
     }
 
     fn rates_since(&self, before: &Self) -> Vec<(String, Rates)> {

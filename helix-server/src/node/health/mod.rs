@@ -118,6 +118,7 @@ impl Checker {
     }
 
     fn sample(&mut self, broker: &Broker, others: &[&HealthReport]) {
+        broker.count_sent_to_peers();
         let before = std::mem::replace(&mut self.sent_bytes, broker.parts.cluster.sent_bytes());
         self.symptoms
             .add_link(broker.health().take_replication_wait_ms(), self.sent_bytes.saturating_sub(before));

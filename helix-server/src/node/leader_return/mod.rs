@@ -13,7 +13,6 @@ use tracing::{debug, info, warn};
 
 use crate::broker::Broker;
 use crate::broker::leader_request::HandOverError;
-use crate::config::tiering::is_enabled;
 use crate::ops::conditions::Fitness;
 use schedule::Schedule;
 
@@ -42,11 +41,8 @@ impl LeaderReturn {
         Self { broker, me, delay, schedule: Schedule::new(delay) }
     }
 
-    /// Runs until it is dropped, unless leaderships are not to return.
+    /// Runs until it is dropped. Even without `auto.leader.rebalance.enable`, a topic may name racks.
     pub(super) async fn run(mut self) {
-        if !self.broker.config().auto_leader_rebalance_enable {
-            return;
-        }
         let (mut checks, mut transfers) = (paced(CHECK_INTERVAL), paced(TRANSFER_INTERVAL));
         loop {
             checks.tick().await;
@@ -72,18 +68,15 @@ impl LeaderReturn {
     fn fit(&self) -> Vec<(GroupId, ReplicaId)> {
         let image = self.broker.image();
         let (leaders, liveness) = (self.broker.leaders(), self.broker.liveness());
-        let stores = &self.broker.health().view().stores;
-        let has_segments =
-            |group| self.broker.partition(group).is_some_and(|it| it.segments().last().is_some());
-        let partitions = image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let topics = image.topics().filter(|topic| self.broker.returns_leaders(topic));
+        let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
         let fit = partitions.filter_map(|(topic, partition)| {
-            let preferred = partition.replicas.first()?.replica;
+            let preferred = self.broker.preferred_leader(topic, partition, Fitness::Fit)?.replica;
             let is_fit = preferred != self.me
                 && partition.has_replica(self.me)
                 && liveness.is_alive(preferred)
                 && self.broker.health().fitness(preferred) == Fitness::Fit
-                && !(stores.is_worse(preferred)
-                    && (is_enabled(&topic.configs) || has_segments(partition.group)))
+                && !self.broker.lacks_store(preferred, topic, partition.group)
                 && leaders.keeps_up(partition.group, preferred, self.me);
             is_fit.then_some((partition.group, preferred))
         });

@@ -172,6 +172,8 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ("helix_requests_total", "For dashboards."),
             ("helix_request_received_bytes_total", "For dashboards."),
             ("helix_response_sent_bytes_total", "For dashboards."),
+            ("helix_peer_sent_bytes_total", "See [traffic between racks](scaling.md#traffic-between-racks)."),
+            ("helix_fetch_sent_bytes_total", "If the racks differ, let consumers read in their own rack."),
             ("helix_bad_requests_total", "If it rises, find the client: it doesn't speak Kafka's protocol."),
             (
                 "helix_produce_held_total",
@@ -318,6 +320,8 @@ fn exported() -> String {
     let metrics = Metrics::new([ApiKey::Produce]);
     metrics.request_error(ApiKey::Produce, 19);
     metrics.started(1000);
+    metrics.racks().link_sent(None, crate::ids::NodeId(2), None, 1);
+    metrics.racks().fetched(None, None, 1);
     metrics.delivery_limit_reached("group", "topic");
     metrics.watch_wal(WalStats::default);
     metrics.watch_history(Default::default);
