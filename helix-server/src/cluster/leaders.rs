@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use helix_raft::{GroupId, ReplicaId, Term};
+use helix_raft::{GroupId, Incarnation, ReplicaId, Term};
 use parking_lot::{Mutex, RwLock};
 
 use crate::ids::NodeId;
@@ -62,12 +62,19 @@ pub(crate) struct LeaderTable {
     /// Groups for which a request has waited for a leader in vain, and for which none has been announced
     /// since.
     missed: Mutex<HashSet<GroupId>>,
+    /// The newest known process of each other disk.
+    processes: Mutex<HashMap<ReplicaId, Incarnation>>,
     changed: watch::Sender<u64>,
 }
 
 impl Default for LeaderTable {
     fn default() -> Self {
-        Self { known: RwLock::default(), missed: Mutex::default(), changed: watch::Sender::new(0) }
+        Self {
+            known: RwLock::default(),
+            missed: Mutex::default(),
+            processes: Mutex::default(),
+            changed: watch::Sender::new(0),
+        }
     }
 }
 
@@ -97,6 +104,17 @@ impl LeaderTable {
         }
         if changed {
             self.changed.send_modify(|version| *version += 1);
+        }
+    }
+
+    /// A new process leads nothing until it announces that, and a killed one has withdrawn nothing.
+    pub(crate) fn note_process(&self, disk: ReplicaId, process: Incarnation) {
+        let mut processes = self.processes.lock();
+        let known = processes.entry(disk).or_insert(process);
+        if *known < process {
+            *known = process;
+            let led = self.led_by(disk).into_iter();
+            self.learn(led.map(|(group, info)| (group, LeaderInfo { leader: None, ..info })));
         }
     }
 

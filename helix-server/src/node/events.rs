@@ -89,6 +89,7 @@ impl PeerEvents for NodeEvents {
                 self.notify_founding(FoundingEvent::Status(from, status));
             }
             (ControlMessage::Leaders(deltas), _) => {
+                self.leaders.note_process(from.replica, from.incarnation);
                 self.leaders.learn(deltas.into_iter().map(|delta| (delta.group, LeaderInfo::from(delta))));
             }
             (ControlMessage::Request { id, command }, Some(running)) => {
@@ -163,6 +164,9 @@ impl PeerEvents for NodeEvents {
     fn peer_state(&self, node: NodeId, state: PeerState) {
         if self.configured_nodes.contains(&node) {
             self.foreign_peers.note(node, &state);
+        }
+        if let PeerState::Connected(peer) = &state {
+            self.leaders.note_process(peer.replica, peer.incarnation);
         }
         if matches!(state, PeerState::Rejected(Refusal::Removed { .. })) {
             self.has_left.send_replace(true);
