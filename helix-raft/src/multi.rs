@@ -294,6 +294,23 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.follow_takeover(cx, takeover)).unwrap_or(false)
     }
 
+    /// Whether this replica is one of a pair, and could continue it with the vote of an arbiter.
+    pub fn may_ask_arbiter(&self, id: GroupId) -> bool {
+        self.slots.get(&id).is_some_and(|slot| slot.group.may_ask_arbiter(&self.cx))
+    }
+
+    /// Begins or continues a candidacy for the arbiter's vote. Returns the term to ask for, once that is
+    /// persisted. The arbiter must grant only rising terms, and only to the replica of its last vote or to
+    /// one whose last entry reaches the term of that vote.
+    pub fn ask_arbiter(&mut self, id: GroupId) -> Option<Term> {
+        self.with_group(id, |group, cx| group.ask_arbiter(cx))?
+    }
+
+    /// The arbiter has granted this replica a term. If that candidacy still runs, the pair shrinks to it.
+    pub fn arbiter_voted(&mut self, id: GroupId, term: Term) {
+        self.with_group(id, |group, cx| group.on_arbiter_vote(cx, term));
+    }
+
     /// Says that a recovering replica may have lost synced entries too. If its pair has
     /// [shrunk](Membership::shrunk_to) to it, it then waits for a takeover. So it does if it may have led
     /// alone in the term `alone_in`, and no log reaches that.

@@ -23,6 +23,8 @@ pub(crate) enum Election {
     Forced,
     /// Only the candidate's own: it continues the group alone.
     Takeover { forced: bool },
+    /// The candidate's own, and that of an arbiter outside the group.
+    Arbitrated,
 }
 
 impl Election {
@@ -97,6 +99,7 @@ pub(crate) fn tally(
                 VoteResult::Pending => ElectionOutcome::Pending,
             }
         }
+        Election::Arbitrated => ElectionOutcome::Pending,
         Election::Takeover { forced } => match ballot(me) {
             Some(_) => ElectionOutcome::Won { clean: !forced },
             None => ElectionOutcome::Pending,

@@ -57,8 +57,10 @@ impl Level {
     pub const RESTRICTIONS: Self = Self(18);
     /// Adds partitions with two replicas that continue on one during a planned stop, and leader racks.
     pub const ISR_SHRINKING: Self = Self(19);
+    /// Adds the metadata's vote, with which they also continue after a failure.
+    pub const ARBITRATION: Self = Self(20);
     /// The highest level that this release supports.
-    pub const NEWEST: Self = Self::ISR_SHRINKING;
+    pub const NEWEST: Self = Self::ARBITRATION;
 
     /// An alias of [`Self::TAKEOVERS`].
     pub const FIFTH: Self = Self::TAKEOVERS;

@@ -42,6 +42,7 @@ WITH_CONSUMERS: list[Callable[[User], None]] = [
     changes.add_and_delete_a_user,
     cluster_pages.task_see_what_fills_the_disk,
     cluster_pages.sort_topics_by_size_and_traffic,
+    cluster_pages.see_the_traffic_between_racks,
     cluster_pages.watch_a_move,
     cluster_pages.keep_selection_scrolling_and_focus,
     cluster_pages.task_see_what_changed_in_a_schema,

@@ -102,7 +102,7 @@ class Cluster:
                 self.nodes[node] = subprocess.Popen(
                     [self.server, "--node-id", str(node), "--data-dir", str(data), "--peers", peers]
                     + ["--listen", f"127.0.0.1:{self.kafka[node - 1]}"]
-                    + ["--http-listen", f"127.0.0.1:{self.http[node - 1]}"]
+                    + ["--http-listen", f"127.0.0.1:{self.http[node - 1]}", "--rack", "abc"[node - 1]]
                     + [word for setting in settings for word in ("--set", setting)],
                     stdout=log,
                     stderr=log,

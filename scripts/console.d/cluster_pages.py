@@ -62,6 +62,14 @@ def sort_topics_by_size_and_traffic(user: User) -> None:
     expect(first).to_have_text("avro")
 
 
+def see_the_traffic_between_racks(user: User) -> None:
+    writer, load = Writer(user.cluster, "live"), batch([(b"k", b"v" * 100)] * 100)
+    user.go("")
+    expect(user.page.locator("#racks tbody tr")).to_have_count(3)
+    with repeating(0.1, lambda: writer.write(0, load)):
+        user.see(re.compile(r"[abc]\d{2,}[\d.]*\sKiB/s"), "#racks")
+
+
 def watch_a_move(user: User) -> None:
     throttle = ["configs", "set", "--broker", "all"]
     user.cluster.command("topics", "create", "growing", "-p", "1", "-r", "1")

@@ -182,7 +182,7 @@ impl<P: Payload> Group<P> {
     /// Sends the request of the current phase to every voter whose ballot is still open.
     fn request_votes(&mut self, cx: &Context) {
         self.retry_ticks = (cx.config.election_timeout_ticks / 3).max(1);
-        if matches!(self.election, Election::Takeover { .. }) {
+        if matches!(self.election, Election::Takeover { .. } | Election::Arbitrated) {
             return;
         }
         let Position { index: last_index, term: last_term } = self.log.last();

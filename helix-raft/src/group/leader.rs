@@ -42,6 +42,8 @@ impl<P: Payload> Group<P> {
         let leading = self.leading.insert(leading);
         if matches!(self.election, Election::Takeover { .. }) {
             self.append_membership(cx, Membership::of_voters(vec![cx.me()]));
+        } else if self.election == Election::Arbitrated && !crate::planted("winner-keeps-voters") {
+            self.append_membership(cx, self.membership().shrunk_to(cx.me()));
         } else {
             leading.set_members(cx, &members, first_index);
             self.append_entry(Body::NoOp);

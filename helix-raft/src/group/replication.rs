@@ -27,6 +27,9 @@ impl<P: Payload> Group<P> {
 
     /// Sends everything that the windows of the followers allow.
     pub(super) fn replicate(&mut self, cx: &Context, tell_commits: bool) {
+        if self.is_shrinking_unsynced(cx) {
+            return;
+        }
         let Some(leading) = &mut self.leading else { return };
         let tell_commits = std::mem::take(&mut leading.ticked) || tell_commits;
         let mut done = 0;

@@ -110,11 +110,12 @@ fn outside_leader_racks(image: &ClusterImage) -> Option<Warning> {
     let outside = topics.filter(|(_, racks)| !racks.is_empty()).map(|(topic, racks)| {
         let home = racks.home(image.staying_nodes().map(|node| image.rack_of(node)));
         let is_home = |node| home.is_some() && image.rack_of(node) == home;
-        topic.partitions.iter().filter(|one| !one.replicas.iter().any(|it| is_home(it.node))).count()
+        let away = topic.partitions.iter().filter(|one| !one.replicas.iter().any(|it| is_home(it.node)));
+        (&topic.name, away.count())
     });
-    let count: usize = outside.sum();
-    (count > 0).then(|| Warning {
-        title: format!("{count} partition(s) have no replica in their preferred leader rack"),
+    let (first, count) = outside.filter(|it| it.1 > 0).reduce(|all, next| (all.0, all.1 + next.1))?;
+    Some(Warning {
+        title: format!("{count} partition(s) have no replica in their preferred leader rack, as in {first}"),
         advice: format!(
             "Check that {LEADER_RACKS} names racks with nodes, and run `helix-server node rebalance`. \
              Partitions that were placed by hand need `--release TOPIC`."

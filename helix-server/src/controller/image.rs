@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::access::Access;
+use super::arbiter::{Arbiter, Vote, VoteRequest};
 use super::attachments::{Attachment, Attachments};
 use super::commands::{
     BrokerRegistration, CommandError, CommandOutcome, CommandResult, ConfigChange, ConfigSubject,
@@ -133,6 +134,8 @@ pub struct ClusterImage {
     /// None below level 16.
     pub(super) demoted: BTreeSet<NodeId>,
     pub(super) attachments: Arc<Attachments>,
+    /// None below level 20.
+    pub(super) arbiter: Arbiter,
     /// The term of the last entry; 0 below level 16.
     pub(super) term: u64,
 }
@@ -441,6 +444,10 @@ impl ClusterImage {
         if self.term > 0 && !helix_raft::planted("producer-ids-repeat") {
             self.next_producer_id += (term - self.term).min(u32::MAX.into()) as i64 * PRODUCER_IDS_PER_TERM;
         }
+        let is_forced = helix_raft::is_takeover_between(helix_raft::Term(self.term), helix_raft::Term(term));
+        if is_forced && self.term > 0 && self.levels.helix() >= Level::ARBITRATION {
+            self.suspend_votes();
+        }
         self.term = term;
     }
 
@@ -516,6 +523,7 @@ impl ClusterImage {
         let topic = self.topics.remove(topic_id).ok_or(CommandError::UnknownTopic)?;
         for partition in &topic.partitions {
             self.takeovers.forget(partition.group);
+            self.arbiter.forget(partition.group);
             self.moves.forget(partition.group);
             self.intents.forget(partition.group);
         }
@@ -523,9 +531,41 @@ impl ClusterImage {
     }
 
     fn take_over(&mut self, proposed: &ProposedTakeover) {
-        let topic = self.topics.get(proposed.topic_id);
-        if let Some(partition) = topic.and_then(|topic| topic.partitions.get(proposed.partition as usize)) {
-            self.takeovers.record(partition.group, &partition.target_replicas(), proposed);
+        let Some(topic) = self.topics.get(proposed.topic_id) else { return };
+        let Some(partition) = topic.partitions.get(proposed.partition as usize) else { return };
+        let (group, before) = (partition.group, self.takeovers.of(partition.group));
+        let is_doubtful = !proposed.takeover.forced && self.arbiter.suspended().contains(&group);
+        if is_doubtful || self.last_vote(group).map(|it| it.term) != proposed.previous {
+            return;
+        }
+        let proposed = ProposedTakeover { previous: before.map(|it| it.term), ..proposed.clone() };
+        self.takeovers.record(group, &partition.target_replicas(), &proposed);
+        if self.takeovers.of(group) != before {
+            self.arbiter.forget(group);
+        }
+    }
+
+    pub(crate) const fn arbiter(&self) -> &Arbiter {
+        &self.arbiter
+    }
+
+    /// The last replica that was allowed to continue a partition alone. A takeover counts as a vote.
+    pub(crate) fn last_vote(&self, group: GroupId) -> Option<Vote> {
+        let takeover = self.takeovers.of(group).map(|it| Vote { term: it.term, replica: it.replica });
+        self.arbiter.vote_in(group).or(takeover)
+    }
+
+    pub(super) fn suspend_votes(&mut self) {
+        let topics = self.topics.iter().filter(|topic| topic.configs.contains_key(ISR_SHRINK));
+        self.arbiter.suspend(topics.flat_map(|topic| &topic.partitions).map(|it| it.group));
+    }
+
+    pub(super) fn vote(&mut self, request: &VoteRequest) {
+        let topic = self.topics.get(request.topic_id).filter(|topic| topic.shrinks_isr());
+        if let Some(partition) = topic.and_then(|topic| topic.partitions.get(request.partition as usize))
+            && self.holders(partition).any(|it| it.replica == request.vote.replica)
+        {
+            self.arbiter.decide(partition.group, self.last_vote(partition.group), request);
         }
     }
 

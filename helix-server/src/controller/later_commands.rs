@@ -37,6 +37,12 @@ pub(crate) enum Command {
     CreateAttached(NewTopic, Vec<Attachment>),
     /// Partitions that have lost their disks get their history, or deleted ones need it no more.
     Attach(Vec<(GroupId, Attachment)>),
+    /// Replicas ask to continue their partitions alone.
+    Vote(Vec<super::arbiter::VoteRequest>),
+    /// A forced recovery of the metadata may have lost votes.
+    SuspendVotes,
+    /// Two voters have confirmed the leaders of these terms.
+    ResumeVotes(Vec<(GroupId, helix_raft::Term)>),
 }
 
 impl Command {
@@ -45,6 +51,7 @@ impl Command {
             Self::Earlier(command) => command.level(),
             Self::SetDemoted(..) | Self::SkipGroups(_) => Level::DEMOTIONS,
             Self::CreateAttached(..) | Self::Attach(_) => Level::ATTACHMENTS,
+            Self::Vote(_) | Self::SuspendVotes | Self::ResumeVotes(_) => Level::ARBITRATION,
             _ => Level::HEALING,
         }
     }
@@ -76,6 +83,9 @@ impl Command {
             Self::SetDemoted(node, is_demoted) => return image.set_demoted(node, is_demoted),
             Self::CreateAttached(topic, history) => return image.create_attached(topic, history),
             Self::Attach(changes) => image.attach(changes),
+            Self::Vote(requests) => requests.iter().for_each(|it| image.vote(it)),
+            Self::SuspendVotes => image.suspend_votes(),
+            Self::ResumeVotes(led) => led.into_iter().for_each(|it| image.arbiter.resume(it.0, it.1)),
             Self::Inherit(node, inherited) => image.inherit(node, inherited),
             Self::SkipGroups(last) => image.next_group = image.next_group.max(last.0.min(1 << 60) + 1),
             Self::Release(topics) => image.release(&topics),

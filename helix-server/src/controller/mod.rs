@@ -3,6 +3,7 @@
 //! `balance` and `voters` decide what changes when nodes join or leave.
 
 pub mod access;
+pub(crate) mod arbiter;
 pub(crate) mod attachments;
 pub(crate) mod balance;
 pub mod commands;

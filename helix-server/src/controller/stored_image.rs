@@ -58,10 +58,12 @@ enum Part {
     Demotions = 14,
     /// From level 17 on.
     Attachments = 15,
+    /// From level 20 on.
+    Arbiter = 16,
 }
 
 impl Part {
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 16] = [
         Self::Ids,
         Self::Nodes,
         Self::Disks,
@@ -77,6 +79,7 @@ impl Part {
         Self::Intents,
         Self::Demotions,
         Self::Attachments,
+        Self::Arbiter,
     ];
     /// The version of every part so far.
     const VERSION: u8 = 1;
@@ -92,6 +95,7 @@ impl Part {
             Level::MOVES => &Self::ALL[..12],
             _ if level < Level::DEMOTIONS => &Self::ALL[..13],
             Level::DEMOTIONS => &Self::ALL[..14],
+            _ if level < Level::ARBITRATION => &Self::ALL[..15],
             _ => &Self::ALL,
         }
     }
@@ -219,6 +223,7 @@ impl ClusterImage {
             Part::Moves => bytes(&(&self.moves, &self.nodes)),
             Part::Intents => bytes(&(&self.settings, &self.intents)),
             Part::Attachments => bytes(&self.attachments),
+            Part::Arbiter => bytes(&self.arbiter),
             Part::Demotions => bytes(&(&self.demoted, self.term)),
         }
     }
@@ -275,6 +280,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
     let (settings, intents) = decode_later(parts, Part::Intents)?;
     let (demoted, term) = decode_later(parts, Part::Demotions)?;
     let attachments = decode_later(parts, Part::Attachments)?;
+    let arbiter = decode_later(parts, Part::Arbiter)?;
     let is_changing = |(node, state): (&NodeId, &NodeState)| {
         stored.brokers.contains_key(node) && matches!(state, NodeState::Joining | NodeState::Draining)
     };
@@ -305,6 +311,7 @@ fn decode_parts(parts: &[(u8, u8, Vec<u8>)]) -> Result<Option<ClusterImage>, Ver
         demoted,
         term,
         attachments,
+        arbiter,
         ..image
     }))
 }

@@ -5,6 +5,7 @@ use helix_raft::{Index, Membership, ReplicaId, TAKEOVER_TERMS, Takeover, Term, p
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::arbiter::Vote;
 use crate::ids::NodeId;
 
 /// Leader epochs are terms, and have 31 bits.
@@ -109,9 +110,25 @@ pub(crate) fn check_forced(
         if (other.last, other.is_electable(&assigned)) > (me.last, false) {
             return Err(TakeoverError::HoldsLess(*node));
         }
+        // A lone voter elects itself, even if its learner has an entry that it has not synced.
+        let members = &other.membership;
+        if other.may_campaign && members.lone_voter() == Some(*replica) && !members.is_joint() {
+            return Err(TakeoverError::UnderWay(*node));
+        }
         terms.push(other.term);
     }
     if me.last.1 == Index::ZERO && !may_be_empty { Err(TakeoverError::Empty) } else { Ok(terms) }
+}
+
+/// Checks that no replica is about to continue with the metadata's vote.
+pub(crate) fn check_vote_unused(vote: Option<Vote>, answers: &[Answer]) -> Result<(), TakeoverError> {
+    let has_it = |it: &&Answer| {
+        let able = it.standing.as_ref().filter(|it| it.may_campaign && !it.recovering);
+        able.is_some_and(|able| {
+            vote == Some(Vote { term: able.term, replica: it.replica }) && able.last.0 < able.term
+        })
+    };
+    answers.iter().find(has_it).map_or(Ok(()), |it| Err(TakeoverError::UnderWay(it.node)))
 }
 
 #[cfg(test)]
@@ -170,6 +187,7 @@ mod tests {
             check_forced(&me, &[own, other], last, may_be_empty)
         };
         let electable = Standing { membership: Membership::of_voters(vec![BLANK]), ..voter(3, 9) };
+        let lone = Standing { membership: Membership::default().shrunk_to(BLANK), ..voter(3, 8) };
         assert_eq!(check(voter(3, 9), Some(voter(2, 50)), None, false), Ok(vec![Term(3), Term(2)]));
         assert_eq!(check(blank(), Some(blank()), None, true), Ok(vec![Term(0), Term(0)]));
         for (refused, expected) in [
@@ -177,6 +195,7 @@ mod tests {
             (check(blank(), Some(voter(1, 1)), None, true), TakeoverError::HoldsLess(NodeId(2))),
             (check(voter(3, 9), Some(electable), None, true), TakeoverError::HoldsLess(NodeId(2))),
             (check(voter(3, 9), Some(blank()), by(BLANK, 100_003), true), TakeoverError::UnderWay(NodeId(2))),
+            (check(voter(3, 9), Some(lone), None, true), TakeoverError::UnderWay(NodeId(2))),
             (check(blank(), Some(blank()), None, false), TakeoverError::Empty),
         ] {
             assert_eq!(refused, Err(expected));

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// No disk has this identity.
-const NOBODY: ReplicaId = ReplicaId(0);
+pub(super) const NOBODY: ReplicaId = ReplicaId(0);
 
 /// The last takeover of each partition that has had one. Copies share them until one changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct ProposedTakeover {
     pub partition: u32,
     /// The disks that are assigned to the partition.
     pub assigned: Vec<ReplicaId>,
-    /// The term of its last takeover.
+    /// The term of its last takeover, or of a later vote of the metadata.
     pub previous: Option<Term>,
     /// The new one.
     pub takeover: Takeover,

@@ -128,7 +128,8 @@ mod tests {
             Kind::GroupSettings => "group_configs",
             Kind::Quotas => "quotas",
             Kind::Machines => {
-                "brokers details next_group disks retired levels voters takeovers moves nodes intents demoted term"
+                "brokers details next_group disks retired levels voters takeovers moves nodes intents demoted \
+                 term arbiter"
             }
         }
     }

@@ -58,6 +58,8 @@ pub(super) struct Engine {
     pub(super) throttle: Arc<Throttle>,
     /// Notified while a shard needs the mover.
     pub(super) moves_due: Arc<Notify>,
+    /// Notified while a shard needs the metadata's vote.
+    pub(super) votes_due: Arc<Notify>,
     /// Whether the shards have been sent metadata that is newer than this process.
     pub(super) is_current: watch::Receiver<bool>,
     pub(super) shards: Vec<Task<()>>,
@@ -134,7 +136,7 @@ pub(super) fn start(
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
     let find_unread = FindUnread::default();
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
-    let (moves_due, unusable) = (Arc::<Notify>::default(), Arc::new(disk.unusable));
+    let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
     let context = |number| ShardContext {
         me: me.replica,
@@ -163,6 +165,7 @@ pub(super) fn start(
         founded: Arc::clone(founded),
         throttle: Arc::clone(&throttle),
         moves_due: Arc::clone(&moves_due),
+        votes_due: Arc::clone(&votes_due),
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
@@ -198,6 +201,7 @@ pub(super) fn start(
         followed,
         throttle,
         moves_due,
+        votes_due,
     })
 }
 

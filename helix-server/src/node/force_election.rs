@@ -245,7 +245,7 @@ fn report(image: &ClusterImage, hosted: &BTreeMap<GroupId, Hosted>, status: &Rep
         group: group.0,
         name: format!(
             "{name}{}",
-            if is_outside { " (outside the ISR: it may lack acknowledged records)" } else { "" }
+            if is_outside { " (damaged or outside the ISR: it may lack acknowledged records)" } else { "" }
         ),
         // The leader's node may be missing from this node's metadata.
         led_by: leader.map(|leader| node(leader).unwrap_or(-1)),

@@ -43,6 +43,7 @@ pub(super) fn run(
     let ready = Arc::clone(&parts.ready);
     let asking = cut_links::ask(Arc::clone(broker));
     let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
+    let arbitrating = super::arbitration::run(Arc::clone(broker), Arc::clone(&engine.votes_due));
     let moving = Mover::new(engine, Arc::clone(broker)).run();
     let following_nodes = Steward::new(Arc::clone(broker)).run();
     let tiering = worker::run(Arc::clone(&engine.tier), parts.shards.clone(), engine.repairs.clone());
@@ -51,7 +52,7 @@ pub(super) fn run(
     async move {
         let own = join5(catching_up, ready.run(), returning, registration, raising);
         join5(
-            join5(own, asking, taking_over, moving, following_nodes),
+            join5(own, asking, join(taking_over, arbitrating), moving, following_nodes),
             join(tiering, sweeping),
             services.broker.trim_while_full(),
             services.schemas.note_losses(),

@@ -90,7 +90,7 @@ impl Condition {
                 ("clock_wrong", Fitness::WrongClock, "has a clock that differs from most others")
             }
             Self::RecordsDamaged => ("records_damaged", Fitness::Fit, "has damaged records"),
-            Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster has lost"),
+            Self::RecordsLost => ("records_lost", Fitness::Fit, "has records that the cluster may have lost"),
             Self::ClockStepped => ("clock_stepped", Fitness::Fit, "has a clock that has jumped"),
             // It costs the node only its tiered partitions.
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the store of tiered topics"),

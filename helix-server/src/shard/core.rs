@@ -93,6 +93,8 @@ pub(crate) struct ShardContext {
     pub(crate) throttle: Arc<Throttle>,
     /// Wakes the node's mover.
     pub(crate) moves_due: Arc<Notify>,
+    /// Wakes the task that asks for the metadata's vote.
+    pub(crate) votes_due: Arc<Notify>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) fatal: Fatal,
 }
@@ -152,6 +154,7 @@ pub(crate) struct Shard {
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
     pub(super) pairs: super::pair_state::Pairs,
+    pub(super) arbitration: super::pair_state::Arbitration,
     pub(super) checkpoints: CheckpointQueue,
     /// Set while the shard has slept since it handed entries to the WAL.
     pub(super) nap: Option<Nap>,
@@ -196,6 +199,7 @@ impl Shard {
             handing_over: None,
             ticks: 0,
             pairs: Default::default(),
+            arbitration: Default::default(),
             checkpoints: CheckpointQueue::default(),
             nap: None,
         }
@@ -273,10 +277,7 @@ impl Shard {
                 self.guarded(group, |shard| shard.on_snapshot_installed(group, &snapshot, head));
                 self.delete_obsolete(group, &obsolete);
             }
-            ShardMessage::PeerLiveness { replica, liveness } => {
-                self.raft.peer_liveness(replica, liveness);
-                self.publish_status();
-            }
+            ShardMessage::PeerLiveness { replica, liveness } => self.on_liveness(replica, liveness),
             ShardMessage::PeerIncarnation { replica, incarnation } => {
                 self.raft.peer_incarnation(replica, incarnation);
             }
@@ -326,6 +327,12 @@ impl Shard {
             // Unreachable: the loop handles it.
             ShardMessage::Stop { done } => self.stop(done),
         }
+    }
+
+    fn on_liveness(&mut self, replica: ReplicaId, liveness: helix_raft::Liveness) {
+        self.raft.peer_liveness(replica, liveness);
+        self.note_reach(replica, liveness.round_trip);
+        self.publish_status();
     }
 
     fn on_move_message(&mut self, message: MoveMessage) {

@@ -31,6 +31,8 @@ impl Shard {
         };
         let leader = status.leader.filter(|_| serving && status.quorum_contact);
         let last_term = self.raft.term_at(group, status.last_index).unwrap_or_default();
+        let vote = self.context.image.load().arbiter().vote_in(group);
+        let is_admitted = vote.is_none_or(|it| it.admits(self.context.me, last_term));
         let forced = (force && leader.is_none()).then(|| self.force_election(group));
         let replica = if status.recovering { ReplicaState::Recovering } else { ReplicaState::Sound };
         Some(ReplicaStatus {
@@ -44,7 +46,8 @@ impl Shard {
                 term: status.term,
                 last: (last_term, status.last_index),
                 recovering: status.recovering,
-                may_campaign: status.may_campaign,
+                may_campaign: status.may_campaign
+                    && (is_admitted || helix_raft::planted("takeover-ignores-vote")),
                 membership: status.membership,
             }),
             forced,
@@ -53,6 +56,9 @@ impl Shard {
 
     fn force_election(&mut self, group: GroupId) -> Forced {
         warn!(%group, "an operator forces an election: entries that only missing replicas have are lost");
+        if self.context.damaged.contains(group) {
+            self.limit_damage(group);
+        }
         match self.raft.force_recover(group) {
             Ok(()) => Forced::Begun,
             Err(refused) => Forced::Refused(refused.to_string()),

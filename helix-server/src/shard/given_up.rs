@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_raft::{GroupId, TAKEOVER_TERMS, Term, is_takeover_between, planted};
+use helix_raft::{GroupId, Membership, TAKEOVER_TERMS, Term, is_takeover_between, planted};
 
 use super::core::Shard;
 use super::given_up_file::GivenUpFile;
@@ -44,7 +44,10 @@ impl Shard {
         let takeover = self.context.image.load().takeovers().of(group).filter(|it| it.term > last);
         let is_harmless =
             takeover.is_some_and(|it| it.replica == self.context.me || (!it.forced && is_only_one));
-        is_takeover_between(last, term) && status.membership.is_voter(self.context.me) && !is_harmless
+        // The learner of a shrunk pair may have the last copy of earlier records.
+        let has_voted =
+            status.membership.is_voter(self.context.me) || status.membership.lone_voter().is_some();
+        is_takeover_between(last, term) && has_voted && !is_harmless
     }
 
     /// Sends `done` to the shard once the file is written.
@@ -71,9 +74,10 @@ impl Shard {
     /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be the
     /// last ones, and those of topics that it does not know.
     pub(super) fn sole_replicas(&self) -> Vec<GivenUpFile> {
-        let is_needed = |voters: &[_]| voters.len() <= 2 && voters.contains(&self.context.me);
-        let is_sole =
-            |group: &GroupId| self.raft.status(*group).is_some_and(|it| is_needed(&it.membership.voters));
+        let is_needed = |it: &Membership| {
+            it.lone_voter().is_some() || (it.voters.len() <= 2 && it.voters.contains(&self.context.me))
+        };
+        let is_sole = |group: &GroupId| self.raft.status(*group).is_some_and(|it| is_needed(&it.membership));
         let unknown = self.recovered.keys().copied().filter(|group| PieceId::of(group.to_wal()).is_none());
         let mut groups: Vec<GroupId> =
             self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
@@ -90,7 +94,7 @@ impl Shard {
         let view = self.context.partitions.get(group);
 
         GivenUpFile {
-            replica: Salvage { wal: self.context.wal.clone(), group, view, topic, partition },
+            replica: Salvage { wal: self.context.wal.clone(), group, view, topic, partition, after: None },
             directory: Arc::clone(&self.context.directory),
             free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes,
         }

@@ -41,7 +41,8 @@ impl GivenUpFile {
             return true;
         }
         let unfinished = format!("{file}.part");
-        let written = self.write_as(&unfinished, &file, log.bytes);
+        let least_bytes = if self.replica.after.is_some() { 0 } else { log.bytes };
+        let written = self.write_as(&unfinished, &file, least_bytes);
         match &written {
             Ok(unreadable) => warn!(
                 file,

@@ -102,6 +102,11 @@ fn cannot_replicate(fitness: Fitness) -> bool {
     matches!(fitness, Fitness::Slow | Fitness::Stalled)
 }
 
+/// Whether a majority that needs this node has to wait for it.
+pub(super) fn holds_up(fitness: Fitness) -> bool {
+    cannot_replicate(fitness) || fitness == Fitness::Full
+}
+
 fn followers(status: &Status) -> impl Iterator<Item = &ReplicaProgress> {
     status
         .progress
@@ -125,8 +130,7 @@ fn fitter_successor(health: &HealthView, own: Fitness, group: GroupId, status: &
     };
     let fitter = || followers(status).filter(is_fitter);
     // Where every majority needs this node, another leader would wait for it just the same.
-    let holds_up = cannot_replicate(own) || own == Fitness::Full;
-    if holds_up && 2 * fitter().count() <= status.membership.voters.len() {
+    if holds_up(own) && 2 * fitter().count() <= status.membership.voters.len() {
         return None;
     }
     let quick = best(health, group, fitter());

@@ -61,6 +61,7 @@ impl Shard {
             partition.start_serving(status.term);
         } else {
             info!(term = %status.term, "this node leads the cluster's metadata");
+            self.suspend_votes_if_due();
         }
         self.leader_updates
             .push((group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync }));

@@ -22,6 +22,7 @@ use super::channel::{Nap, Receiver, Sender, channel};
 use super::entries::Unreadable;
 use super::given_up_file::GivenUpFile;
 use crate::config::topic::TopicConfig;
+use crate::controller::arbiter::VoteRequest;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::proposed::Proposed;
 use crate::controller::takeover_rules::Standing;
@@ -184,6 +185,10 @@ pub(crate) enum MoveMessage {
 pub(crate) enum PairMessage {
     /// This process has begun to stop.
     Stopping(ReplicaId, Incarnation),
+    /// The image is current: begin the candidacies that are due, and list those that may ask.
+    ListRequests(oneshot::Sender<Vec<VoteRequest>>),
+    /// The image has the answers.
+    Voted,
 }
 
 /// What a shard is told about the head of a group.
@@ -415,6 +420,10 @@ impl Shards {
 
     pub(crate) fn tell_pairs(&self, message: impl Fn() -> PairMessage) {
         (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Pair(message())));
+    }
+
+    pub(crate) async fn vote_requests(&self) -> Vec<VoteRequest> {
+        self.ask_all(|reply| ShardMessage::Pair(PairMessage::ListRequests(reply))).await
     }
 
     /// Asks all shards for lists, and joins them.

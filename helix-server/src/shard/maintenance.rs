@@ -64,6 +64,7 @@ impl Shard {
         }
         if self.ticks.is_multiple_of(RECONCILE_TICKS) {
             self.reconcile_members();
+            self.watch_pairs();
         }
         self.continue_hand_over();
     }

@@ -55,17 +55,23 @@ pub(super) fn next_step(
     Step::ChangeVoters(candidates)
 }
 
-/// The target for a pair that has shrunk during a move. Its `former` replica has most of the log, so it is the
-/// quickest way back to two copies.
-pub(super) fn by_way_of(
-    target: &Membership,
-    lone: ReplicaId,
+/// The step of a pair that has shrunk during a move. Its `former` replica has most of the log, so it rejoins
+/// unless the new ones catch up first.
+pub(super) fn next_step_keeping(
     former: ReplicaId,
-    is_live: bool,
-) -> Membership {
-    let voters = if is_live { vec![lone, former] } else { target.voters.clone() };
-    let learners = target.voters.iter().copied().chain([former]).filter(|it| !voters.contains(it)).collect();
-    Membership { learners, ..Membership::of_voters(voters) }
+    current: &Membership,
+    mut target: Membership,
+    is_live: impl Fn(ReplicaId) -> bool,
+) -> Step {
+    target.learners.push(former);
+    let mut step = next_step(current, &target, &is_live);
+    if let (Step::ChangeVoters(candidates), Some(lone)) = (&mut step, current.lone_voter())
+        && is_live(former)
+    {
+        let learners = current.learners.iter().copied().filter(|it| *it != former).collect();
+        candidates.push(Membership { learners, ..Membership::of_voters(vec![lone, former]) });
+    }
+    step
 }
 
 /// Whether a group has the voters that the metadata assigns, apart from a new disk that is only joining.
@@ -184,5 +190,17 @@ mod tests {
         let (current, target) = (membership(&[1, 2, 3], &[4, 5]), membership(&[2, 3, 4], &[1, 5]));
         let Step::ChangeVoters(candidates) = next_step(&current, &target, |_| true) else { panic!() };
         assert_eq!(candidates, [target, membership(&[4, 2, 3], &[1, 5])]);
+    }
+
+    #[test]
+    fn a_lone_voter_takes_whichever_replica_catches_up_first() {
+        let (current, target) = (membership(&[1, 1], &[3, 2]), membership(&[1, 3], &[]));
+        let offers = |dead, next| {
+            let step = next_step_keeping(ReplicaId(2), &current, target.clone(), |it| it.0 != dead);
+            matches!(step, Step::ChangeVoters(candidates) if candidates.contains(next))
+        };
+        let (back, forward) = (&membership(&[1, 2], &[3]), &membership(&[1, 3], &[2]));
+        assert_eq!([0, 2, 3].map(|dead| offers(dead, back)), [true, false, true]);
+        assert_eq!([0, 2, 3].map(|dead| offers(dead, forward)), [true, true, false]);
     }
 }

@@ -11,7 +11,7 @@ use crate::ids::METADATA_GROUP;
 use crate::levels::Level;
 use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
-use crate::shard::member_steps::{Step, by_way_of, is_settled, next_step};
+use crate::shard::member_steps::{Step, is_settled, next_step, next_step_keeping};
 use crate::shard::slots::Slot;
 use crate::shard::stage::{Changing, Stage};
 
@@ -144,11 +144,10 @@ impl Shard {
         let counts = |member| is_live(&status, member) && !self.is_kept_out(group, &status, member);
         let mut before = image.moves().of(group).into_iter().flat_map(|one| &one.before).map(|it| it.replica);
         let former = before.find(|it| status.membership.learners.contains(it) && !target.contains(*it));
-        let target = match status.membership.lone_voter().zip(former) {
-            Some((lone, former)) => by_way_of(&target, lone, former, counts(former)),
-            None => target,
+        let step = match status.membership.lone_voter().and(former) {
+            Some(former) => next_step_keeping(former, &status.membership, target, counts),
+            None => next_step(&status.membership, &target, counts),
         };
-        let step = next_step(&status.membership, &target, counts);
         let is_moving = image.moves().of(group).is_some();
         if step == Step::Done && !is_moving {
             return false;

@@ -4,6 +4,7 @@
 //! shard touches the group, so no locks are needed.
 
 mod admission;
+mod arbitration;
 mod channel;
 mod checkpoint;
 mod checkpoint_queue;

@@ -261,10 +261,13 @@ impl Shard {
             Some(found) => self.load_log(group, &mut options, found.bounds, resume.applied, &mut track),
             None => Ok(None),
         };
+        let newest = options.memberships.last().map_or(&options.membership, |(_, it)| it);
+        let may_be_lone = matches!(damaged, Ok(Some(_)))
+            && (newest.lone_voter() == Some(self.context.me) || self.may_be_lone(group, &target_replicas));
         match damaged {
             Ok(None) => self.add(group, Marking { options, track, machine, target_replicas })?,
             Ok(Some(damaged)) if at_damage == AtDamage::Wait => return Ok(Some(damaged)),
-            Ok(Some(_)) if options.recovering && self.context.damaged.contains(group) => {
+            Ok(Some(_)) if options.recovering && self.context.damaged.contains(group) && !may_be_lone => {
                 self.add(group, Marking { options, track, machine, target_replicas })?;
             }
             Ok(Some(damaged)) => {
@@ -274,7 +277,7 @@ impl Shard {
                 options.recovering = true;
                 let marking = Marking { options, track, machine, target_replicas };
                 self.replicas.insert(group, Slot::Marking(Box::new(marking)));
-                self.mark_suspect(group);
+                self.give_up(group, Some(damaged.prev()), may_be_lone);
             }
             Err(Unreadable::Other(reason)) => return Err(reason),
             Err(Unreadable::NotNow(index)) => return Ok(Some(index)),

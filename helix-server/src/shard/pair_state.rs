@@ -17,3 +17,15 @@ pub(super) struct Pairs {
     /// The last process of each disk that has announced its stop.
     pub(super) stopping: BTreeMap<ReplicaId, Incarnation>,
 }
+
+#[derive(Default)]
+pub(super) struct Arbitration {
+    /// The last process of each disk that was out of reach, and the tick of its return.
+    pub(super) outages: BTreeMap<ReplicaId, (Incarnation, Option<u64>)>,
+    /// The pairs that wait for their other replica, each since this tick.
+    pub(super) stuck: BTreeMap<GroupId, u64>,
+    /// Damaged replicas that wait for the current votes.
+    pub(super) damaged: Vec<GroupId>,
+    /// This node has won a forced election of the metadata, with an image from below level 20.
+    pub(super) is_suspension_due: bool,
+}

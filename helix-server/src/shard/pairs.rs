@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use helix_raft::{GroupId, Incarnation, Membership, ReplicaId, Status, Term};
+use helix_raft::{GroupId, Incarnation, Membership, ReplicaId, Status};
 
 use super::core::Shard;
 use super::mailbox::PairMessage;
@@ -15,6 +15,9 @@ impl Shard {
         self.list_pairs();
         match message {
             PairMessage::Stopping(disk, process) => self.on_stopping(disk, process),
+            // The caller may have given up.
+            PairMessage::ListRequests(reply) => drop(reply.send(self.vote_requests())),
+            PairMessage::Voted => self.use_votes(),
         }
     }
 
@@ -27,7 +30,8 @@ impl Shard {
         for change in image.topics_changed_since(&self.pairs.image) {
             for partition in change.before.iter().filter(|it| it.shrinks_isr()).flat_map(|it| &it.partitions)
             {
-                self.pairs.enabled.remove(&partition.group);
+                // A lone leader must learn at once that the setting is off.
+                self.newly_led.extend(self.pairs.enabled.remove(&partition.group).map(|_| partition.group));
             }
             let Some(topic) = change.now.filter(|it| it.shrinks_isr()) else { continue };
             let all = (0..).zip(&topic.partitions).map(|(number, it)| (it.group, (topic.topic_id, number)));
@@ -43,6 +47,15 @@ impl Shard {
             && enabled.contains_key(&group)
             && image.levels().helix() >= Level::ISR_SHRINKING
             && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
+    }
+
+    /// For a replica that is not open. The setting may have been turned off while it was alone.
+    pub(super) fn may_be_lone(&mut self, group: GroupId, target_replicas: &[ReplicaId]) -> bool {
+        self.list_pairs();
+        let Pairs { image, enabled, .. } = &self.pairs;
+        let was_pair = image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
+        (target_replicas.len() == 2 || was_pair)
+            && (enabled.contains_key(&group) || image.arbiter().vote_in(group).is_some())
     }
 
     fn on_stopping(&mut self, disk: ReplicaId, process: Incarnation) {
@@ -71,7 +84,7 @@ impl Shard {
     /// Whether a lone leader would soon have to drop this learner again.
     pub(super) fn is_kept_out(&self, group: GroupId, status: &Status, learner: ReplicaId) -> bool {
         status.membership.lone_voter().is_some_and(|lone| lone != learner)
-            && self.is_stopping(learner)
+            && (self.is_stopping(learner) || self.is_unreliable(learner))
             && self.may_shrink(group)
     }
 
@@ -92,11 +105,6 @@ impl Shard {
             .filter(|it| self.may_shrink(**it))
             .filter_map(|it| self.raft.status(*it))
             .any(waits)
-    }
-
-    /// A recovering replica may have lost synced entries, which only it had.
-    pub(super) fn note_damage(&mut self, group: GroupId) {
-        self.raft.set_damaged(group, Term::ZERO);
     }
 }
 

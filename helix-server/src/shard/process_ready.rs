@@ -145,6 +145,9 @@ impl Shard {
                 .get(group)
                 .inspect(|view| view.has_unnoted_loss.store(true, Ordering::Release));
             self.context.env.show(group, &Event::UncleanRecovery);
+            if group == METADATA_GROUP {
+                self.suspend_votes();
+            }
         }
         if ready.verified {
             self.assume_founders(group);

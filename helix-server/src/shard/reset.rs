@@ -67,19 +67,24 @@ impl Shard {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
-        self.list_pairs();
-        let may_be_lone = target_replicas.len() == 2 && self.pairs.enabled.contains_key(&group);
+        let may_be_lone = self.may_be_lone(group, &target_replicas);
         let hard_state = hard_state(&self.context, group)?;
         self.begin_reset(
             group,
             Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
         );
-        if may_be_lone {
-            self.keep(group, self.given_up_file(group), MoveMessage::KeptBeforeReset(group));
-        } else {
-            self.mark_suspect(group);
-        }
+        self.give_up(group, None, may_be_lone);
         Ok(())
+    }
+
+    /// Prepares to drop a damaged log, or its part `after` an entry. What may be the only copy goes to a file.
+    pub(super) fn give_up(&self, group: GroupId, after: Option<Index>, may_be_lone: bool) {
+        if !may_be_lone {
+            return self.mark_suspect(group);
+        }
+        let mut file = self.given_up_file(group);
+        file.replica.after = after.map(|it| helix_wal::LogIndex(it.0));
+        self.keep(group, file, MoveMessage::KeptBeforeReset(group));
     }
 
     fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {

@@ -112,7 +112,7 @@ impl Fault {
 /// The faults of a schedule in which `focus` is the most frequent one.
 pub(crate) fn weights(focus: Fault, few_replicas: bool, shrinking: Shrinking) -> Vec<(Fault, u32)> {
     let weight = |&(fault, usual): &(Fault, u32)| match fault {
-        Fault::DiskLost | Fault::Damage if shrinking == Shrinking::Main => (fault, 0),
+        Fault::DiskLost if shrinking == Shrinking::Main => (fault, 0),
         // Nothing can repair a single replica.
         Fault::Damage if few_replicas => (fault, 0),
         // Healing begins only if few other nodes are down.
@@ -133,6 +133,8 @@ pub(crate) struct Faults {
     synced: bool,
     harsh: bool,
     mixes_releases: bool,
+    /// The newest records may then have only one copy.
+    shrinking: Shrinking,
     /// The possible faults with their weights.
     kinds: Vec<(Fault, u32)>,
     /// The operator forces partitions with up to this many replicas.
@@ -153,6 +155,7 @@ impl Faults {
             synced: plan.synced,
             harsh: plan.harsh,
             mixes_releases: plan.releases.is_some(),
+            shrinking: plan.shrinking,
             kinds: plan.faults.clone(),
             forced_up_to: plan.few_replicas.map_or(0, |few| few.forced_up_to),
             later: Vec::new(),
@@ -331,8 +334,12 @@ impl Faults {
             Fault::DiskReturns => self.return_disk(world, self.lost_disk.unwrap_or(place)),
             Fault::Operator => self.force(world),
             Fault::Damage if self.may_damage(world, place) => {
-                if world.machines[place].damage_log(&mut self.random, self.synced) {
+                if world.machines[place]
+                    .damage_log(&mut self.random, self.synced && self.shrinking == Shrinking::None)
+                {
                     self.damaged = Some(place);
+                    // A damaged replica that was alone waits for the operator.
+                    self.forced_up_to = if self.shrinking == Shrinking::Main { 2 } else { self.forced_up_to };
                 }
             }
             Fault::Damage => _ = world.machines[place].damage_index(&mut self.random),
@@ -436,7 +443,10 @@ impl Faults {
     /// Never damages data that other machines may be about to need. In schedules that may lose data anyway,
     /// nothing is damaged.
     fn may_damage(&mut self, world: &World, place: Place) -> bool {
-        (self.synced || !self.harsh) && self.lost_disk.is_none() && self.all_sound_but(world, place)
+        (self.synced || !self.harsh)
+            && !world.witness.has_lone_replica()
+            && self.lost_disk.is_none()
+            && self.all_sound_but(world, place)
     }
 
     fn lose_disk(&mut self, world: &mut World, place: Place) {

@@ -32,7 +32,7 @@ pub(crate) struct FewReplicas {
     pub(crate) forced_up_to: usize,
 }
 
-/// All of these seeds have topics that continue on one of two replicas. Of the others, a fifth has.
+/// All of these seeds have topics that continue on one of two replicas. Of the others, a sixth has.
 const PAIR_SEEDS: std::ops::Range<u64> = 1_000_000_000..2_000_000_000;
 
 /// The topics with `helix.isr.shrink.enable`.
@@ -41,17 +41,20 @@ pub(crate) enum Shrinking {
     None,
     /// Those of [`FewReplicas`], whose last disk may be lost.
     Small,
-    /// The main, the compacted and the transactional ones. No disk is lost, so no record may be.
+    /// The main, the compacted and the transactional ones. No disk is lost.
     Main,
 }
 
 impl Shrinking {
     fn new(seed: u64, focus: Fault) -> Self {
-        match seed % if PAIR_SEEDS.contains(&seed) { 3 } else { 5 } {
-            0 | 1 if !focus.needs_few_replicas() && focus != Fault::DiskLost => Self::Main,
-            0..=2 => Self::Small,
-            _ => Self::None,
-        }
+        let kind = if PAIR_SEEDS.contains(&seed) {
+            [Self::Main, Self::Main, Self::Small][(seed % 3) as usize]
+        } else {
+            // One for each round of the faults. Scripted tests build on the plans of the first.
+            [Self::None, Self::Main, Self::Small][(seed / FAULTS.len() as u64 % 3) as usize]
+        };
+        let loses_disks = focus.needs_few_replicas() || focus == Fault::DiskLost;
+        if kind == Self::Main && loses_disks { Self::Small } else { kind }
     }
 }
 

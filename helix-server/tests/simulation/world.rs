@@ -130,8 +130,9 @@ impl World {
     pub(crate) fn topics_with_up_to(&self, replicas: usize) -> Vec<String> {
         let Some(services) = self.nodes.services().into_iter().next() else { return Vec::new() };
         let image = services.broker.image();
-        let few =
-            image.topics().filter(|topic| topic.partitions.iter().any(|one| one.replicas.len() <= replicas));
+        let few = image
+            .topics()
+            .filter(|topic| topic.partitions.iter().any(|one| image.expected_in_sync(one) <= replicas));
         few.map(|topic| topic.name.clone()).collect()
     }
 }

@@ -62,13 +62,21 @@ ClockFault::Stepped { .. } => Condition::ClockStepped.found(node, format!("It is
 }
 
 pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
-    let groups = Vec::from_iter(broker.repairs().beyond_repair().into_keys());
-    (!groups.is_empty()).then(|| {
-let names = partition_names(&broker.image(), &groups).join(", ");
-let advice = format!("No other replica has supplied those of {names}, so consumers stop there. Start the nodes that are \
-             down, or see \"Damage in the log\" in the manual.");
-Condition::RecordsDamaged.found(broker.node(), advice)
-})
+    let damaged = broker.repairs().beyond_repair();
+    if damaged.is_empty() {
+        return None;
+    }
+    let names = partition_names(&broker.image(), &Vec::from_iter(damaged.keys().copied()));
+    let places = names.into_iter().zip(damaged.values()).map(|(name, next)| match next {
+        Some(offset) => format!("{name} just before offset {offset}"),
+        None => name,
+    });
+    let advice = format!(
+        "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
+         lack them. Start the nodes that are down, or see \"Damage in the log\" in the manual.",
+        Vec::from_iter(places).join(", ")
+    );
+    Some(Condition::RecordsDamaged.found(broker.node(), advice))
 }
 
 pub(super) fn of_probation(node: NodeId, cause: &str, left: Duration) -> Finding {

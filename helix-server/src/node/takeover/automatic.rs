@@ -34,6 +34,14 @@ fn disks(broker: &Broker, image: &ClusterImage) -> Vec<ReplicaId> {
     image.brokers().map(|broker| broker.replica).filter(|disk| !given_up.contains(disk)).collect()
 }
 
+/// With the metadata's vote, the survivor also syncs what it acknowledges alone.
+fn is_arbitrated(broker: &Broker, image: &ClusterImage, group: GroupId, partition: &Hosted) -> bool {
+    image.levels().helix() >= Level::ARBITRATION
+        && partition.least_replicas == 2
+        && image.topic(partition.topic_id).is_some_and(|it| it.shrinks_isr())
+        && broker.partition(group).is_some_and(|it| it.config().min_insync_replicas < 2)
+}
+
 /// Runs until it is dropped.
 pub(in crate::node) async fn run(broker: Arc<Broker>, me: ReplicaId) {
     let mut applied = broker.parts.metadata_applied.clone();
@@ -81,9 +89,13 @@ impl Unsettled {
                 self.partitions.remove(&group);
             } else if image.levels().helix() >= Level::TAKEOVERS
                 && standing.survives(me, &assigned, last)
+                && !is_arbitrated(broker, image, group, partition)
+                && !image.arbiter().suspended().contains(&group)
                 && let Ok(term) = next_term([standing.term])
             {
-                proposed.push(partition.propose(last, Takeover { term, replica: me, forced: false }));
+                proposed.push(
+                    partition.propose(image.last_vote(group), Takeover { term, replica: me, forced: false }),
+                );
             } else if !standing.is_electable(&assigned)
                 && image.moves().of(group).is_none()
                 && broker.running_leader(group).is_none()

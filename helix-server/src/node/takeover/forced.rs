@@ -13,7 +13,9 @@ use crate::broker::Broker;
 
 use crate::controller::commands::CommandError;
 use crate::controller::image::{ClusterImage, ReplicaAssignment};
-use crate::controller::takeover_rules::{Answer, Standing, TakeoverError, check_forced, next_term};
+use crate::controller::takeover_rules::{
+    Answer, Standing, TakeoverError, check_forced, check_vote_unused, next_term,
+};
 use crate::ids::{METADATA_GROUP, NodeId};
 use crate::levels::Level;
 use crate::ops::force_election::Forced;
@@ -62,7 +64,7 @@ impl Request<'_> {
         let proposed = Vec::from_iter(
             decided
                 .iter()
-                .map(|(group, it, takeover, _)| it.propose(self.image.takeovers().of(*group), *takeover)),
+                .map(|(group, it, takeover, _)| it.propose(self.image.last_vote(*group), *takeover)),
         );
         let failure = record(self.broker, &proposed).await.err().map(|error| error.to_string());
         let image = self.broker.image();
@@ -123,7 +125,12 @@ impl Request<'_> {
             standing: standings.get(&(node, group)).cloned(),
         };
         let last = self.image.takeovers().of(group);
-        let known = check_forced(own, &replicas.iter().map(answer).collect::<Vec<_>>(), last, may_be_empty)?;
+        let answers: Vec<Answer> = replicas.iter().map(answer).collect();
+        let known = check_forced(own, &answers, last, may_be_empty)?;
+        let arbiter = self.image.arbiter();
+        let vote = arbiter.vote_in(group).filter(|_| !arbiter.suspended().contains(&group));
+        // Among more replicas, this one may never use its vote.
+        check_vote_unused(vote.filter(|it| it.replica != self.me || replicas.len() <= 2), &answers)?;
         // The term of a sole voter on a lost disk has grown by one with each start.
         let starts = self.image.disks().map(|(_, incarnation)| incarnation.0).max().unwrap_or(0);
         let of_lost_disks = Term(last.map_or(0, |last| last.term.0).saturating_add(starts));

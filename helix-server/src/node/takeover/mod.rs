@@ -74,7 +74,11 @@ impl Hosted {
         self.replicas.iter().map(|place| place.replica).collect()
     }
 
-    fn propose(&self, last: Option<Takeover>, takeover: Takeover) -> ProposedTakeover {
+    fn propose(
+        &self,
+        last: Option<crate::controller::arbiter::Vote>,
+        takeover: Takeover,
+    ) -> ProposedTakeover {
         let (topic_id, partition, previous) = (self.topic_id, self.number, last.map(|last| last.term));
         ProposedTakeover { topic_id, partition, assigned: self.target.clone(), previous, takeover }
     }

@@ -26,6 +26,8 @@ pub(crate) struct Salvage {
     pub(crate) view: Option<Arc<PartitionView>>,
     pub(crate) topic: String,
     pub(crate) partition: i32,
+    /// Only the log after this entry is wanted.
+    pub(crate) after: Option<LogIndex>,
 }
 
 impl Salvage {
@@ -112,7 +114,8 @@ impl Salvage {
         visit: &mut impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
     ) -> io::Result<usize> {
         let Some(bounds) = self.wal.bounds(group) else { return Ok(1) };
-        let (mut next, mut damaged, mut limit) = (bounds.start_index.0 + 1, 0, READ_LIMIT);
+        let after = self.after.filter(|_| group == self.group.to_wal()).map_or(0, |it| it.0);
+        let (mut next, mut damaged, mut limit) = (bounds.start_index.0.max(after) + 1, 0, READ_LIMIT);
         while next <= bounds.last_index.0 {
             let entries = match self.wal.scan(group, LogIndex(next), limit) {
                 Err(ReadError::Damaged { index, .. }) if index.0 > next && limit.max_records > 1 => {
@@ -170,7 +173,9 @@ mod tests {
         wal.step_until_idle();
         let mut out = Vec::new();
         assert_eq!(
-            Salvage { wal, group, view: None, topic: "t".into(), partition: 0 }.export(&mut out).unwrap(),
+            Salvage { wal, group, view: None, topic: "t".into(), partition: 0, after: None }
+                .export(&mut out)
+                .unwrap(),
             0
         );
         let lines = serde_json::Deserializer::from_slice(&out).into_iter::<serde_json::Value>();

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use helix_server::api::Services;
 use helix_server::watch;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -73,6 +74,14 @@ pub(crate) async fn create_with(
                 code.map(ResponseError::try_from_code)
             {
                 return note_groups(nodes, ledger, topic).await;
+            }
+            // While no topic has three replicas, drains can leave two nodes.
+            let is_left_with_two = |it: &Arc<Services>| {
+                let image = it.broker.image();
+                image.brokers().count() == 2 && !image.removed_disks().is_empty()
+            };
+            if replicas > 2 && nodes.services().iter().any(is_left_with_two) {
+                request.topics[0].replication_factor = 2;
             }
         }
         // Real clients wait before they try again.

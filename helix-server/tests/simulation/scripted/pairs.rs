@@ -5,12 +5,15 @@ use std::time::Duration;
 use helix_wal::disk::Disk;
 use tokio::time::{sleep, timeout};
 
+use super::compaction::MARKED;
 use super::disks::{soon, starts};
 use super::moves::{move_to, settle, stop, throttle};
-use super::{SETTLED, block_on, calm_plan, leader, start, takes_records};
+use super::{SETTLED, block_on, calm_plan, leader, partition, start, takes_records};
 use crate::clients::admin::{self, ISR_SHRINK};
+use crate::clients::{keyed, producer};
 use crate::network::Place;
 use crate::plan::{Plan, Shrinking, TOPIC};
+use crate::process::Sickness;
 use crate::witness::Path;
 use crate::world::World;
 
@@ -92,7 +95,8 @@ fn a_lone_replica_refuses_writes_once_the_setting_is_off() {
     block_on(async {
         let (mut world, first, second) = pair().await;
         stop(&mut world.machines[second]).await;
-        configure(&world, ISR_SHRINK, "false").await;
+        admin::configure(&world.nodes, Some(TOPIC), &[(ISR_SHRINK, "false")]).await;
+        sleep(SETTLED / 5).await;
         assert!(!writes(&world, first).await);
         world.machines[second].start();
         assert!(writes(&world, first).await);
@@ -175,4 +179,153 @@ fn records_that_are_lost_during_a_stop_need_the_operator() {
             lose_lone_records(world, first, second, lost_segments).await;
         });
     }
+}
+
+#[test]
+fn records_after_damage_in_a_lone_log_are_kept_in_a_file() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        stop(&mut world.machines[second]).await;
+        let (_, node) = leader(&world).await;
+        for value in ["an early value", MARKED, "a late value", "the last value"] {
+            let batch = keyed::batch(vec![(None, Some(value.into()))], keyed::PAST_MS);
+            assert_eq!(producer::write(&node, &partition(), batch).await, Some(0));
+        }
+        sleep(2 * SETTLED).await;
+        world.machines[first].kill_process();
+        world.machines[first].damage_bytes(MARKED.as_bytes());
+        world.machines.iter_mut().for_each(|it| it.start());
+        assert!(!writes(&world, first).await);
+        let [file] = &world.machines[first].given_up_files()[..] else { panic!("not one file") };
+        assert_eq!(["early", "a late", "the last"].map(|it| file.contains(it)), [false, true, true]);
+        // Each time another node may answer, also one without a replica.
+        for _ in 0..20 {
+            assert!(world.nodes.connect_to_leader(TOPIC, 0).await.is_none());
+        }
+        world.machines[first].force(TOPIC);
+        assert!(writes(&world, first).await);
+        assert_whole(&world).await;
+    });
+}
+
+fn cut(world: &World, one: Place, others: impl IntoIterator<Item = Place>) {
+    for other in others.into_iter().filter(|other| *other != one) {
+        world.network.cut(one, other);
+        world.network.cut(other, one);
+    }
+}
+
+#[test]
+fn either_replica_continues_after_the_other_is_killed_or_cut_off() {
+    for (hits_leader, is_cut) in [(true, false), (false, false), (true, true), (false, true)] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            let (failed, other) = if hits_leader { (first, second) } else { (second, first) };
+            if is_cut {
+                cut(&world, failed, 0..5);
+            } else {
+                world.machines[failed].kill_process();
+            }
+            assert!(writes_within(&world, other, 5 * SETTLED).await, "{hits_leader} {is_cut}");
+            world.network.heal();
+            world.machines[failed].start();
+            assert_whole(&world).await;
+        });
+    }
+}
+
+#[test]
+fn either_replica_continues_beside_a_sick_one() {
+    for sickness in [Sickness::HungDisk, Sickness::HungSyncs, Sickness::FullDisk] {
+        for hits_leader in [true, false] {
+            block_on(async {
+                let (mut world, first, second) = pair().await;
+                let (sick, other) = if hits_leader { (first, second) } else { (second, first) };
+                // Messages then overtake its syncs.
+                world.machines[other].set_slow_disk(50);
+                world.machines[sick].set_sickness(Some(sickness));
+                writes_within(&world, first, SETTLED).await;
+                sleep(sickness.limit()).await;
+                assert!(writes_within(&world, other, 4 * SETTLED).await, "{sickness:?} {hits_leader}");
+                world.machines[sick].set_sickness(None);
+                assert_whole(&world).await;
+                assert_eq!(world.witness.seen().count(Path::ShrunkByVote), 1);
+            });
+        }
+    }
+}
+
+#[test]
+fn only_one_continues_when_the_link_between_them_is_cut() {
+    block_on(async {
+        let (world, first, second) = pair().await;
+        for round in 1..=3 {
+            cut(&world, first, [second]);
+            sleep(5 * SETTLED).await;
+            assert_ne!(
+                writes_within(&world, first, SETTLED).await,
+                writes_within(&world, second, SETTLED).await
+            );
+            world.network.heal();
+            assert_whole(&world).await;
+            assert_eq!(world.witness.seen().count(Path::ShrunkByVote), round);
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_has_left_the_isr_waits_for_the_other() {
+    for is_planned in [true, false] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            if is_planned {
+                stop(&mut world.machines[second]).await;
+            }
+            world.machines[second].kill_process();
+            assert!(writes(&world, first).await);
+            world.machines[first].kill_process();
+            world.machines[second].start();
+            assert!(!writes(&world, second).await, "{is_planned}");
+            world.machines[first].start();
+            assert_whole(&world).await;
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_has_lost_power_waits_for_the_other() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        world.machines[first].kill_process();
+        cycle_power(&mut world, second);
+        assert!(!writes(&world, second).await);
+        world.machines[first].start();
+        leader(&world).await;
+        assert_whole(&world).await;
+    });
+}
+
+#[test]
+fn records_that_are_lost_during_a_failure_need_the_operator() {
+    for lost_segments in [None, Some(1), Some(usize::MAX)] {
+        block_on(async {
+            let (mut world, first, second) = pair().await;
+            world.machines[second].kill_process();
+            lose_lone_records(world, first, second, lost_segments).await;
+        });
+    }
+}
+
+#[test]
+fn a_stale_replica_does_not_take_over_after_the_setting_is_off() {
+    block_on(async {
+        let (mut world, first, second) = pair().await;
+        world.machines[second].kill_process();
+        assert!(writes(&world, first).await);
+        configure(&world, ISR_SHRINK, "false").await;
+        world.machines[first].lose_disk(false);
+        world.machines.iter_mut().for_each(|it| it.start());
+        assert!(!writes(&world, second).await);
+        assert_eq!(world.witness.verdict(), None);
+    });
 }

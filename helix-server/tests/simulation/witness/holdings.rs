@@ -62,6 +62,12 @@ impl Holdings {
         self.entries.contains_key(&(group, index, term))
     }
 
+    /// Whether any node has synced the entry, or may have done so before its log became suspect.
+    pub(super) fn was_synced(&self, group: GroupId, index: Index, term: Term) -> bool {
+        let key = (group, index, term);
+        self.entries.get(&key).is_some_and(|known| known.synced != 0) || self.lost.contains_key(&key)
+    }
+
     /// A node has stored an entry.
     pub(super) fn mark(
         &mut self,

@@ -609,6 +609,7 @@ impl Inner {
             if !self.holdings.knows(group, entry.index, entry.term) {
                 self.on_first_append(place, group, entry);
             }
+            self.judge_lone_entry(place, group, entry);
             let (what, is_the_same) = self.holdings.record(group, entry);
             if !is_the_same {
                 let text = format!(
@@ -745,7 +746,7 @@ impl Inner {
         let Some(held_by) = self.holdings.holders(group, entry, must_be_synced, known_incarnations) else {
             return;
         };
-        if (held_by.count_ones() as usize) <= voters / 2 && !self.is_quorum_at(place, group, index, held_by) {
+        if (held_by.count_ones() as usize) <= voters / 2 && !self.is_quorum_at(place, group, entry, held_by) {
             let text = format!(
                 "node {}, group {group}: {index} of {} counts as committed, but only nodes {held_by:#b} have stored it",
                 place + 1,
@@ -757,12 +758,21 @@ impl Inner {
 
     /// Whether `nodes` are a quorum of a configuration under which a leader can commit `index`: the last one
     /// before it, or the next. A configuration counts once it is appended, also for the entries before it.
-    fn is_quorum_at(&self, place: Place, group: GroupId, index: Index, nodes: u32) -> bool {
+    fn is_quorum_at(
+        &self,
+        place: Place,
+        group: GroupId,
+        (index, logged_term): (Index, Term),
+        nodes: u32,
+    ) -> bool {
         let (log, disks) = (&self.replicas[&(place, group)].log, self.holdings.disks(nodes));
         let all = self.configurations.get(&group).into_iter().flatten();
         let in_log = all.filter(|(at, logged, _)| log.has(*at, *logged));
         let around = [in_log.clone().rfind(|it| it.0 <= index), in_log.clone().find(|it| it.0 >= index)];
-        around.into_iter().flatten().any(|(.., members)| {
+        // The winner of the metadata's vote may inherit a change that is not committed.
+        let shrunk =
+            in_log.clone().find(|it| it.0 >= index && it.1.term > logged_term && it.2.lone_voter().is_some());
+        around.into_iter().chain([shrunk]).flatten().any(|(.., members)| {
             let mut halves = [&members.voters, &members.outgoing].into_iter().filter(|half| !half.is_empty());
             halves.all(|half| half.iter().filter(|voter| disks.contains(voter)).count() > half.len() / 2)
         })
@@ -835,6 +845,7 @@ impl Inner {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);
         }
+        let is_damaged_pair = self.promises.may_shrink && is_exchanging && self.seen.count(Path::Damage) > 0;
         let was_asked = |replica: &Replica| if forced { !replica.has_returned } else { !is_alone };
         for (index, logged) in self.committed.take_back(group, &winner.log) {
             let mut others = self.replicas.iter().filter(|((at, of), replica)| {
@@ -844,7 +855,13 @@ impl Inner {
                 |replica: &Replica| replica.log.holds(index, logged) && !self.is_left_behind(group, replica);
             let why_not = match others.find(|(_, replica)| holds(replica)) {
                 Some(((holder, _), _)) => format!("node {} holds", holder + 1),
+                None if is_damaged_pair => continue,
                 None if self.promises.synced && !forced => "was synced".to_owned(),
+                None if self.promises.may_shrink
+                    && !(self.promises.may_lose || forced || is_alone || was_alone) =>
+                {
+                    "was promised".to_owned()
+                }
                 None => continue,
             };
             let (node, term) = (place + 1, logged.term);

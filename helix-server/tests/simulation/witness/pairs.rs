@@ -1,12 +1,37 @@
 //! Checks partitions that continue on one of two replicas.
 
-use helix_raft::{GroupId, Membership};
+use helix_raft::{Body, Entry, GroupId, HardState, Membership};
 
-use super::{Inner, Path};
+use super::{Command, Inner, Path, Place, Witness};
+
+impl Witness {
+    pub(crate) fn has_lone_replica(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.changed_pairs.iter().any(|group| inner.is_shrunk(*group))
+    }
+}
 
 impl Inner {
     pub(super) fn is_shrunk(&self, group: GroupId) -> bool {
         self.committed.members(group).is_some_and(|it| it.lone_voter().is_some() && !it.is_joint())
+    }
+
+    /// Checks an entry with which the winner of the metadata's vote begins its term.
+    pub(super) fn judge_lone_entry(&mut self, place: Place, group: GroupId, entry: &Entry<Command>) {
+        let Body::Membership(members) = &entry.body else { return };
+        let Some(winner) = members.lone_voter().filter(|_| entry.prev_term < entry.term) else { return };
+        let wrong = if self.holdings.knows(group, entry.index, entry.term) {
+            let is_early = !self.holdings.was_synced(group, entry.index, entry.term);
+            is_early.then_some("gets a shrunk configuration that no disk has synced")
+        } else {
+            self.seen.reach(Path::ShrunkByVote);
+            let is_stored =
+                self.votes.has_stored(place, group, HardState { term: entry.term, vote: Some(winner) });
+            (!is_stored).then_some("leads alone before its own vote is stored")
+        };
+        self.check(
+            wrong.map_or(Ok(()), |wrong| Err(format!("node {}, group {group}: it {wrong}", place + 1))),
+        );
     }
 
     /// A leader appends this configuration.

@@ -25,6 +25,7 @@ paths! {
     Takeover,
     ForcedTakeover,
     ShrunkForStop,
+    ShrunkByVote,
     DiskReturned,
     SnapshotInstalled,
     MembershipChanged,

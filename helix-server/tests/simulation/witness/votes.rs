@@ -40,6 +40,10 @@ impl Votes {
         exchange(&mut self.promised, place, other)
     }
 
+    pub(super) fn has_stored(&self, place: Place, group: GroupId, state: HardState) -> bool {
+        self.promised.get(&(place, group)).is_some_and(|known| known.covers(&state))
+    }
+
     /// A replica was deleted.
     pub(super) fn forget(&mut self, place: Place, group: GroupId) {
         self.promised.remove(&(place, group));

@@ -18,7 +18,7 @@ pub(crate) fn write(cluster: &mut Cluster) {
         "topics create {TOPIC} --partitions {PARTITIONS} --replication-factor 2 --config helix.isr.shrink.enable=true"
     );
     run(cluster, &Vec::from_iter(line.split(' ')));
-    cluster.stop(3).or_panic();
+    cluster.kill_all(&[3]).or_panic();
     contents::write(cluster, TOPIC, 0);
     cluster.start_node(3).or_panic();
     cluster.await_ready().or_panic();
