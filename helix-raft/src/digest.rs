@@ -4,12 +4,15 @@
 use std::collections::BTreeMap;
 
 use crate::rng::mix;
-use crate::types::{Bucket, GroupId, ReplicaId, Term};
+use crate::types::{BUCKETS, Bucket, GroupId, ReplicaId, Term};
 
 /// The share of one group in the digest of its bucket.
 pub fn group_digest(group: GroupId, term: Term) -> u64 {
     mix(mix(group.get()) ^ term.get())
 }
+
+/// A digest for each bucket.
+pub type BucketDigests = [u64; BUCKETS as usize];
 
 /// The source of digests: the sums over all shards of a node.
 pub trait DigestSource {
@@ -17,6 +20,21 @@ pub trait DigestSource {
     fn led_digest(&self, to: ReplicaId, bucket: Bucket) -> u64;
     /// The digest of the groups in `bucket` that `leader` leads, as far as this node knows.
     fn followed_digest(&self, leader: ReplicaId, bucket: Bucket) -> u64;
+
+    /// [`Self::led_digest`] of all buckets.
+    fn led_digests(&self, to: ReplicaId) -> BucketDigests {
+        std::array::from_fn(|at| self.led_digest(to, Bucket(at as u8)))
+    }
+
+    /// [`Self::followed_digest`] of all buckets.
+    fn followed_digests(&self, leader: ReplicaId) -> BucketDigests {
+        std::array::from_fn(|at| self.followed_digest(leader, Bucket(at as u8)))
+    }
+
+    /// The number of groups. The more there are, the longer a mismatch must last before they are woken.
+    fn group_count(&self) -> usize {
+        0
+    }
 }
 
 /// What a group contributes to the digests.
@@ -32,17 +50,27 @@ pub(crate) struct Contribution {
 /// The digests of all groups, updated group by group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Digests {
-    led: BTreeMap<(ReplicaId, Bucket), u64>,
-    followed: BTreeMap<(ReplicaId, Bucket), u64>,
+    led: BTreeMap<ReplicaId, BucketDigests>,
+    followed: BTreeMap<ReplicaId, BucketDigests>,
 }
 
+const NONE: BucketDigests = [0; BUCKETS as usize];
+
 impl Digests {
+    pub(crate) fn all_led(&self, to: ReplicaId) -> &BucketDigests {
+        self.led.get(&to).unwrap_or(&NONE)
+    }
+
+    pub(crate) fn all_followed(&self, leader: ReplicaId) -> &BucketDigests {
+        self.followed.get(&leader).unwrap_or(&NONE)
+    }
+
     pub(crate) fn led(&self, to: ReplicaId, bucket: Bucket) -> u64 {
-        self.led.get(&(to, bucket)).copied().unwrap_or(0)
+        self.all_led(to).get(usize::from(bucket.0)).copied().unwrap_or(0)
     }
 
     pub(crate) fn followed(&self, leader: ReplicaId, bucket: Bucket) -> u64 {
-        self.followed.get(&(leader, bucket)).copied().unwrap_or(0)
+        self.all_followed(leader).get(usize::from(bucket.0)).copied().unwrap_or(0)
     }
 
     pub(crate) fn replace(&mut self, group: GroupId, old: &Contribution, new: &Contribution) {
@@ -51,14 +79,14 @@ impl Digests {
     }
 
     fn apply(&mut self, group: GroupId, contribution: &Contribution, combine: fn(u64, u64) -> u64) {
-        let bucket = Bucket::of(group);
+        let bucket = usize::from(Bucket::of(group).0);
         let digest = group_digest(group, contribution.term);
         for to in &contribution.led_to {
-            let sum = self.led.entry((*to, bucket)).or_default();
+            let sum = &mut self.led.entry(*to).or_insert(NONE)[bucket];
             *sum = combine(*sum, digest);
         }
         if let Some(leader) = contribution.followed {
-            let sum = self.followed.entry((leader, bucket)).or_default();
+            let sum = &mut self.followed.entry(leader).or_insert(NONE)[bucket];
             *sum = combine(*sum, digest);
         }
     }
@@ -67,7 +95,6 @@ impl Digests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::BUCKETS;
 
     const ONE: GroupId = GroupId(1);
     const TWO: GroupId = GroupId(1 + BUCKETS as u64);

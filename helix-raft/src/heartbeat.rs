@@ -180,6 +180,7 @@ impl Heartbeats {
         let mut buckets = Vec::new();
         if heartbeat.sequence > peer.sequence_seen {
             peer.sequence_seen = heartbeat.sequence;
+            peer.mismatches.group_count = digests.group_count();
             buckets = peer.mismatches.observe(&differing_buckets(digests, from, &heartbeat.digests));
         }
         let response = HeartbeatResponse {
@@ -273,10 +274,7 @@ fn report_liveness(
 }
 
 fn led_digests(digests: &dyn DigestSource, to: ReplicaId) -> Vec<(u8, u64)> {
-    Bucket::all()
-        .map(|bucket| (bucket.0, digests.led_digest(to, bucket)))
-        .filter(|(_, digest)| *digest != 0)
-        .collect()
+    (0..BUCKETS).zip(digests.led_digests(to)).filter(|(_, digest)| *digest != 0).collect()
 }
 
 fn differing_buckets(
@@ -284,12 +282,12 @@ fn differing_buckets(
     leader: ReplicaId,
     theirs: &[(u8, u64)],
 ) -> BTreeMap<Bucket, DigestPair> {
-    let theirs: BTreeMap<u8, u64> = theirs.iter().copied().collect();
-    let pair = |bucket: Bucket| {
-        let led = theirs.get(&bucket.0).copied().unwrap_or(0);
-        (bucket, (led, digests.followed_digest(leader, bucket)))
-    };
-    Bucket::all().map(pair).filter(|(_, (led, followed))| led != followed).collect()
+    let mut led = [0; BUCKETS as usize];
+    for &(bucket, digest) in theirs.iter().filter(|(bucket, _)| *bucket < BUCKETS) {
+        led[usize::from(bucket)] = digest;
+    }
+    let pairs = led.into_iter().zip(digests.followed_digests(leader));
+    Bucket::all().zip(pairs).filter(|(_, (led, followed))| led != followed).collect()
 }
 
 fn wakes(replica: ReplicaId, buckets: Vec<Bucket>) -> Vec<Wake> {

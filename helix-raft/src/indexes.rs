@@ -8,7 +8,13 @@ use std::ops::Bound::{Excluded, Unbounded};
 use crate::digest::{Contribution, Digests};
 use crate::group::{DigestInputs, Group};
 use crate::peers::Context;
+use crate::rng::mix;
 use crate::types::{BUCKETS, Bucket, GroupId, Payload, ReplicaId};
+
+/// For every so many groups that wait for an election, their timers take one more tick for a step. Otherwise
+/// they would time out because of each other's messages, and send more.
+pub(crate) const ELECTIONS_PER_TICK: usize = 500;
+const MAX_SLOWDOWN: usize = 8;
 
 /// The tick in which a group last got entries, and its bytes in memory then. Of groups that are equally busy
 /// the largest loses entries first; otherwise the same ones would always lose all of theirs.
@@ -21,6 +27,8 @@ pub(crate) struct Indexed {
     queued: bool,
     /// In the set of active groups.
     active: bool,
+    electing: bool,
+    touched: bool,
     /// The state that the contribution was computed from.
     digest_inputs: Option<DigestInputs>,
     contribution: Contribution,
@@ -31,6 +39,11 @@ pub(crate) struct Indexed {
 }
 
 impl Indexed {
+    /// `take_touched` has returned the group.
+    pub(crate) const fn reported(&mut self) {
+        self.touched = false;
+    }
+
     /// `take_ready` has visited the group.
     pub(crate) const fn visited(&mut self) {
         self.queued = false;
@@ -42,6 +55,10 @@ impl Indexed {
 pub(crate) struct Indexes {
     /// Groups that wait for a timeout.
     active: BTreeSet<GroupId>,
+    /// Those of them whose timers are slowed down if they are many.
+    electing: BTreeSet<GroupId>,
+    /// Groups to which something happened since the last `take_touched`.
+    pub(crate) touched: BTreeSet<GroupId>,
     /// Groups to which something happened since the last `take_ready`.
     pub(crate) dirty: Vec<GroupId>,
     /// Groups by the other replicas that matter to them.
@@ -60,7 +77,9 @@ impl Indexes {
     /// A new tick begins. Returns the groups that it concerns.
     pub(crate) fn tick(&mut self) -> Vec<GroupId> {
         self.ticks += 1;
-        self.active.iter().copied().collect()
+        let slowdown = (1 + self.electing.len() / ELECTIONS_PER_TICK).min(MAX_SLOWDOWN) as u64;
+        let has_turn = |id: &GroupId| mix(id.0) % slowdown == self.ticks % slowdown;
+        self.active.iter().copied().filter(|id| has_turn(id) || !self.electing.contains(id)).collect()
     }
 
     /// The group may have changed.
@@ -75,15 +94,9 @@ impl Indexes {
             indexed.queued = true;
             self.dirty.push(id);
         }
-        let active = group.is_active(cx);
-        if active != indexed.active {
-            indexed.active = active;
-            if active {
-                self.active.insert(id)
-            } else {
-                self.active.remove(&id)
-            };
-        }
+        set_member(&mut self.touched, id, &mut indexed.touched, true);
+        set_member(&mut self.active, id, &mut indexed.active, group.is_active(cx));
+        set_member(&mut self.electing, id, &mut indexed.electing, group.is_paced());
         let digest_inputs = group.digest_inputs();
         if indexed.digest_inputs != Some(digest_inputs) {
             indexed.digest_inputs = Some(digest_inputs);
@@ -118,6 +131,8 @@ impl Indexes {
     /// The group was removed.
     pub(crate) fn remove(&mut self, id: GroupId, indexed: &Indexed) {
         self.active.remove(&id);
+        self.electing.remove(&id);
+        self.touched.remove(&id);
         self.tails.remove(&(indexed.last_used, id));
         self.tail_bytes -= indexed.tail_bytes;
         self.digests.replace(id, &indexed.contribution, &Contribution::default());
@@ -131,7 +146,7 @@ impl Indexes {
         self.tails.range((after.map_or(Unbounded, Excluded), Unbounded)).next().copied()
     }
 
-    /// The number of groups that the next tick concerns.
+    /// The number of groups that wait for a timeout.
     pub(crate) fn active_groups(&self) -> usize {
         self.active.len()
     }
@@ -167,6 +182,15 @@ impl Indexes {
                 self.groups_by_replica.remove(&key);
             }
         }
+    }
+}
+
+/// `is_member` saves a look into the set.
+fn set_member(set: &mut BTreeSet<GroupId>, id: GroupId, is_member: &mut bool, wanted: bool) {
+    match (std::mem::replace(is_member, wanted), wanted) {
+        (false, true) => _ = set.insert(id),
+        (true, false) => _ = set.remove(&id),
+        _ => {}
     }
 }
 

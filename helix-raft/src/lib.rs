@@ -63,7 +63,7 @@ pub use config::{
     AddGroupError, ConfirmError, GroupOptions, MAX_INFLIGHT_APPEND_ENTRIES, MultiRaftConfig, ProposeError,
     TransferError,
 };
-pub use digest::{DigestSource, group_digest};
+pub use digest::{BucketDigests, DigestSource, group_digest};
 pub use heartbeat::{Heartbeat, HeartbeatEvent, HeartbeatOptions, HeartbeatResponse, Heartbeats, Wake};
 pub use membership_change::ChangeError;
 pub use message::{Append, AppendResponse, AppendResult, Message, MessageBody, Snapshot};

@@ -13,6 +13,10 @@ const MAX_THRESHOLD: u32 = 8;
 /// all other groups of those buckets would only slow that work down. But a single group must not wait forever
 /// because others keep changing.
 const MAX_CHANGING: u32 = 30;
+/// Waking costs a message for each group, and a large node takes longer to process changes. So the thresholds
+/// count once more for every so many groups.
+const GROUPS_PER_PATIENCE: usize = 250;
+const MAX_PATIENCE: usize = 16;
 
 /// The digests of a bucket on the leader and on the follower.
 pub(crate) type DigestPair = (u64, u64);
@@ -32,12 +36,15 @@ struct Mismatch {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DigestMismatches {
     buckets: BTreeMap<Bucket, Mismatch>,
+    /// The groups of this node.
+    pub(crate) group_count: usize,
 }
 
 impl DigestMismatches {
     /// Records the mismatches of one heartbeat. Returns the buckets to wake now.
     pub(crate) fn observe(&mut self, differing: &BTreeMap<Bucket, DigestPair>) -> Vec<Bucket> {
         self.buckets.retain(|bucket, _| differing.contains_key(bucket));
+        let patience = (1 + self.group_count / GROUPS_PER_PATIENCE).min(MAX_PATIENCE) as u32;
         let mut due = Vec::new();
         for (bucket, &digests) in differing {
             let new = Mismatch { digests, heartbeats: 0, threshold: FIRST_THRESHOLD, changing: 0 };
@@ -48,7 +55,9 @@ impl DigestMismatches {
             }
             mismatch.heartbeats += 1;
             mismatch.changing += 1;
-            if mismatch.heartbeats >= mismatch.threshold || mismatch.changing >= MAX_CHANGING {
+            if mismatch.heartbeats >= patience * mismatch.threshold
+                || mismatch.changing >= patience * MAX_CHANGING
+            {
                 mismatch.heartbeats = 0;
                 mismatch.changing = 0;
                 mismatch.threshold = MAX_THRESHOLD.min(2 * mismatch.threshold);
@@ -105,5 +114,14 @@ mod tests {
         assert_eq!(mismatches.observe(&one), []);
         assert_eq!(mismatches.observe(&both), [Bucket(1)]);
         assert_eq!(mismatches.observe(&both), [Bucket(2)]);
+    }
+
+    #[test]
+    fn a_large_node_waits_longer_but_not_for_ever() {
+        let first_wake = |group_count| {
+            let mut mismatches = DigestMismatches { group_count, ..Default::default() };
+            (1..100).find(|_| !mismatches.observe(&[(Bucket(1), (1, 2))].into()).is_empty())
+        };
+        assert_eq!([10, 1000, 100_000].map(first_wake), [2, 10, 32].map(Some));
     }
 }

@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use crate::config::{
     AddGroupError, ConfirmError, GroupOptions, MultiRaftConfig, ProposeError, TransferError,
 };
-use crate::digest::DigestSource;
+use crate::digest::{BucketDigests, DigestSource};
 use crate::group::Group;
 use crate::indexes::{Indexed, Indexes};
 use crate::membership_change::ChangeError;
@@ -318,8 +318,10 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, cx| group.set_damaged(cx, alone_in));
     }
 
-    /// Advances the timers of the active groups.
+    /// Advances the timers of the active groups. While hundreds wait for elections, those take turns, except
+    /// for group 0.
     pub fn tick(&mut self) {
+        self.cx.campaigns = 0;
         for id in self.indexes.tick() {
             self.ticks_visited += 1;
             self.with_group(id, |group, cx| group.tick(cx));
@@ -331,7 +333,7 @@ impl<P: Payload> MultiRaft<P> {
         self.ticks_visited
     }
 
-    /// The number of groups that the next tick visits.
+    /// The number of groups that wait for a timeout.
     pub fn active_groups(&self) -> usize {
         self.indexes.active_groups()
     }
@@ -396,24 +398,31 @@ impl<P: Payload> MultiRaft<P> {
     /// The liveness of the node of `replica` has changed. A node counts as live until this reports otherwise.
     pub fn peer_liveness(&mut self, replica: ReplicaId, liveness: Liveness) {
         let before = self.cx.set_liveness(replica, liveness);
+        self.with_groups_of(replica, |group, cx| {
+            if before.round_trip != liveness.round_trip {
+                group.round_trip_changed(cx);
+            }
+            if before.heard != liveness.heard {
+                group.heard_changed(cx, replica);
+            }
+        });
+    }
+
+    fn with_groups_of(&mut self, replica: ReplicaId, act: impl Fn(&mut Group<P>, &Context)) {
         for id in self.indexes.groups_with(replica) {
-            self.with_group(id, |group, cx| {
-                if before.round_trip != liveness.round_trip {
-                    group.round_trip_changed(cx);
-                }
-                if before.heard != liveness.heard {
-                    group.heard_changed(cx, replica);
-                }
+            let has_begun = self.with_group(id, |group, cx| {
+                let had_begun = group.is_pre_candidate();
+                act(group, cx);
+                group.is_pre_candidate() && !had_begun
             });
+            self.cx.campaigns += usize::from(has_begun == Some(true));
         }
     }
 
     /// The node of `replica` runs as `incarnation`. A new incarnation ends all its leaderships.
     pub fn peer_incarnation(&mut self, replica: ReplicaId, incarnation: Incarnation) {
         if self.cx.observe_incarnation(replica, incarnation) == IncarnationChange::Restarted {
-            for id in self.indexes.groups_with(replica) {
-                self.with_group(id, |group, cx| group.on_peer_restarted(cx, replica, incarnation));
-            }
+            self.with_groups_of(replica, |group, cx| group.on_peer_restarted(cx, replica, incarnation));
         }
     }
 
@@ -460,6 +469,17 @@ impl<P: Payload> MultiRaft<P> {
             }
         }
         result
+    }
+
+    /// The groups whose status may have changed since the last call, in order.
+    pub fn take_touched(&mut self) -> Vec<GroupId> {
+        let touched = Vec::from_iter(std::mem::take(&mut self.indexes.touched));
+        for id in &touched {
+            if let Some(slot) = self.slots.get_mut(id) {
+                slot.indexed.reported();
+            }
+        }
+        touched
     }
 
     /// Whether `take_ready` has groups to visit.
@@ -522,6 +542,18 @@ impl<P: Payload> MultiRaft<P> {
 }
 
 impl<P: Payload> DigestSource for MultiRaft<P> {
+    fn led_digests(&self, to: ReplicaId) -> BucketDigests {
+        *self.indexes.digests.all_led(to)
+    }
+
+    fn followed_digests(&self, leader: ReplicaId) -> BucketDigests {
+        *self.indexes.digests.all_followed(leader)
+    }
+
+    fn group_count(&self) -> usize {
+        self.slots.len()
+    }
+
     fn led_digest(&self, to: ReplicaId, bucket: Bucket) -> u64 {
         self.led_digest(to, bucket)
     }

@@ -42,11 +42,13 @@ pub(crate) struct Context {
     peers: BTreeMap<ReplicaId, Peer>,
     /// Replicas that should lead only if no other can.
     pub(crate) demoted: Vec<ReplicaId>,
+    /// The campaigns that the loss of leaders has started since the last tick.
+    pub(crate) campaigns: usize,
 }
 
 impl Context {
     pub(crate) const fn new(config: MultiRaftConfig) -> Context {
-        Context { config, peers: BTreeMap::new(), demoted: Vec::new() }
+        Context { config, peers: BTreeMap::new(), demoted: Vec::new(), campaigns: 0 }
     }
 
     pub(crate) const fn me(&self) -> ReplicaId {

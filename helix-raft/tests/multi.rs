@@ -558,3 +558,28 @@ fn a_new_log_start_waits_until_committed_entries_are_read() {
     raft.committed_read(GROUP, range.through);
     assert_eq!((raft.term_at(GROUP, Index(6)), raft.term_at(GROUP, Index(7))), (None, Some(Term(1))));
 }
+
+#[test]
+fn thousands_of_elections_take_turns() {
+    let mut cluster = Cluster::new(12_000, 1 << 20);
+    let raft = cluster.node(2);
+    raft.peer_liveness(ReplicaId(1), Liveness { heard: false, round_trip: false });
+    let mut begun = BTreeSet::new();
+    for _ in 0..9 {
+        let asking = BTreeSet::from_iter(write_ready(raft).1.iter().map(|it| it.group));
+        assert!((1..=600).contains(&asking.len()), "{} groups ask at once", asking.len());
+        begun.extend(asking);
+        raft.tick();
+    }
+    assert_eq!(begun.len(), 4000);
+}
+
+#[test]
+fn only_groups_with_news_count_as_touched() {
+    let mut cluster = Cluster::new(30, 1 << 20);
+    let raft = cluster.node(1);
+    assert_eq!(raft.take_touched().len(), 30);
+    raft.tick();
+    raft.propose(GroupId(3), vec![1]).unwrap();
+    assert_eq!([raft.take_touched(), raft.take_touched()], [vec![GroupId(3)], vec![]]);
+}

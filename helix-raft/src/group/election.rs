@@ -2,6 +2,7 @@
 
 use crate::group::leader_state::LeaderState;
 use crate::group::state::Group;
+use crate::indexes::ELECTIONS_PER_TICK;
 use crate::message::{Message, MessageBody};
 use crate::peers::Context;
 use crate::planted::planted;
@@ -48,6 +49,16 @@ impl<P: Payload> Group<P> {
     /// Whether this replica follows a live leader with a verified log.
     pub(crate) fn follows(&self, cx: &Context) -> bool {
         self.role == Role::Follower && !self.recovering && self.has_live_leader(cx)
+    }
+
+    /// Whether its election takes turns with others. Recovering followers have long timers anyway, and group 0
+    /// is for what the other groups depend on.
+    pub(crate) fn is_paced(&self) -> bool {
+        self.election_timer.is_some() && !(self.recovering && self.role == Role::Follower) && self.id.0 != 0
+    }
+
+    pub(crate) fn is_pre_candidate(&self) -> bool {
+        self.role == Role::PreCandidate
     }
 
     fn random_timeout(&mut self, cx: &Context) -> u32 {
@@ -100,10 +111,12 @@ impl<P: Payload> Group<P> {
         if self.has_live_leader(cx) {
             return;
         }
-        if self.may_campaign_first(cx) && cx.is_first_live_voter(self.membership()) {
-            self.pre_campaign(cx);
-        } else {
+        if !self.may_campaign_first(cx) || !cx.is_first_live_voter(self.membership()) {
             self.reconsider_pre_vote(cx);
+        } else if cx.campaigns >= ELECTIONS_PER_TICK && self.is_paced() {
+            self.election_timer = Some(1);
+        } else {
+            self.pre_campaign(cx);
         }
     }
 

@@ -31,7 +31,7 @@ impl Broker {
                 .filter(|it| self.parts.cluster.protocol_with(it.node) >= Protocol::CONDITIONS)
                 .collect::<Vec<_>>()
             {
-                let led = self.leaders().led_by(leader.replica).into_iter().map(|(group, _)| group);
+                let led = self.leaders().groups_of(leader.replica).into_iter();
                 let followed = Vec::from_iter(led.filter(|group| self.partition(*group).is_some()));
                 for groups in followed.chunks(GROUPS_PER_REQUEST) {
                     self.follow_log_starts(leader.node, groups).await;

@@ -11,6 +11,7 @@ use helix_raft::{GroupId, ReplicaId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -96,6 +97,8 @@ pub(super) enum LaterRequest {
     HealthWithStore,
     // From `Level::ISR_SHRINKING` on.
     Stopping(ReplicaId, helix_raft::Incarnation),
+    // From `Protocol::DIGESTS` on.
+    LeadersDigest(ReplicaId),
 }
 
 /// Their version byte.
@@ -158,6 +161,8 @@ struct RequestContext {
     ready: Arc<ReadyClock>,
     gauge: LoadGauge,
     calls: Calls<Vec<u8>>,
+    leaders: Arc<LeaderTable>,
+    workers: Handle,
 }
 
 impl LeaderRequests {
@@ -167,14 +172,26 @@ impl LeaderRequests {
         node: NodeId,
         shards: Shards,
         cluster: ClusterLink,
-        image: Arc<ArcSwap<ClusterImage>>,
+        leaders: Arc<LeaderTable>,
         gauge: LoadGauge,
         ready: Arc<ReadyClock>,
     ) -> Self {
-        let env = tier.env.clone();
+        let (env, image, workers) = (tier.env.clone(), Arc::clone(&tier.image), Handle::current());
         let (calls, partitions) = (Calls::new(&env), Arc::clone(&gauge.partitions));
-        let context =
-            RequestContext { tier, env, node, shards, cluster, image, partitions, ready, gauge, calls };
+        let context = RequestContext {
+            tier,
+            env,
+            node,
+            shards,
+            cluster,
+            image,
+            partitions,
+            ready,
+            gauge,
+            calls,
+            leaders,
+            workers,
+        };
         Self { shared: Arc::new(context) }
     }
 
@@ -211,13 +228,13 @@ impl LeaderRequests {
 
     /// A replica that fills its head may be in sync, but it needs the others. They must not stop meanwhile.
     fn has_whole_heads(&self) -> Result<(), String> {
-        let image = self.shared.image.load();
-        let is_filling =
-            |group| self.shared.partitions.get(group).is_some_and(|view| view.compaction_status().is_filling);
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
-        let filling =
-            partitions.filter(|partition| partition.replicas.len() > 1 && is_filling(partition.group));
-        let names = partition_names(&image, &filling.map(|partition| partition.group).collect::<Vec<_>>());
+        let (hosted, mut filling) =
+            (self.shared.tier.hosted.get(), self.shared.gauge.repairs.fills().wanted());
+        filling.retain(|group| {
+            self.shared.partitions.get(*group).is_some_and(|view| view.compaction_status().is_filling)
+                && hosted.find(*group).is_some_and(|(.., it)| it.replicas.len() > 1)
+        });
+        let names = partition_names(&hosted.image, &filling);
         if names.is_empty() {
             Ok(())
         } else {
@@ -285,6 +302,11 @@ impl LeaderRequests {
         }
         (protocol >= Protocol::CONDITIONS).then_some(())?;
         self.ask(node, LaterRequest::Health, until).await
+    }
+
+    /// What another node knows of the leaderships of this one.
+    pub(crate) async fn leaders_digest(&self, node: NodeId, until: Instant) -> Option<u64> {
+        self.ask(node, LaterRequest::LeadersDigest(self.shared.cluster.own_disk()), until).await
     }
 
     /// Tells a node that the step of its clock was right. Returns whether it has responded.
@@ -358,7 +380,12 @@ impl LeaderRequests {
     /// Handles a request of another node and sends the response.
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
         let (requests, request) = (self.clone(), request.to_vec());
-        self.shared.env.spawn(async move {
+        // Health must not wait for busy workers. All else could delay the heartbeats on this thread.
+        let is_health = [LaterRequest::Health, LaterRequest::HealthWithStore]
+            .iter()
+            .any(|it| versioned::encode_as(LATER, it) == request);
+        let runtime = if is_health { &Handle::current() } else { &self.shared.workers };
+        self.shared.env.spawn_on(runtime, async move {
             match requests.answer(&request).await {
                 Ok(answer) => {
                     requests
@@ -398,6 +425,7 @@ impl LeaderRequests {
                 self.shared.shards.tell_pairs(|| PairMessage::Stopping(disk, process));
                 versioned::encode(&())
             }
+            LaterRequest::LeadersDigest(disk) => versioned::encode(&self.shared.leaders.digest_of(disk)),
             LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),
             LaterRequest::LogStarts(groups) => versioned::encode(&self.log_starts(groups).await),
         }

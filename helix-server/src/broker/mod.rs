@@ -54,6 +54,7 @@ use crate::config::BrokerConfig;
 use crate::config::listeners::SecurityProtocol;
 use crate::config::live::{Altered, LiveConfig};
 use crate::controller::commands::METADATA_GROUP;
+use crate::controller::hosted::HostedPartitions;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::durable::founded::FoundedCluster;
 use crate::env::Env;
@@ -158,6 +159,10 @@ impl Broker {
     /// The cluster's metadata, as known to this node.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.parts.image.load_full()
+    }
+
+    pub(crate) fn hosted(&self) -> Arc<HostedPartitions> {
+        self.parts.tier.hosted.get()
     }
 
     pub(crate) fn env(&self) -> &Env {

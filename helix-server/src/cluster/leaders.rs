@@ -1,12 +1,13 @@
 //! The leader of each group. This is soft state, spread by the leaders themselves; the highest term wins.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use helix_raft::{GroupId, Incarnation, ReplicaId, Term};
+use helix_raft::{GroupId, Incarnation, ReplicaId, Term, group_digest};
 use parking_lot::{Mutex, RwLock};
+use rustc_hash::FxHashMap;
 
 use crate::ids::NodeId;
-use crate::ordered::OrderBy;
+
 use crate::peers::control::{ControlMessage, LeaderDelta};
 use crate::watch;
 
@@ -55,10 +56,51 @@ impl From<LeaderDelta> for LeaderInfo {
     }
 }
 
+/// Nodes of different releases compare the sums of these.
+fn digest(group: GroupId, info: &LeaderInfo) -> u64 {
+    info.in_sync.iter().fold(group_digest(group, info.term), |sum, it| group_digest(GroupId(sum), Term(it.0)))
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    by_group: FxHashMap<GroupId, LeaderInfo>,
+    /// With the sum of their digests.
+    by_leader: BTreeMap<Option<ReplicaId>, (BTreeSet<GroupId>, u64)>,
+}
+
+impl Known {
+    fn get(&self, group: GroupId) -> Option<&LeaderInfo> {
+        self.by_group.get(&group)
+    }
+
+    fn insert(&mut self, group: GroupId, info: LeaderInfo) {
+        self.remove(group);
+        let (groups, sum) = self.by_leader.entry(info.leader).or_default();
+        groups.insert(group);
+        *sum = sum.wrapping_add(digest(group, &info));
+        self.by_group.insert(group, info);
+    }
+
+    fn remove(&mut self, group: GroupId) {
+        if let Some(info) = self.by_group.remove(&group)
+            && let Some((groups, sum)) = self.by_leader.get_mut(&info.leader)
+        {
+            groups.remove(&group);
+            *sum = sum.wrapping_sub(digest(group, &info));
+        }
+    }
+
+    fn groups_of(&self, leader: Option<ReplicaId>) -> impl Iterator<Item = GroupId> {
+        self.by_leader.get(&leader).into_iter().flat_map(|(groups, _)| groups).copied()
+    }
+}
+
 /// All known leaders. Metadata requests read them; announcements update them.
 #[derive(Debug)]
 pub(crate) struct LeaderTable {
-    known: RwLock<HashMap<GroupId, LeaderInfo>>,
+    known: RwLock<Known>,
+    /// Leaderships that this node has taken over, until they are reported.
+    won: Mutex<BTreeSet<GroupId>>,
     /// Groups for which a request has waited for a leader in vain, and for which none has been announced
     /// since.
     missed: Mutex<HashSet<GroupId>>,
@@ -71,6 +113,7 @@ impl Default for LeaderTable {
     fn default() -> Self {
         Self {
             known: RwLock::default(),
+            won: Mutex::default(),
             missed: Mutex::default(),
             processes: Mutex::default(),
             changed: watch::Sender::new(0),
@@ -86,7 +129,7 @@ impl LeaderTable {
         {
             let mut known = self.known.write();
             for (group, mut info) in updates {
-                let previous = known.get(&group);
+                let previous = known.get(group);
                 if info.leader.is_none()
                     && let Some(previous) = previous
                 {
@@ -120,13 +163,29 @@ impl LeaderTable {
 
     /// Forgets a deleted group.
     pub(crate) fn forget(&self, group: GroupId) {
-        self.known.write().remove(&group);
+        self.known.write().remove(group);
         self.missed.lock().remove(&group);
     }
 
     pub(crate) fn retain(&self, is_kept: impl Fn(GroupId) -> bool) {
-        self.known.write().retain(|group, _| is_kept(*group));
+        let gone = Vec::from_iter(self.known.read().by_group.keys().copied().filter(|it| !is_kept(*it)));
+        gone.into_iter().for_each(|group| self.forget(group));
         self.missed.lock().retain(|group| is_kept(*group));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.known.read().by_group.len()
+    }
+
+    /// This node is about to announce that it leads. The first leader of a new partition is no news.
+    pub(crate) fn note_won(&self, group: GroupId) {
+        if self.get(group).is_some() {
+            self.won.lock().insert(group);
+        }
+    }
+
+    pub(crate) fn take_won(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.won.lock())
     }
 
     /// Records that a request has waited for leaders of these groups in vain.
@@ -137,7 +196,7 @@ impl LeaderTable {
 
     /// Whether a leader of the group is known.
     pub(crate) fn is_led(&self, group: GroupId) -> bool {
-        self.known.read().get(&group).is_some_and(|info| info.leader.is_some())
+        self.known.read().get(group).is_some_and(|info| info.leader.is_some())
     }
 
     /// Whether an earlier request has waited for a leader in vain.
@@ -147,33 +206,33 @@ impl LeaderTable {
 
     /// The last announcement about a group.
     pub(crate) fn get(&self, group: GroupId) -> Option<LeaderInfo> {
-        self.known.read().get(&group).cloned()
+        self.known.read().get(group).cloned()
     }
 
     /// Whether `leader` leads the group and `follower` keeps up with it.
     pub(crate) fn keeps_up(&self, group: GroupId, follower: ReplicaId, leader: ReplicaId) -> bool {
         let known = self.known.read();
-        known.get(&group).is_some_and(|info| info.leader == Some(leader) && info.in_sync.contains(&follower))
+        known.get(group).is_some_and(|info| info.leader == Some(leader) && info.in_sync.contains(&follower))
     }
 
     /// All groups that `leader` leads.
     pub(crate) fn led_by(&self, leader: ReplicaId) -> Vec<(GroupId, LeaderInfo)> {
-        self.with_leader(|known| known == Some(leader))
+        self.with_leader(Some(leader))
     }
 
-    /// All groups whose leader, or the lack of one, is `wanted`.
-    pub(crate) fn with_leader(
-        &self,
-        wanted: impl Fn(Option<ReplicaId>) -> bool,
-    ) -> Vec<(GroupId, LeaderInfo)> {
+    /// All groups with this leader, or without one.
+    pub(crate) fn with_leader(&self, leader: Option<ReplicaId>) -> Vec<(GroupId, LeaderInfo)> {
         let known = self.known.read();
-        let mut led: Vec<_> = known
-            .iter()
-            .filter(|(_, info)| wanted(info.leader))
-            .map(|(group, info)| (*group, info.clone()))
-            .collect();
-        led.order_by_key(|(group, _)| *group);
-        led
+        known.groups_of(leader).map(|group| (group, known.by_group[&group].clone())).collect()
+    }
+
+    pub(crate) fn groups_of(&self, leader: ReplicaId) -> Vec<GroupId> {
+        self.known.read().groups_of(Some(leader)).collect()
+    }
+
+    /// Stands for everything that is known of the groups of a leader.
+    pub(crate) fn digest_of(&self, leader: ReplicaId) -> u64 {
+        self.known.read().by_leader.get(&Some(leader)).map_or(0, |(_, sum)| *sum)
     }
 
     /// A receiver that is notified of every change.
@@ -237,5 +296,19 @@ mod tests {
         assert!(table.is_missing(missed));
         table.learn([(missed, info(Some(1), 5))]);
         assert!(!table.is_missing(missed));
+    }
+
+    #[test]
+    fn digests_differ_exactly_while_an_announcement_is_missing() {
+        let tables = [LeaderTable::default(), LeaderTable::default()];
+        let in_sync = LeaderInfo { in_sync: vec![ReplicaId(1)], ..info(Some(1), 2) };
+        for update in [info(Some(1), 1), info(Some(1), 2), in_sync, info(Some(2), 3)] {
+            for (table, are_equal) in tables.iter().zip([false, true]) {
+                table.learn([(GroupId(1), update.clone())]);
+                assert_eq!(tables[0].digest_of(ReplicaId(1)) == tables[1].digest_of(ReplicaId(1)), are_equal);
+            }
+        }
+        tables[0].retain(|_| false);
+        assert_eq!((tables[0].digest_of(ReplicaId(2)), tables[0].groups_of(ReplicaId(2))), (0, vec![]));
     }
 }

@@ -364,6 +364,10 @@ impl ClusterImage {
         self.topics.changes_since(&before.topics)
     }
 
+    pub(crate) fn partition_count(&self) -> usize {
+        self.topics.partition_count()
+    }
+
     /// Number of replicas and preferred leaders on a broker.
     pub fn load_of(&self, node: NodeId) -> BrokerLoad {
         self.topics.load_of(node)

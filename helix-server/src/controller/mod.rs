@@ -10,6 +10,7 @@ pub mod commands;
 mod detours;
 pub mod group_configs;
 pub(crate) mod healing;
+pub(crate) mod hosted;
 pub mod image;
 pub(crate) mod intents;
 pub(crate) mod internal_topics;

@@ -123,6 +123,10 @@ impl Topics {
         self.loads.get(&node).copied().unwrap_or_default()
     }
 
+    pub(super) fn partition_count(&self) -> usize {
+        self.loads.values().map(|load| load.leaders).sum()
+    }
+
     /// Adds a topic, or replaces the one with the same id.
     pub(super) fn insert(&mut self, topic: Arc<TopicImage>) {
         self.remove(topic.topic_id);

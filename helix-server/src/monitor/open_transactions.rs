@@ -28,12 +28,19 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The open transactions of the partitions that this node leads, without their ids.
 pub(crate) fn led_here(broker: &Broker) -> OpenTransactions {
-    let (mut found, image) = (OpenTransactions::default(), broker.image());
-    for topic in image.topics() {
-        for (number, partition) in (0..).zip(&topic.partitions) {
-            if let Some(view) = broker.partition(partition.group).filter(|view| view.leadership().serving) {
-                add(&mut found, broker, &view, (&topic.name, number));
-            }
+    let (mut found, hosted) = (OpenTransactions::default(), broker.hosted());
+    for view in broker
+        .leaders()
+        .groups_of(broker.parts.cluster.own_disk())
+        .into_iter()
+        .filter_map(|it| broker.partition(it))
+    {
+        let is_open = view.transactions().first_unstable().is_some();
+        if is_open
+            && view.leadership().serving
+            && let Some((topic, number, _)) = hosted.find(view.group)
+        {
+            add(&mut found, broker, &view, (&topic.name, number));
         }
     }
     keep_oldest(&mut found.blocking, MAX_BLOCKING);
@@ -41,9 +48,6 @@ pub(crate) fn led_here(broker: &Broker) -> OpenTransactions {
 }
 
 fn add(found: &mut OpenTransactions, broker: &Broker, view: &PartitionView, (topic, partition): (&str, i32)) {
-    if view.transactions().first_unstable().is_none() {
-        return;
-    }
     found.held_back_records += u64::try_from(view.high_watermark() - view.last_stable()).unwrap_or(0);
     let (now_ms, max_timeout_ms) = (broker.env().unix_ms(), broker.config().transaction_max_timeout_ms);
     for (producer_id, standing) in view.transactions().producers() {

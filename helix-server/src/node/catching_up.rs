@@ -4,38 +4,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use helix_raft::{Incarnation, ReplicaId};
 use tokio::time::Instant;
 
 use crate::cluster::leaders::LeaderTable;
-use crate::controller::image::ClusterImage;
+use crate::controller::hosted::HostedIndex;
 use crate::node::parts::Parts;
 use crate::peers::hello::Identity;
 use crate::watch;
 
 /// Time between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 /// A partition without a known leader for this long doesn't count: this node can't help that, and is ready
 /// without it.
 const LEADER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Counts the partitions of this node that have to catch up.
 pub(super) struct CatchingUp {
-    image: Arc<ArcSwap<ClusterImage>>,
+    hosted: Arc<HostedIndex>,
     leaders: Arc<LeaderTable>,
     me: ReplicaId,
     incarnation: Incarnation,
 }
 
 impl CatchingUp {
-    pub(super) fn new(parts: &Parts, me: &Identity) -> Self {
-        Self {
-            image: Arc::clone(&parts.image),
-            leaders: Arc::clone(&parts.leaders),
-            me: me.replica,
-            incarnation: me.incarnation,
-        }
+    pub(super) fn new(parts: &Parts, me: &Identity, hosted: Arc<HostedIndex>) -> Self {
+        Self { hosted, leaders: Arc::clone(&parts.leaders), me: me.replica, incarnation: me.incarnation }
     }
 
     /// Publishes how many partitions are still catching up, until all have caught up.
@@ -47,20 +42,22 @@ impl CatchingUp {
             if count == Some(0) {
                 return;
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            let pause = CHECK_INTERVAL.max(PAUSE_PER_PARTITION * self.hosted.get().count() as u32);
+            tokio::time::sleep(pause).await;
         }
     }
 
     /// Number of partitions whose replica on this node is not in sync with the leader. `None` while this
     /// node's metadata is older than its process.
     fn lagging(&self, without_leader: bool) -> Option<usize> {
-        let image = self.image.load();
+        let hosted = self.hosted.get();
+        let image = &hosted.image;
         image.broker_of_replica(self.me).filter(|broker| broker.incarnation == self.incarnation)?;
         let lags = |group| match self.leaders.get(group) {
             Some(info) if info.leader.is_some() => !info.in_sync.contains(&self.me),
             _ => without_leader,
         };
-        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        let partitions = hosted.iter().map(|(.., partition)| partition);
         // A move may take hours, and no majority counts on its learner.
         let is_added = |group| image.moves().of(group).is_some_and(|one| one.adds(self.me));
         Some(partitions.filter(|p| p.has_replica(self.me) && !is_added(p.group) && lags(p.group)).count())
@@ -80,12 +77,14 @@ pub(super) fn reason(lagging: Option<usize>) -> Option<String> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use arc_swap::ArcSwap;
     use helix_raft::{GroupId, Term};
     use uuid::Uuid;
 
     use super::*;
     use crate::cluster::leaders::LeaderInfo;
     use crate::controller::commands::{BrokerRegistration, MetadataCommand, NewTopic};
+    use crate::controller::image::ClusterImage;
     use crate::ids::NodeId;
 
     const ME: ReplicaId = ReplicaId(1);
@@ -118,9 +117,17 @@ mod tests {
     }
 
     /// A node in its second process, whose metadata is that of its first one.
-    fn restarted() -> CatchingUp {
+    fn restarted() -> (CatchingUp, Arc<ArcSwap<ClusterImage>>) {
         let image = Arc::new(ArcSwap::from_pointee(metadata(1)));
-        CatchingUp { image, leaders: Arc::default(), me: ME, incarnation: Incarnation(2) }
+        (
+            CatchingUp {
+                hosted: HostedIndex::new(&image, ME),
+                leaders: Arc::default(),
+                me: ME,
+                incarnation: Incarnation(2),
+            },
+            image,
+        )
     }
 
     fn announce(leaders: &LeaderTable, group: GroupId, in_sync: &[ReplicaId]) {
@@ -130,8 +137,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_restarted_node_is_ready_once_its_replicas_are_in_sync() {
-        let node = restarted();
-        let (image, leaders) = (Arc::clone(&node.image), Arc::clone(&node.leaders));
+        let (node, image) = restarted();
+        let leaders = Arc::clone(&node.leaders);
         let (sender, mut lagging) = watch::channel(Some(usize::MAX));
         let observed = async {
             let old_metadata = lagging.wait_for(Option::is_none).await.unwrap();
@@ -157,8 +164,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn partitions_without_a_leader_delay_a_node_for_a_limited_time() {
-        let node = restarted();
-        node.image.store(Arc::new(metadata(2)));
+        let (node, image) = restarted();
+        image.store(Arc::new(metadata(2)));
         let (sender, mut lagging) = watch::channel(None);
         let observed = async {
             lagging.wait_for(|count| *count == Some(2)).await.unwrap();

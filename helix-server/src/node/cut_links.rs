@@ -37,7 +37,7 @@ pub(super) fn testify(broker: &Broker, to: NodeId, replica: ReplicaId) {
     if !reached.contains(&replica) {
         return;
     }
-    let known = broker.leaders().with_leader(|leader| leader.is_none_or(|leader| leader == replica));
+    let known = [Some(replica), None].map(|leader| broker.leaders().with_leader(leader)).concat();
     for leaders in leaders::deltas(&known).chain(known.is_empty().then(Vec::new)) {
         let testimony = Testimony { replica, reached: reached.len() as u32, leaders };
         broker.parts.cluster.send_control(to, &ControlMessage::Witnessed(testimony));

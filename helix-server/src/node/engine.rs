@@ -21,6 +21,7 @@ use crate::broker::load::LoadGauge;
 use crate::cluster::{ClusterLink, Member};
 use crate::config::{ReplicaSelector, ServerConfig, WriteDurability};
 use crate::controller::commands::METADATA_GROUP;
+use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::state_file::StateFile;
@@ -134,6 +135,7 @@ pub(super) fn start(
     let controller = controller(parts, &cluster, metadata_applied.clone());
     let throttle =
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
+    let tier = tier(parts, wal, founded, &cluster);
     let find_unread = FindUnread::default();
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.unusable));
@@ -154,6 +156,7 @@ pub(super) fn start(
         leaders: Arc::clone(&parts.leaders),
         partitions: Arc::clone(&parts.partitions),
         image: Arc::clone(&parts.image),
+        hosted: Arc::clone(&tier.hosted),
         applied: applied.clone(),
         recovering: Arc::clone(&recovering),
         damaged: damaged.clone(),
@@ -178,7 +181,7 @@ pub(super) fn start(
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
     let marker = Marker { wal: wal.clone(), cluster: cluster.clone(), is_accepted: is_current.clone() };
     let suspect_log_keeper = marker.start(parts, disk.state, received_updates);
-    let tier = tier(parts, wal, founded, &cluster);
+
     let (notes, note_keeper) = Notes::start(parts, wal, &disk.directory, &cluster, &is_current);
     Ok(Engine {
         me,
@@ -255,6 +258,7 @@ fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster, cluster: 
         image: Arc::clone(&parts.image),
         partitions: Arc::clone(&parts.partitions),
         wal: wal.clone(),
+        hosted: HostedIndex::new(&parts.image, cluster.own_disk()),
         sweep_error: Default::default(),
         cluster: cluster.clone(),
         probe: Default::default(),
@@ -272,7 +276,7 @@ fn leader_requests(
     repairs: &Repairs,
 ) -> LeaderRequests {
     let (tier, node, shards) = (Arc::clone(tier), parts.config.node_id, parts.shards.clone());
-    let (image, partitions) = (Arc::clone(&parts.image), Arc::clone(&parts.partitions));
+    let (leaders, partitions) = (Arc::clone(&parts.leaders), Arc::clone(&parts.partitions));
     let gauge = LoadGauge {
         wal: tier.wal.clone(),
         partitions,
@@ -280,7 +284,7 @@ fn leader_requests(
         repairs: repairs.clone(),
         config: Arc::clone(&parts.live),
     };
-    LeaderRequests::new(tier, node, shards, cluster.clone(), image, gauge, Arc::clone(&parts.ready))
+    LeaderRequests::new(tier, node, shards, cluster.clone(), leaders, gauge, Arc::clone(&parts.ready))
 }
 
 fn start_shards(

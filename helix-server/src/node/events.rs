@@ -11,7 +11,7 @@ use super::foreign_peers::ForeignPeers;
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
-use crate::cluster::leaders::{self, LeaderInfo, LeaderTable};
+use crate::cluster::leaders::{LeaderInfo, LeaderTable};
 use crate::cluster::{ClusterLink, NodeLiveness};
 use crate::durable::founded::FoundedCluster;
 use crate::founding::{self, FoundingEvent};
@@ -38,6 +38,8 @@ pub(super) struct NodeEvents {
     pub(super) foreign_peers: Arc<ForeignPeers>,
     pub(super) has_left: watch::Sender<bool>,
     pub(super) running: ArcSwapOption<Running>,
+    /// Takes news about leaders from the thread of the heartbeats to [`Self::follow_leaders`].
+    pub(super) leader_news: mpsc::Sender<(Identity, ControlMessage)>,
 }
 
 /// The parts that exist once the cluster is founded.
@@ -88,10 +90,12 @@ impl PeerEvents for NodeEvents {
             (ControlMessage::Founding(status), None) => {
                 self.notify_founding(FoundingEvent::Status(from, status));
             }
-            (ControlMessage::Leaders(deltas), _) => {
-                self.leaders.note_process(from.replica, from.incarnation);
-                self.leaders.learn(deltas.into_iter().map(|delta| (delta.group, LeaderInfo::from(delta))));
-            }
+            (
+                news @ (ControlMessage::Leaders(_)
+                | ControlMessage::Missing(_)
+                | ControlMessage::Witnessed(_)),
+                _,
+            ) => self.queue(from, news),
             (ControlMessage::Request { id, command }, Some(running)) => {
                 running.controller.handle_forwarded(from.node, id, command);
             }
@@ -104,24 +108,12 @@ impl PeerEvents for NodeEvents {
             (ControlMessage::LeaderResponse { id, answer }, Some(running)) => {
                 running.leader_requests.handle_response(from.node, id, &answer);
             }
-            (ControlMessage::Missing(replica), Some(running)) => {
-                if let Some(services) = running.services.upgrade() {
-                    cut_links::testify(&services.broker, from.node, replica);
-                }
-            }
-            (ControlMessage::Witnessed(testimony), Some(running)) => {
-                if let Some(services) = running.services.upgrade() {
-                    cut_links::believe(&services.broker, from, testimony);
-                }
-            }
             // The node isn't ready for these; the sender repeats them. Those about liveness never get here.
             (
                 ControlMessage::Request { .. }
                 | ControlMessage::Reply { .. }
                 | ControlMessage::LeaderRequest { .. }
-                | ControlMessage::LeaderResponse { .. }
-                | ControlMessage::Missing(_)
-                | ControlMessage::Witnessed(_),
+                | ControlMessage::LeaderResponse { .. },
                 None,
             )
             | (
@@ -166,7 +158,9 @@ impl PeerEvents for NodeEvents {
             self.foreign_peers.note(node, &state);
         }
         if let PeerState::Connected(peer) = &state {
-            self.leaders.note_process(peer.replica, peer.incarnation);
+            // It may be a new process, which leads nothing, and it may have missed changes.
+            self.queue(*peer, ControlMessage::Leaders(Vec::new()));
+            self.shards.announce_to(node);
         }
         if matches!(state, PeerState::Rejected(Refusal::Removed { .. })) {
             self.has_left.send_replace(true);
@@ -179,14 +173,6 @@ impl PeerEvents for NodeEvents {
                         self.liveness.set_connected(replica, false);
                     }
                 }
-            }
-        }
-        if let (PeerState::Connected(_), Some(running)) = (&state, self.running.load().as_deref()) {
-            // A node that has just connected may have missed leader changes: send it everything that this
-            // node leads.
-            let led = self.leaders.led_by(running.me.replica);
-            for message in leaders::messages(&led) {
-                running.cluster.send_control(node, &message);
             }
         }
         self.notify_founding(FoundingEvent::Peer(node, state));
@@ -211,6 +197,32 @@ impl PeerEvents for NodeEvents {
 }
 
 impl NodeEvents {
+    fn queue(&self, from: Identity, news: ControlMessage) {
+        if self.leader_news.try_send((from, news)).is_err() {
+            tracing::debug!(node = %from.node, "dropped news about leaders; its sender will notice");
+        }
+    }
+
+    /// Runs until the events are dropped.
+    pub(super) async fn follow_leaders(
+        events: Weak<Self>,
+        mut news: mpsc::Receiver<(Identity, ControlMessage)>,
+    ) {
+        while let Some((from, message)) = news.recv().await
+            && let Some(events) = events.upgrade()
+        {
+            match (message, events.running.load().as_deref().and_then(|it| it.services.upgrade())) {
+                (ControlMessage::Leaders(deltas), _) => {
+                    events.leaders.note_process(from.replica, from.incarnation);
+                    events.leaders.learn(deltas.into_iter().map(|it| (it.group, LeaderInfo::from(it))));
+                }
+                (ControlMessage::Missing(disk), Some(it)) => cut_links::testify(&it.broker, from.node, disk),
+                (ControlMessage::Witnessed(word), Some(it)) => cut_links::believe(&it.broker, from, word),
+                _ => {}
+            }
+        }
+    }
+
     /// The response to a node that is looking for its cluster.
     fn answer(&self, running: &Running, from: &Identity, status: &FoundingStatus) -> Option<ControlMessage> {
         let answer = founding::answer(&running.founded, &self.configured_nodes, from, status)?;

@@ -24,6 +24,7 @@ use crate::security::peer_tls::PeerTls;
 
 /// Most founding events that may wait. Further ones are dropped, because statuses are repeated.
 const FOUNDING_QUEUE: usize = 256;
+const LEADER_NEWS_QUEUE: usize = 16_384;
 /// The members of a cluster try to reach a missing node at least every two seconds.
 const FOUNDING_PATIENCE: Duration = Duration::from_millis(2400);
 
@@ -48,7 +49,9 @@ pub(super) async fn join(
         founding::check_peers(record, &configured_nodes)?;
     }
     check_cluster_id(&parts.config, storage.state.state())?;
+    let (leader_news, news) = mpsc::channel(LEADER_NEWS_QUEUE);
     let events = Arc::new(NodeEvents {
+        leader_news,
         shards: parts.shards.clone(),
         leaders: Arc::clone(&parts.leaders),
         liveness: Arc::clone(&parts.liveness),
@@ -59,6 +62,7 @@ pub(super) async fn join(
         has_left: parts.has_left.clone(),
         running: ArcSwapOption::empty(),
     });
+    parts.env.spawn(NodeEvents::follow_leaders(Arc::downgrade(&events), news));
     let Some(listener) = listener else {
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
         return Ok(Joined { storage, events, peers: None, founded });

@@ -1,6 +1,7 @@
 //! Runs one node: opens the disk, finds the cluster, starts the shards and serves clients. Before it stops,
 //! the node hands over its leaderships.
 
+mod announcements;
 mod arbitration;
 mod broker_parts;
 mod can_stop;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use helix_raft::{GroupId, Incarnation, Index, Position, ReplicaId, planted};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 use uuid::Uuid;
@@ -99,6 +99,15 @@ impl Resolved {
     }
 }
 
+/// A checkpoint of the metadata that is on its way to the disk, and what may go once it is there. An older one
+/// would bring the groups back at the next start, without their logs.
+struct Checkpoint {
+    synced: oneshot::Receiver<()>,
+    /// How many of the groups to delete it covers.
+    deleted: usize,
+    left: BTreeMap<GroupId, Position>,
+}
+
 /// What this node has.
 struct Present {
     /// The last image that was compared, and the broker's configuration at that time.
@@ -117,6 +126,8 @@ struct Present {
     unopened: BTreeSet<GroupId>,
     /// Created groups that have left this node, with their floors.
     left: BTreeMap<GroupId, Position>,
+    /// Those that had left at the last synced checkpoint.
+    left_on_disk: BTreeMap<GroupId, Position>,
     /// Groups to delete in the next round.
     to_delete: Vec<GroupId>,
     /// The groups of this node at the time when the cluster registered this process.
@@ -131,6 +142,15 @@ impl Present {
     /// Metadata from disk may be long out of date, so nothing is released by it.
     fn has_data_to_drop(&self) -> bool {
         !self.to_delete.is_empty() || (!self.left.is_empty() && self.at_registration.is_some())
+    }
+
+    fn releasable(&self) -> impl Iterator<Item = (GroupId, Position)> {
+        let left = self.left.iter().map(|(group, floor)| (*group, *floor));
+        left.filter(|(group, floor)| self.left_on_disk.get(group) == Some(floor))
+    }
+
+    fn needs_checkpoint(&self) -> bool {
+        !self.to_delete.is_empty() || self.releasable().count() < self.left.len()
     }
 
     /// The effective configuration of a topic.
@@ -167,7 +187,7 @@ pub(crate) async fn run(
     stored: Vec<(GroupId, bool)>,
 ) {
     let mut present = reconciler.initial(&stored);
-    let mut next_deletion = Instant::now();
+    let (mut next_deletion, mut checkpoint) = (Instant::now(), None);
     loop {
         let index = applied.get_and_update();
         let image = reconciler.image.load_full();
@@ -181,20 +201,32 @@ pub(crate) async fn run(
             reconciler.is_current.send_replace(true);
         }
         reconciler.followed.send_replace((index, image));
-        if present.has_data_to_drop() && Instant::now() >= next_deletion {
-            reconciler.delete(&mut present).await;
+        if checkpoint.is_none() && present.has_data_to_drop() && Instant::now() >= next_deletion {
+            reconciler.release(&mut present).await;
+            checkpoint = present.needs_checkpoint().then(|| Checkpoint {
+                synced: reconciler.shards.checkpoint_metadata(index),
+                deleted: present.to_delete.len(),
+                left: present.left.clone(),
+            });
             next_deletion = Instant::now() + DELETION_PAUSE;
         }
-        let deletion_due = async {
-            if !present.has_data_to_drop() {
-                return std::future::pending().await;
+        let is_synced = async {
+            match &mut checkpoint {
+                Some(checkpoint) => return (&mut checkpoint.synced).await.is_ok(),
+                None if present.has_data_to_drop() => tokio::time::sleep_until(next_deletion).await,
+                None => std::future::pending().await,
             }
-            tokio::time::sleep_until(next_deletion).await;
+            false
         };
-        tokio::select! {
+        let is_synced = tokio::select! {
             biased;
-            changed = applied.changed() => if changed.is_err() { return },
-            () = deletion_due => {}
+            is_synced = is_synced => is_synced,
+            changed = applied.changed() => if changed.is_ok() { continue } else { return },
+        };
+        if let Some(checkpoint) = checkpoint.take().filter(|_| is_synced) {
+            reconciler.delete(&mut present, checkpoint.deleted);
+            present.left_on_disk = checkpoint.left;
+            reconciler.release(&mut present).await;
         }
     }
 }
@@ -217,6 +249,7 @@ impl Reconciler {
             stored,
             unopened,
             left: BTreeMap::new(),
+            left_on_disk: BTreeMap::new(),
             to_delete: Vec::new(),
             at_registration: None,
         }
@@ -301,17 +334,12 @@ impl Reconciler {
         present.to_delete.extend(delete);
     }
 
-    /// Deletes the data of deleted topics, and releases replicas. A checkpoint of the metadata must be in the
-    /// WAL before that: an older one would bring the groups back at the next start, without their logs.
-    async fn delete(&self, present: &mut Present) {
-        self.shards.checkpoint_metadata().await;
-        if !present.to_delete.is_empty() {
-            info!(
-                count = present.to_delete.len(),
-                "deleting the data of partitions whose topics were deleted"
-            );
+    /// Deletes the data of the first groups whose topics were deleted.
+    fn delete(&self, present: &mut Present, count: usize) {
+        if count > 0 {
+            info!(count, "deleting the data of partitions whose topics were deleted");
         }
-        for group in std::mem::take(&mut present.to_delete) {
+        for group in present.to_delete.drain(..count) {
             debug!(%group, "deleting the data of a partition");
             present.created.remove(&group);
             present.stored.remove(&group);
@@ -319,14 +347,14 @@ impl Reconciler {
             present.left.remove(&group);
             self.shards.delete_group(group);
         }
-        if present.has_data_to_drop() {
-            self.release(present).await;
-        }
     }
 
     async fn release(&self, present: &mut Present) {
-        let released =
-            self.shards.release(present.left.iter().map(|(group, at)| (*group, *at)).collect()).await;
+        let floors: Arc<[_]> = present.releasable().collect();
+        if floors.is_empty() || present.at_registration.is_none() {
+            return;
+        }
+        let released = self.shards.release(floors).await;
         if !released.is_empty() {
             info!(count = released.len(), "deleting the data of partitions that have moved away");
         }

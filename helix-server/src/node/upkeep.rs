@@ -36,12 +36,12 @@ pub(super) fn run(
     // A node starts serving only once.
     let _set = engine.find_unread.set(Box::new(move |groups| Box::pin(unread::find(asked.clone(), groups))));
     let (config, progress) = (Arc::clone(&parts.config), lagging.subscribe());
-    let catching_up = CatchingUp::new(parts, &engine.me).run(lagging);
+    let catching_up = CatchingUp::new(parts, &engine.me, Arc::clone(&engine.tier.hosted)).run(lagging);
     let returning = LeaderReturn::new(Arc::clone(broker), engine.me.replica).run();
     let registration = registration.complete(Arc::clone(&parts.image), engine.metadata_applied.clone());
     let raising = LevelRaiser::new(parts, engine, broker).run();
     let ready = Arc::clone(&parts.ready);
-    let asking = cut_links::ask(Arc::clone(broker));
+    let asking = join(cut_links::ask(Arc::clone(broker)), super::announcements::compare(Arc::clone(broker)));
     let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
     let arbitrating = super::arbitration::run(Arc::clone(broker), Arc::clone(&engine.votes_due));
     let moving = Mover::new(engine, Arc::clone(broker)).run();

@@ -58,9 +58,10 @@ impl MarkerWindows {
         self.0.truncate(MAX_WINDOWS);
     }
 
-    /// Drops the windows that nobody has used during the last calls.
-    pub(crate) fn expire(&mut self) {
+    /// Drops the windows that nobody has used during the last calls. Returns whether any is left.
+    pub(crate) fn expire(&mut self) -> bool {
         self.0.iter_mut().for_each(|it| it.idle_rounds += 1);
         self.0.retain(|it| it.idle_rounds <= MAX_IDLE_ROUNDS);
+        !self.0.is_empty()
     }
 }

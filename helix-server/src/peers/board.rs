@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use helix_raft::{BUCKETS, Bucket, DigestSource, ReplicaId};
+use helix_raft::{BUCKETS, Bucket, BucketDigests, DigestSource, ReplicaId};
 use parking_lot::RwLock;
 
 #[derive(Debug)]
@@ -26,6 +26,7 @@ impl Default for PeerDigests {
 #[derive(Debug, Default)]
 pub struct DigestBoard {
     peers: RwLock<HashMap<ReplicaId, Arc<PeerDigests>>>,
+    group_count: AtomicU64,
 }
 
 impl DigestBoard {
@@ -36,18 +37,35 @@ impl DigestBoard {
         Arc::clone(self.peers.write().entry(replica).or_default())
     }
 
-    fn read(&self, replica: ReplicaId, read: impl FnOnce(&PeerDigests) -> &AtomicU64) -> u64 {
-        self.peers.read().get(&replica).map_or(0, |digests| read(digests).load(Ordering::Relaxed))
+    fn read(
+        &self,
+        replica: ReplicaId,
+        kind: fn(&PeerDigests) -> &[AtomicU64; BUCKETS as usize],
+    ) -> BucketDigests {
+        let load = |it: &Arc<PeerDigests>| kind(it).each_ref().map(|sum| sum.load(Ordering::Relaxed));
+        self.peers.read().get(&replica).map_or([0; BUCKETS as usize], load)
     }
 }
 
 impl DigestSource for DigestBoard {
     fn led_digest(&self, to: ReplicaId, bucket: Bucket) -> u64 {
-        self.read(to, |digests| &digests.led[usize::from(bucket.0)])
+        self.led_digests(to)[usize::from(bucket.0)]
     }
 
     fn followed_digest(&self, leader: ReplicaId, bucket: Bucket) -> u64 {
-        self.read(leader, |digests| &digests.followed[usize::from(bucket.0)])
+        self.followed_digests(leader)[usize::from(bucket.0)]
+    }
+
+    fn led_digests(&self, to: ReplicaId) -> BucketDigests {
+        self.read(to, |digests| &digests.led)
+    }
+
+    fn followed_digests(&self, leader: ReplicaId) -> BucketDigests {
+        self.read(leader, |digests| &digests.followed)
+    }
+
+    fn group_count(&self) -> usize {
+        self.group_count.load(Ordering::Relaxed) as usize
     }
 }
 
@@ -64,17 +82,19 @@ struct Published {
 pub struct ShardDigests {
     board: Arc<DigestBoard>,
     published: Vec<Published>,
+    group_count: u64,
 }
 
 impl ShardDigests {
     /// Creates an empty share.
     #[must_use]
     pub const fn new(board: Arc<DigestBoard>) -> Self {
-        Self { board, published: Vec::new() }
+        Self { board, published: Vec::new(), group_count: 0 }
     }
 
     /// Publishes changes in the shard's groups that concern these replicas. Called after each batch of work.
     pub fn publish(&mut self, source: &dyn DigestSource, replicas: impl IntoIterator<Item = ReplicaId>) {
+        replace(&self.board.group_count, &mut self.group_count, source.group_count() as u64);
         for replica in replicas {
             let place = self.published.iter().position(|published| published.replica == replica);
             let place = place.unwrap_or_else(|| {
@@ -84,10 +104,8 @@ impl ShardDigests {
                 self.published.len() - 1
             });
             let published = &mut self.published[place];
-            for bucket in Bucket::all() {
-                let at = usize::from(bucket.0);
-                let (led, followed) =
-                    (source.led_digest(replica, bucket), source.followed_digest(replica, bucket));
+            let pairs = source.led_digests(replica).into_iter().zip(source.followed_digests(replica));
+            for (at, (led, followed)) in pairs.enumerate() {
                 replace(&published.digests.led[at], &mut published.led[at], led);
                 replace(&published.digests.followed[at], &mut published.followed[at], followed);
             }
@@ -97,6 +115,7 @@ impl ShardDigests {
 
 impl Drop for ShardDigests {
     fn drop(&mut self) {
+        replace(&self.board.group_count, &mut self.group_count, 0);
         for published in &mut self.published {
             for at in 0..usize::from(BUCKETS) {
                 replace(&published.digests.led[at], &mut published.led[at], 0);

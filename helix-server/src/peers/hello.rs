@@ -36,8 +36,10 @@ impl Protocol {
     pub const CONDITIONS: Self = Self(10);
     /// Adds what a node sees in the store of tiered topics.
     pub const STORES: Self = Self(11);
+    /// Adds the question about what a node knows of the sender's leaderships.
+    pub const DIGESTS: Self = Self(12);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::STORES;
+    pub const NEWEST: Self = Self::DIGESTS;
 }
 
 /// The format of a hello and of its response.

@@ -44,6 +44,7 @@ const LISTED_GRACE: Duration = Duration::from_millis(500);
 /// A connection that lasted this long is reopened at once when it breaks.
 const STABLE: Duration = Duration::from_secs(1);
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+const MAX_PATIENCE: u32 = 4;
 /// A persistent failure is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Most bytes per write, unless a single message is longer.
@@ -64,6 +65,8 @@ pub(super) struct Link {
     unconfirmed_since: Mutex<Option<Instant>>,
     /// `true` ends its tasks.
     ended: watch::Sender<bool>,
+    /// The factor for the age at which silent connections are renewed.
+    patience: Mutex<u32>,
     control: LaneLink,
     data: LaneLink,
     bulk: LaneLink,
@@ -138,6 +141,7 @@ impl Link {
             addresses: Mutex::default(),
             unconfirmed_since: Mutex::new(Some(Instant::now())),
             ended: watch::Sender::new(false),
+            patience: Mutex::new(1),
             control,
             data,
             bulk,
@@ -202,9 +206,13 @@ impl Link {
     }
 
     /// Renews the connections if they are at least this old. They look intact, but nothing comes through.
-    /// Otherwise the node would wait for the timeouts of the network, which are far longer.
+    /// Otherwise the node would wait for the timeouts of the network, which are far longer. If that hasn't helped,
+    /// the cause may be overload, so the next ones get more time.
     pub(super) fn renew_if_older(&self, age: Duration) {
-        if self.control_connection().is_some_and(|connected| connected.since.elapsed() >= age) {
+        let Some(lasted) = self.control_connection().map(|it| it.since.elapsed()) else { return };
+        let mut patience = self.patience.lock();
+        if lasted >= *patience * age {
+            *patience = if lasted >= 2 * MAX_PATIENCE * age { 1 } else { MAX_PATIENCE.min(2 * *patience) };
             tracing::info!(node = %self.node, "no response on an open connection: reconnecting");
             self.renew();
         }

@@ -62,9 +62,13 @@ impl Shard {
         {
             return;
         }
+        let groups = match is_calm() {
+            true => Vec::from_iter(std::mem::take(&mut self.arbitration.unchecked)),
+            false => self.replicas.groups(),
+        };
         self.use_votes();
         let (mut stuck, mut is_due) = (BTreeMap::new(), false);
-        for &group in self.pairs.enabled.keys() {
+        for group in groups.into_iter().filter(|it| self.pairs.enabled.contains_key(it)) {
             let Some((patience_ticks, _)) = self.trouble(group) else { continue };
             let since = self.arbitration.stuck.get(&group).copied().unwrap_or(self.ticks);
             is_due |= self.ticks >= since + patience_ticks;

@@ -44,6 +44,10 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
     pub(super) async fn arrival(&self) {
         tokio::task::coop::consume_budget().await;
         while self.queue.is_empty() {

@@ -1,7 +1,5 @@
 //! Proposes the copies and the seal of a mirror.
 
-use std::collections::BTreeSet;
-
 use helix_wal::SpaceClass;
 
 use super::core::Shard;
@@ -58,13 +56,9 @@ impl Shard {
             self.context.partitions.get(*group).is_some_and(|view| view.takes_copies())
                 && self.raft.transferring_to(*group).is_none()
         };
-        let open: BTreeSet<GroupId> = self.replicas.led().into_iter().filter(is_open).collect();
-        if open.is_empty() {
-            return;
-        }
-        let image = self.context.image.load_full();
-        let writable = image.topics().filter(|topic| !topic.is_mirror()).flat_map(|topic| &topic.partitions);
-        for group in writable.map(|partition| partition.group).filter(|group| open.contains(group)) {
+        let hosted = self.context.hosted.get();
+        let is_writable = |group: &GroupId| hosted.find(*group).is_some_and(|(topic, ..)| !topic.is_mirror());
+        for group in Vec::from_iter(self.replicas.led().into_iter().filter(is_open).filter(is_writable)) {
             self.guarded(group, |shard| shard.seal(group));
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use helix_raft::{
-    Bucket, Durability, GroupId, HardState, Incarnation, Index, Message, MultiRaft, ProposeError, ReplicaId,
+    Durability, GroupId, HardState, Incarnation, Index, Message, MultiRaft, ProposeError, ReplicaId,
     StepOutcome, Term, planted,
 };
 use helix_wal::{Payload, RecoveredGroup, SpaceClass, Wal};
@@ -22,6 +22,7 @@ use tracing::error;
 use crate::cluster::ClusterLink;
 use crate::cluster::leaders::{LeaderInfo, LeaderTable};
 use crate::config::live::LiveConfig;
+use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::controller::proposed::Proposed;
 use crate::durable::founded::FoundedCluster;
@@ -30,6 +31,7 @@ use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
 use crate::entry::Command;
 use crate::env::{Env, Event};
+use crate::ids::NodeId;
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
 use crate::partition::append_request::{AppendError, AppendRequest};
@@ -52,6 +54,9 @@ use crate::watch;
 
 /// The interval at which a shard advances the Raft timers and does maintenance.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
+const MAX_TICK: Duration = Duration::from_millis(500);
+/// After such a round, the connections get the thread.
+const LONG_ROUND: Duration = Duration::from_millis(10);
 /// Messages taken from the mailbox between two calls of `process_ready`.
 const MESSAGES_PER_ROUND: usize = 1024;
 
@@ -76,6 +81,7 @@ pub(crate) struct ShardContext {
     pub(crate) leaders: Arc<LeaderTable>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) image: Arc<ArcSwap<ClusterImage>>,
+    pub(crate) hosted: Arc<HostedIndex>,
     pub(crate) applied: watch::Sender<Index>,
     /// Groups whose local log may lack acknowledged entries after a machine crash.
     pub(crate) recovering: Arc<crate::durable::suspect::Recovering>,
@@ -120,10 +126,10 @@ pub(crate) struct Shard {
     pub(super) without_tail: BTreeSet<GroupId>,
     /// Permits of messages whose entries are not stored yet. The next WAL append takes them over.
     pub(super) permits: Vec<ReceivePermit>,
-    /// Buckets of groups to wake, each with the replica that disagrees about their leaders.
-    pub(super) to_wake: BTreeSet<(ReplicaId, Bucket)>,
-    /// Groups woken since the last tick.
-    pub(super) woken: usize,
+    /// Nodes that get all leaderships at the next tick.
+    pub(super) uninformed: BTreeSet<NodeId>,
+    /// Groups whose history may have something to drop.
+    pub(super) untrimmed: BTreeSet<GroupId>,
     /// Messages for replicas that this node does not have yet.
     pub(super) early: EarlyMessages,
     /// Leaderships won and lost that have not been announced yet.
@@ -180,8 +186,8 @@ impl Shard {
             tail_bytes: 0,
             without_tail: BTreeSet::new(),
             permits: Vec::new(),
-            to_wake: BTreeSet::new(),
-            woken: 0,
+            uninformed: BTreeSet::new(),
+            untrimmed: BTreeSet::new(),
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
             reconfiguring: BTreeSet::new(),
@@ -211,6 +217,8 @@ impl Shard {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut messages = Vec::with_capacity(MESSAGES_PER_ROUND);
         let mut round_started = Instant::now();
+        // A tick waits for the messages that came before it: they may be the responses that its timers wait for.
+        let mut before_tick: Option<usize> = None;
         loop {
             // Process the input first: a partition can send its next entry as soon as the previous one is
             // committed.
@@ -219,25 +227,38 @@ impl Shard {
             if self.raft.has_ready() {
                 self.process_ready();
             }
-            self.context.metrics.shard_round(round_started.elapsed());
+            let took = round_started.elapsed();
+            self.context.metrics.shard_round(took);
+            if took >= LONG_ROUND {
+                tokio::task::yield_now().await;
+            }
             let lingering = async {
                 match linger_ends {
                     Some(due) => tokio::time::sleep_until(due).await,
                     None => std::future::pending().await,
                 }
             };
-            let is_tick = tokio::select! {
-                biased;
-                _ = tick.tick() => true,
-                () = mailbox.arrival() => false,
-                () = lingering => false,
-            };
+            if before_tick.is_none() {
+                tokio::select! {
+                    biased;
+                    _ = tick.tick() => before_tick = Some(mailbox.len()),
+                    () = mailbox.arrival() => {}
+                    () = lingering => {}
+                }
+            }
             round_started = Instant::now();
-            if is_tick {
+            if before_tick.take_if(|left| *left == 0).is_some() {
                 self.on_tick();
+                self.process_ready();
+                // Ticks get a quarter of the time at most.
+                let rest = (3 * round_started.elapsed()).min(MAX_TICK);
+                if rest > TICK {
+                    tick.reset_after(rest);
+                }
                 continue;
             }
             mailbox.take(self.nap.take(), &mut messages, MESSAGES_PER_ROUND);
+            before_tick = before_tick.map(|left| left.saturating_sub(MESSAGES_PER_ROUND));
             for message in messages.drain(..) {
                 if let ShardMessage::Stop { done } = message {
                     return self.stop(done);
@@ -281,7 +302,8 @@ impl Shard {
             ShardMessage::PeerIncarnation { replica, incarnation } => {
                 self.raft.peer_incarnation(replica, incarnation);
             }
-            ShardMessage::Wake { replica, bucket } => self.on_wake(replica, bucket),
+            ShardMessage::Wake { replica, bucket } => _ = self.raft.wake(replica, bucket),
+            ShardMessage::AnnounceTo(node) => _ = self.uninformed.insert(node),
             ShardMessage::DeleteRecords { group, request } => {
                 self.guarded(group, |shard| shard.on_delete_records(group, request));
             }
@@ -308,7 +330,7 @@ impl Shard {
             ShardMessage::Head(group, message) => self.on_head_message(group, message),
             ShardMessage::Tier(view, what) => self.guarded(view.group, |it| it.on_tier_message(&view, what)),
             ShardMessage::Sealed { groups } => self.checkpoint_in_turn(groups),
-            ShardMessage::CheckpointMetadata { done } => self.checkpoint_metadata(done),
+            ShardMessage::CheckpointMetadata { index, done } => self.checkpoint_metadata(index, done),
             ShardMessage::ReportStatus(request) => self.report_status(request),
             ShardMessage::TakeOverMetadata(takeover) => self.take_over_metadata(takeover),
             // The caller may have given up.
@@ -332,7 +354,7 @@ impl Shard {
     fn on_liveness(&mut self, replica: ReplicaId, liveness: helix_raft::Liveness) {
         self.raft.peer_liveness(replica, liveness);
         self.note_reach(replica, liveness.round_trip);
-        self.publish_status();
+        self.publish_status(Vec::new());
     }
 
     fn on_move_message(&mut self, message: MoveMessage) {
@@ -572,8 +594,7 @@ impl Shard {
         self.raft.tick();
         self.ticks += 1;
         self.early.expire(self.ticks);
-        self.woken = 0;
-        self.wake_some();
+
         self.maintain();
     }
 }

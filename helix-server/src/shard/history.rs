@@ -25,11 +25,12 @@ const MAX_BARE_ENTRIES: u64 = 64;
 
 impl Shard {
     pub(super) fn trim_history(&mut self) {
+        let groups = std::mem::take(&mut self.untrimmed);
         if self.context.image.load().levels().helix() < Level::HISTORY {
             return;
         }
         let segment_bytes = self.context.config.get().wal_segment_bytes;
-        for group in self.replicas.groups() {
+        for group in groups {
             self.guarded(group, |shard| shard.trim_history_of(group, segment_bytes));
         }
     }
@@ -46,7 +47,7 @@ impl Shard {
             }
             Machine::Metadata(_) => return,
         };
-        view.marker_windows().expire();
+        self.untrimmed.extend(view.marker_windows().expire().then_some(group));
         // Compaction drops aborted transactions with their records.
         if !view.config().compacts {
             view.transactions().unlist_aborted((segment_bytes / SEGMENT_BYTES_PER_ABORT) as usize);
@@ -103,8 +104,9 @@ impl Shard {
 
     /// A node learns the leaders of all partitions, also after their deletion. One shard cleans up for all.
     pub(super) fn forget_deleted_leaders(&self) {
-        if self.replicas.contains(METADATA_GROUP) {
-            let image = self.context.image.load();
+        let image = self.context.image.load();
+        if self.replicas.contains(METADATA_GROUP) && self.context.leaders.len() > image.partition_count() + 1
+        {
             let partitions = image.topics().flat_map(|topic| &topic.partitions);
             let live: HashSet<GroupId> = partitions.map(|it| it.group).chain([METADATA_GROUP]).collect();
             self.context.leaders.retain(|group| live.contains(&group) || !image.was_allocated(group));

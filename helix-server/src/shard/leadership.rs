@@ -1,6 +1,6 @@
 //! Leadership of groups: announces it to clients and the cluster, and confirms it.
 
-use helix_raft::{Bucket, GroupId, ReplicaId, Role, RoleChange, Status};
+use helix_raft::{GroupId, ReplicaId, Role, RoleChange, Status};
 use tokio::sync::oneshot;
 use tracing::{debug, info};
 
@@ -9,9 +9,6 @@ use crate::cluster::leaders::{self, LeaderInfo};
 use crate::env::Event;
 use crate::partition::view::Leadership;
 use crate::shard::core::{Shard, TICK};
-
-/// The number of groups woken per tick after which no further bucket is started.
-const MAX_WOKEN_PER_TICK: usize = 500;
 
 impl Shard {
     /// A replica's role has changed. If it no longer leads, it stops serving clients at once.
@@ -38,6 +35,7 @@ impl Shard {
         replica.stop_serving(change.term);
         if let Some(term) = replica.announced.take() {
             self.context.metrics.leadership_lost();
+            self.replicas.set_led(group, false);
             self.leader_updates.push((group, LeaderInfo { leader: None, term, in_sync: Vec::new() }));
         }
     }
@@ -63,15 +61,22 @@ impl Shard {
             info!(term = %status.term, "this node leads the cluster's metadata");
             self.suspend_votes_if_due();
         }
+        self.replicas.set_led(group, true);
+        self.context.leaders.note_won(group);
         self.leader_updates
             .push((group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync }));
     }
 
-    /// Updates the in-sync replicas of all groups that this node leads, and which leaders its followers hear.
-    pub(super) fn publish_status(&mut self) {
-        self.newly_led.clear();
-        self.publish_in_sync(&self.replicas.led());
-        self.publish_following();
+    /// Updates the in-sync replicas, and which leaders are heard: for these groups, and for all that have been
+    /// active.
+    pub(super) fn publish_status(&mut self, mut groups: Vec<GroupId>) {
+        groups.extend(self.raft.take_touched().into_iter().chain(std::mem::take(&mut self.newly_led)));
+        groups.sort_unstable();
+        groups.dedup();
+        self.publish_in_sync(&groups);
+        self.publish_following(&groups);
+        self.arbitration.unchecked.extend(groups.iter().filter(|it| self.pairs.enabled.contains_key(it)));
+        self.untrimmed.extend(groups);
         self.elected
             .iter()
             .filter_map(|group| self.raft.status(*group))
@@ -117,12 +122,11 @@ impl Shard {
         }
     }
 
-    /// Publishes for every partition whether its replica here hears a leader.
-    fn publish_following(&mut self) {
-        for (group, replica) in self.replicas.iter_mut() {
-            let follows = self.raft.follows(group);
-            if let Some(partition) = replica.partition() {
-                partition.view().set_following(follows);
+    /// Publishes whether these replicas hear a leader.
+    fn publish_following(&mut self, groups: &[GroupId]) {
+        for &group in groups {
+            if let Some(partition) = self.replicas.get_mut(group).and_then(|it| it.partition()) {
+                partition.view().set_following(self.raft.follows(group));
             }
         }
     }
@@ -142,13 +146,20 @@ impl Shard {
         self.context.leaders.learn(updates);
     }
 
-    /// Announces again all groups that this node leads.
-    pub(super) fn announce_all(&self) {
+    /// Announces all groups that this node leads to the nodes that may have missed some.
+    pub(super) fn announce_again(&mut self) {
+        let nodes = std::mem::take(&mut self.uninformed);
+        if nodes.is_empty() {
+            return;
+        }
         let info_of = |group| {
             let info = self.context.leaders.get(group)?;
             (info.leader == Some(self.context.me)).then_some((group, info))
         };
-        self.announce(self.replicas.led().into_iter().filter_map(info_of).collect());
+        let led = Vec::from_iter(self.replicas.led().into_iter().filter_map(info_of));
+        for message in leaders::messages(&led) {
+            nodes.iter().for_each(|node| self.context.cluster.send_control(*node, &message));
+        }
     }
 
     /// The in-sync replicas (ISR) of a group, this one first. As in Kafka, a replica joins the ISR once it
@@ -171,23 +182,6 @@ impl Shard {
             .filter(|p| status.membership.is_voter(p.replica))
             .map(|p| p.replica);
         std::iter::once(self.context.me).chain(followers).collect()
-    }
-
-    /// This node and that of a replica disagree about the leaders of groups in a bucket.
-    pub(super) fn on_wake(&mut self, replica: ReplicaId, bucket: Bucket) {
-        self.to_wake.insert((replica, bucket));
-        self.wake_some();
-    }
-
-    /// Wakes groups, but only a limited number per tick, so that the shard can do other work. While thousands
-    /// of groups are created on a slow machine, nodes disagree only because some have not processed the
-    /// changes yet.
-    pub(super) fn wake_some(&mut self) {
-        while self.woken < MAX_WOKEN_PER_TICK
-            && let Some((replica, bucket)) = self.to_wake.pop_first()
-        {
-            self.woken += self.raft.wake(replica, bucket);
-        }
     }
 
     /// Publishes the digests of this shard's leaderships for the heartbeats.

@@ -27,6 +27,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::controller::proposed::Proposed;
 use crate::controller::takeover_rules::Standing;
 use crate::entry::Command;
+use crate::ids::NodeId;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::partition::append_request::{AppendReply, AppendRequest};
 use crate::partition::copy::CheckedCopy;
@@ -101,6 +102,8 @@ pub(crate) enum ShardMessage {
     },
     /// A node became reachable or unreachable.
     PeerLiveness { replica: ReplicaId, liveness: Liveness },
+    /// This node may have missed announcements of leaders.
+    AnnounceTo(NodeId),
     /// A node has started or restarted.
     PeerIncarnation { replica: ReplicaId, incarnation: Incarnation },
     /// This node and that of `replica` disagree about the leaders of groups in a bucket: wake the groups that
@@ -131,8 +134,8 @@ pub(crate) enum ShardMessage {
     LogDeleted { group: GroupId },
     /// A WAL segment with entries of these groups was sealed: write checkpoints of them.
     Sealed { groups: Vec<GroupId> },
-    /// Write a checkpoint of the metadata. `done` is signalled once it has been handed to the WAL.
-    CheckpointMetadata { done: oneshot::Sender<()> },
+    /// Write a checkpoint of the metadata from `index` on. `done` is signalled once it is synced.
+    CheckpointMetadata { index: Index, done: oneshot::Sender<()> },
     /// Report the status of groups, and force elections if requested.
     ReportStatus(StatusRequest),
     /// Continue the metadata group alone, at an operator's request. No metadata can record that.
@@ -481,14 +484,16 @@ impl Shards {
         self.send_to(shard, ShardMessage::RelaxationRecorded);
     }
 
-    /// Writes a checkpoint of the metadata. Everything handed to the WAL after this returns follows the
-    /// checkpoint.
-    pub(crate) async fn checkpoint_metadata(&self) {
-        let (done, written) = oneshot::channel();
-        self.send(METADATA_GROUP, ShardMessage::CheckpointMetadata { done });
-        if written.await.is_err() {
-            tracing::debug!("the node is stopping; no checkpoint of the metadata was written");
-        }
+    /// Writes a checkpoint of the metadata from `index` on. The receiver gets a value once that is synced.
+    pub(crate) fn checkpoint_metadata(&self, index: Index) -> oneshot::Receiver<()> {
+        let (done, synced) = oneshot::channel();
+        self.send(METADATA_GROUP, ShardMessage::CheckpointMetadata { index, done });
+        synced
+    }
+
+    /// Sends a node all leaderships of this one again.
+    pub(crate) fn announce_to(&self, node: NodeId) {
+        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::AnnounceTo(node)));
     }
 
     pub(crate) fn delete_group(&self, group: GroupId) {

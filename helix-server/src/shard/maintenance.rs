@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use helix_raft::{GroupId, Index, planted};
-use helix_wal::{Durability, Record};
+use helix_raft::{GroupId, Index, Term, planted};
+use helix_wal::{AppendError, Durability, Record};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{Command, ToWal};
@@ -15,6 +15,7 @@ use crate::ids::Offset;
 use crate::partition::head::Head;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
+use crate::partition::view::PartitionView;
 use crate::partition::{Fate, Partition};
 use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::checkpoint_queue::CHECKPOINT_PARTS;
@@ -26,17 +27,26 @@ use crate::shard::replica::Replica;
 
 /// Ticks between two updates of the in-sync replicas.
 const STATUS_TICKS: u64 = 1000 / TICK.as_millis() as u64;
-/// Ticks after which all leaderships are announced again, because announcements may have been lost.
-const ANNOUNCE_TICKS: u64 = 15_000 / TICK.as_millis() as u64;
+/// Idle replicas get such an update in turn, so many at a time.
+const IDLE_PER_STATUS: usize = 100;
+/// Ticks between two looks for producers and leaders to forget.
+const FORGET_TICKS: u64 = 15_000 / TICK.as_millis() as u64;
 /// Waiting checkpoints get a round after so many ticks, so that a quiet node catches up.
 const CHECKPOINT_TICKS: u64 = 60_000 / TICK.as_millis() as u64;
+
+/// Fetches need the same pool of threads.
+const RETENTION_THREADS: usize = 4;
+
+type Limited = (Arc<PartitionView>, limits::Limits);
 
 impl Shard {
     /// Does the periodic work that is due at this tick.
     pub(super) fn maintain(&mut self) {
         self.list_pairs();
+        self.announce_again();
         if self.ticks.is_multiple_of(STATUS_TICKS) {
-            self.publish_status();
+            let idle = self.replicas.next_in_turn(IDLE_PER_STATUS);
+            self.publish_status(idle);
             self.publish_digests();
             self.write_refused_starts();
             self.context.throttle.observe();
@@ -53,8 +63,7 @@ impl Shard {
             self.seal_promoted();
             self.allow_compaction();
         }
-        if self.ticks.is_multiple_of(ANNOUNCE_TICKS) {
-            self.announce_all();
+        if self.ticks.is_multiple_of(FORGET_TICKS) {
             self.remove_excess_producers();
             self.forget_deleted_leaders();
         }
@@ -105,8 +114,8 @@ impl Shard {
         self.context.wal.append(records, Durability::PageCache, move |result| {
             if let Err(error) = result {
                 // A missing checkpoint only makes the next start slower. A failed WAL is fatal.
-                tracing::warn!(%error, "checkpoints were not written");
-                if matches!(error, helix_wal::AppendError::Failed(_)) {
+                warn!(%error, "checkpoints were not written");
+                if matches!(error, AppendError::Failed(_)) {
                     fatal.report(format!("the WAL cannot be written: {error}"));
                 }
             }
@@ -119,7 +128,7 @@ impl Shard {
         let Some(replica) = self.replicas.get_mut(group).filter(|it| it.starts_after <= it.applied()) else {
             return;
         };
-        tracing::warn!(%group, "found a damaged state in an old part of the log: writing it again");
+        warn!(%group, "found a damaged state in an old part of the log: writing it again");
         if replica.starts_after == Index::ZERO {
             replica.checkpointed = Index::ZERO;
             self.checkpoint_groups(&[group]);
@@ -130,11 +139,28 @@ impl Shard {
         }
     }
 
-    /// Writes a checkpoint of the metadata, before the node acts on a deletion.
-    pub(super) fn checkpoint_metadata(&mut self, done: oneshot::Sender<()>) {
-        self.checkpoint_groups(&[METADATA_GROUP]);
-        // The caller is gone if the node is stopping.
-        let _sent = done.send(());
+    /// Signals `done` once a checkpoint of the metadata from `index` on is synced. Dropping it reports a failure.
+    pub(super) fn checkpoint_metadata(&mut self, index: Index, done: oneshot::Sender<()>) {
+        let is_ready = |it: &&mut Replica| it.applied() >= index.max(it.starts_after);
+        let Some(replica) = self.replicas.get_mut(METADATA_GROUP).filter(is_ready) else { return };
+        // The WAL may have refused any checkpoint but the one from which the replica was opened.
+        let has_changed = replica.applied_term != Term::ZERO;
+        if has_changed {
+            replica.checkpointed = Index::ZERO;
+        }
+        let records = Vec::from_iter(self.next_checkpoint(METADATA_GROUP));
+        if has_changed && records.is_empty() {
+            return;
+        }
+        if planted("deleted-before-checkpoint") {
+            let _sent = done.send(());
+            return;
+        }
+        self.context.wal.append(records, Durability::Synced, move |result| match result {
+            // The caller is gone if the node is stopping.
+            Ok(()) => _ = done.send(()),
+            Err(error) => warn!(%error, "deletions wait for a checkpoint of the metadata"),
+        });
     }
 
     /// Deletes a group's data: a committed command has deleted its topic.
@@ -150,14 +176,19 @@ impl Shard {
         let durability =
             if planted("vote-removed-first") { Durability::PageCache } else { Durability::Synced };
         self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| {
-// The WAL refuses a second deletion: a crash after the first has left the vote.
-if let Err(error) = result && !matches!(error, helix_wal::AppendError::Invalid { .. }) { return tracing::warn!(%group, %error, "the deletion was not recorded; it is repeated at the next start");
-}
-if !obsolete.is_empty() { shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete })); }
-votes.remove(group, move |result| {
-if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a deleted group was not removed"); }
-});
-});
+            // The WAL refuses a second deletion: a crash after the first has left the vote.
+            if let Some(error) = result.err().filter(|it| !matches!(it, AppendError::Invalid { .. })) {
+                return warn!(%group, %error, "the deletion was not recorded; the next start repeats it");
+            }
+            if !obsolete.is_empty() {
+                shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete }));
+            }
+            votes.remove(group, move |result| {
+                if let Err(error) = result {
+                    warn!(%group, %error, "the vote of a deleted group was not removed");
+                }
+            });
+        });
     }
 
     /// Whether the local metadata is newer than the start of this process. Metadata from disk may be long out
@@ -175,8 +206,12 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
             return;
         }
         let (now_ms, producers_ms) = (self.context.env.expiry_ms(), self.expiry_of_producers_ms());
+        let mut limited = Vec::new();
         for group in self.replicas.led() {
-            self.guarded(group, |shard| shard.apply_retention_to(group, now_ms, producers_ms));
+            self.guarded(group, |shard| limited.extend(shard.expire(group, now_ms, producers_ms)));
+        }
+        for part in limited.chunks(limited.len().div_ceil(RETENTION_THREADS).max(1)) {
+            self.find_log_starts(part.to_vec());
         }
     }
 
@@ -186,36 +221,37 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
         if env.clock().has_early_stamps(expiration_ms.into()) { 0 } else { env.expiry_ms().max(0) }
     }
 
-    fn apply_retention_to(&mut self, group: GroupId, now_ms: i64, producers_ms: i64) {
+    /// Expires the idle producers of a partition, and returns it if retention limits it.
+    fn expire(&mut self, group: GroupId, now_ms: i64, producers_ms: i64) -> Option<Limited> {
         let expiration_ms = i64::from(self.context.config.get().producer_id_expiration_ms);
-        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let replica = self.replicas.get_mut(group)?;
         let next_offset = replica.track.next_offset();
-        let Some(partition) = replica.partition() else { return };
-        partition.view().refusals().expire(Instant::now());
+        let partition = replica.partition()?;
+        let (view, (retention_ms, retention_bytes)) =
+            (Arc::clone(partition.view()), partition.retention_limits());
+        view.refusals().expire(Instant::now());
         if let Some(command) = partition.expiry_command(producers_ms, expiration_ms, next_offset) {
             self.propose_maintenance(group, command);
         }
-        let (retention_ms, retention_bytes) = match self.replicas.get_mut(group).and_then(Replica::partition)
-        {
-            Some(partition) => partition.retention_limits(),
-            None => return,
-        };
-        if retention_ms < 0 && retention_bytes < 0 {
-            return;
-        }
-        // Reading segment footers is IO, so it runs on a blocking thread, which sends the result as a
-        // message.
-        let Some(view) = self.context.partitions.get(group) else { return };
+        (retention_ms >= 0 || retention_bytes >= 0)
+            .then_some((view, limits::Limits { retention_ms, retention_bytes, now_ms }))
+    }
+
+    /// Reading segment footers is IO, so it runs on a blocking thread.
+    fn find_log_starts(&self, partitions: Vec<Limited>) {
         let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
+        let configs = Vec::from_iter(partitions.iter().map(|(view, _)| view.config()));
         self.context.env.spawn_blocking(move || {
-            let limits = limits::Limits { retention_ms, retention_bytes, now_ms };
-            match limits::log_start(&wal, &view, limits) {
-                Ok(Some(log_start)) => shards.send(group, ShardMessage::AdvanceLogStart { group, log_start }),
-                Ok(None) => {}
-                Err(error) => {
-                    repairs.report_failed_read(&error);
-                    tracing::warn!(%group, %error, "retention could not read the log");
+            for ((view, limits), config) in partitions.into_iter().zip(configs) {
+                match limits::log_start(&wal, &view, limits) {
+                    // The limits may have been raised while the earlier partitions were read.
+                    Ok(Some(log_start)) if view.config() == config => shards.retire(view.group, log_start),
+                    Ok(_) => {}
+                    Err(error) => {
+                        repairs.report_failed_read(&error);
+                        warn!(group = %view.group, %error, "retention could not read the log");
+                    }
                 }
             }
         });
@@ -301,7 +337,7 @@ if let Err(error) = result { tracing::warn!(%group, %error, "the vote of a delet
         }
         self.context.wal.sync(move |result| {
             if let Err(error) = result {
-                tracing::warn!(%error, "the WAL could not be synced while stopping");
+                warn!(%error, "the WAL could not be synced while stopping");
             }
             // The node may have given up waiting.
             let _sent = done.send(());

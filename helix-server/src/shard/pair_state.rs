@@ -1,6 +1,6 @@
 //! What a shard keeps about partitions that may continue on one of two replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use helix_raft::{GroupId, Incarnation, ReplicaId};
@@ -24,6 +24,8 @@ pub(super) struct Arbitration {
     pub(super) outages: BTreeMap<ReplicaId, (Incarnation, Option<u64>)>,
     /// The pairs that wait for their other replica, each since this tick.
     pub(super) stuck: BTreeMap<GroupId, u64>,
+    /// Pairs that have been active since the last check.
+    pub(super) unchecked: BTreeSet<GroupId>,
     /// Damaged replicas that wait for the current votes.
     pub(super) damaged: Vec<GroupId>,
     /// This node has won a forced election of the metadata, with an image from below level 20.

@@ -34,6 +34,8 @@ impl Shard {
                 self.newly_led.extend(self.pairs.enabled.remove(&partition.group).map(|_| partition.group));
             }
             let Some(topic) = change.now.filter(|it| it.shrinks_isr()) else { continue };
+            self.newly_led
+                .extend(topic.partitions.iter().map(|it| it.group).filter(|it| self.replicas.contains(*it)));
             let all = (0..).zip(&topic.partitions).map(|(number, it)| (it.group, (topic.topic_id, number)));
             self.pairs.enabled.extend(all.filter(|it| context.shards.shard_of(it.0) == context.number));
         }

@@ -177,17 +177,11 @@ impl Shard {
 
     /// A replica that was reset learns its configuration from the log, unless the members have never changed.
     pub(super) fn assume_founders(&mut self, group: GroupId) {
-        let ShardContext { image, founded, .. } = &self.context;
+        let ShardContext { hosted, founded, .. } = &self.context;
         self.raft.assume_first_membership(group, || {
             Some(Membership::of_voters(match group {
                 METADATA_GROUP => founded.members.iter().map(|member| member.replica).collect(),
-                _ => image
-                    .load()
-                    .topics()
-                    .flat_map(|topic| &topic.partitions)
-                    .find(|it| it.group == group)?
-                    .founders
-                    .clone(),
+                _ => hosted.get().find(group)?.2.founders.clone(),
             }))
         });
     }

@@ -120,6 +120,10 @@ pub(super) struct Slots {
     by_group: FxHashMap<GroupId, Slot>,
     /// The same groups, for lists in order.
     order: BTreeSet<GroupId>,
+    /// Those that this node leads and serves.
+    led: BTreeSet<GroupId>,
+    /// The first group of the next turn.
+    turn: u64,
 }
 
 impl Slots {
@@ -130,11 +134,13 @@ impl Slots {
 
     pub(super) fn insert(&mut self, group: GroupId, slot: Slot) {
         self.order.insert(group);
+        self.set_led(group, matches!(&slot, Slot::Open(it) if it.leads()));
         self.by_group.insert(group, slot);
     }
 
     pub(super) fn remove(&mut self, group: GroupId) -> Option<Slot> {
         self.order.remove(&group);
+        self.led.remove(&group);
         self.by_group.remove(&group)
     }
 
@@ -184,6 +190,22 @@ impl Slots {
 
     /// The groups that this node leads and serves to clients.
     pub(super) fn led(&self) -> Vec<GroupId> {
-        self.iter().filter(|(_, replica)| replica.leads()).map(|(group, _)| group).collect()
+        self.led.iter().copied().collect()
+    }
+
+    pub(super) fn set_led(&mut self, group: GroupId, is_led: bool) {
+        if is_led {
+            self.led.insert(group);
+        } else {
+            self.led.remove(&group);
+        }
+    }
+
+    /// Up to `count` groups. Repeated calls go through all of them.
+    pub(super) fn next_in_turn(&mut self, count: usize) -> Vec<GroupId> {
+        let mut rest = self.order.range(GroupId(self.turn)..).copied();
+        let groups = rest.by_ref().take(count).collect();
+        self.turn = rest.next().map_or(0, GroupId::get);
+        groups
     }
 }

@@ -43,13 +43,7 @@ impl Shard {
         let has_segments = |group: &GroupId| {
             self.context.partitions.get(*group).is_some_and(|it| it.segments().last().is_some())
         };
-        groups.extend(
-            image
-                .topics()
-                .filter(|it| is_enabled(&it.configs))
-                .flat_map(|it| &it.partitions)
-                .map(|it| it.group),
-        );
+        groups.extend(self.context.hosted.get().groups_of(|it| is_enabled(&it.configs)));
         groups.extend(self.replicas.led().into_iter().filter(has_segments));
         let awaits =
             |group, end| self.context.partitions.get(group).is_some_and(|it| it.high_watermark() < end);

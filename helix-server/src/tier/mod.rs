@@ -34,6 +34,7 @@ use self::remote::Remote;
 use crate::cluster::ClusterLink;
 use crate::cluster::health::HealthView;
 use crate::config::live::LiveConfig;
+use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::env::Env;
 use crate::levels::Level;
@@ -53,6 +54,7 @@ pub(crate) struct Tier {
     pub(crate) env: Env,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) image: Arc<ArcSwap<ClusterImage>>,
+    pub(crate) hosted: Arc<HostedIndex>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) wal: Wal,
     pub(crate) remote: Arc<Remote>,

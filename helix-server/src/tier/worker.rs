@@ -73,13 +73,12 @@ async fn follow(shared: &Arc<Shared>) {
 /// A task ends with its replica, or with the settings that it began with.
 fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -> BTreeMap<GroupId, Running> {
     let (tier, mut running) = (&shared.tier, BTreeMap::new());
-    for topic in tier.image.load().topics() {
+    let hosted = tier.hosted.get();
+    for topic in hosted.topics() {
         let Some(config) = Tiering::of(&topic.configs, &tier.config.get()) else { continue };
-        let views = topic
-            .partitions
-            .iter()
-            .enumerate()
-            .filter_map(|(number, it)| Some((number, tier.partitions.get(it.group)?)));
+        let views = hosted
+            .of(topic)
+            .filter_map(|(number, it)| Some((number as usize, tier.partitions.get(it.group)?)));
         for (number, view) in views.filter(|(_, view)| tier.why_idle(Some(config), view).is_none()) {
             let same = before
                 .remove(&view.group)

@@ -1,9 +1,7 @@
 //! Notices nodes that come and go, and the elections that this node wins.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-use helix_raft::{GroupId, Term};
 
 use crate::api::Services;
 use crate::broker::Broker;
@@ -21,8 +19,8 @@ type Nodes = BTreeMap<NodeId, bool>;
 
 pub(super) async fn record(services: &Services) {
     let broker = &services.broker;
-    let (leaders, mut liveness) = (broker.leaders().watch(), broker.liveness().watch());
-    let (mut before, mut terms, mut seen) = (nodes(broker), HashMap::new(), None);
+    let (mut before, mut liveness) = (nodes(broker), broker.liveness().watch());
+    let _during_the_start = broker.leaders().take_won();
     let mut dead = broker.image().intents().dead.clone();
     services.note(Happening::Started);
     loop {
@@ -33,10 +31,7 @@ pub(super) async fn record(services: &Services) {
         if broker.leader_node(METADATA_GROUP) == Some(broker.node()) {
             dead.difference(&known).for_each(|node| services.note(Happening::Healing(*node)));
         }
-        let version = Some(leaders.get());
-        if std::mem::replace(&mut seen, version) != version {
-            elections(broker, &mut terms).into_iter().for_each(|what| services.note(what));
-        }
+        elections(broker).into_iter().for_each(|what| services.note(what));
         // A node that restarts at once is down for less than an interval.
         let _quiet = tokio::time::timeout(INTERVAL, liveness.changed()).await;
     }
@@ -58,20 +53,11 @@ fn changes(before: &Nodes, now: &Nodes) -> Vec<Happening> {
         .collect()
 }
 
-/// What this node has won since `terms` were current. The first leader of a new partition is no news.
-fn elections(broker: &Broker, terms: &mut HashMap<GroupId, Term>) -> Vec<Happening> {
-    let (image, all) = (broker.image(), broker.leaders().with_leader(|_| true));
-    let me = image.broker(broker.node()).map(|me| me.replica);
-    let led_here = all.iter().filter(|(_, info)| me.is_some() && info.leader == me);
-    let won = led_here.filter(|(group, info)| terms.get(group).is_some_and(|term| *term < info.term));
-    let won: HashSet<GroupId> = won.map(|(group, _)| *group).collect();
-    *terms = all.iter().map(|(group, info)| (*group, info.term)).collect();
-    let mut partitions = Affected::default();
-    for topic in image.topics().filter(|_| !won.is_empty()) {
-        let numbered = topic.partitions.iter().enumerate();
-        numbered
-            .filter(|(_, one)| won.contains(&one.group))
-            .for_each(|(at, _)| partitions.add(&topic.name, at));
+/// What this node has won since the last call.
+fn elections(broker: &Broker) -> Vec<Happening> {
+    let (won, hosted, mut partitions) = (broker.leaders().take_won(), broker.hosted(), Affected::default());
+    for (topic, number, _) in won.iter().filter_map(|group| hosted.find(*group)) {
+        partitions.add(&topic.name, number as usize);
     }
     let elected =
         (partitions.count() > 0).then(|| Happening::Elected(partitions.count(), partitions.names()));

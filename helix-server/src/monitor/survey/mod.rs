@@ -18,6 +18,7 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::budget::Budget;
 use crate::controller::commands::METADATA_GROUP;
+use crate::controller::hosted::HostedPartitions;
 use crate::controller::image::{ClusterImage, TopicImage};
 use crate::coordinator::groups::call::{GroupCall, GroupMetrics, OffsetMetrics};
 use crate::coordinator::lag::{self, EmptyEnds};
@@ -62,6 +63,8 @@ struct Memory {
     next_records: HashMap<(GroupId, i64), i64>,
     /// Partitions without a replica on this node.
     growth: HashMap<GroupId, Growth>,
+    /// The number of partitions without a leader, and the versions of what it was counted from.
+    without_leader: Option<(u64, (u64, u64, Vec<bool>))>,
 }
 
 impl Surveyor {
@@ -178,18 +181,18 @@ impl<'a> Survey<'a> {
             max_series: self.max_series,
             ..ClusterSample::default()
         };
-        let image = Arc::clone(&self.image);
-        let mut topics: Vec<&Arc<TopicImage>> = image.topics().collect();
+        let hosted = self.broker.hosted();
+        // A topic that has moved away keeps its counters.
+        let ids =
+            hosted.topics().map(|it| it.topic_id).chain(self.before.topics.keys().copied()).collect_set();
+        let mut topics = Vec::from_iter(ids.into_iter().filter_map(|id| hosted.image.topic(id)));
         // Older topics come first, so that new ones don't displace them when series are left out.
         topics.order_by_key(|topic| topic.partitions.first().map(|first| first.group));
-        let reports = self.reports_partitions_without_leader();
+        if self.reports_partitions_without_leader() {
+            sample.without_leader = self.without_leader();
+        }
         for topic in topics {
-            if reports {
-                let groups = topic.partitions.iter().map(|partition| partition.group);
-                sample.without_leader +=
-                    groups.filter(|group| self.broker.running_leader(*group).is_none()).count() as u64;
-            }
-            let topic = self.topic(topic, &mut sample);
+            let topic = self.topic(&hosted, topic, &mut sample);
             if !topic.partitions.is_empty() || topic.traffic != Traffic::default() {
                 sample.topics.push(topic);
             }
@@ -205,15 +208,39 @@ impl<'a> Survey<'a> {
         first == Some(self.broker.node())
     }
 
-    fn topic(&mut self, topic: &TopicImage, sample: &mut ClusterSample) -> TopicSample {
+    /// Looks at all partitions, but only after a change.
+    fn without_leader(&mut self) -> u64 {
+        let (broker, index, image) = (self.broker, self.broker.metadata_index(), self.broker.image());
+        let running = image.brokers().map(|it| broker.is_running(it.node)).collect();
+        let versions = (index, broker.leaders().watch().get(), running);
+        let count = match self.before.without_leader.take() {
+            Some((count, known)) if known == versions => count,
+            _ => {
+                let partitions = image.topics().flat_map(|topic| &topic.partitions);
+                partitions.filter(|it| broker.running_leader(it.group).is_none()).count() as u64
+            }
+        };
+        self.now.without_leader = Some((count, versions));
+        count
+    }
+
+    fn topic(
+        &mut self,
+        hosted: &HostedPartitions,
+        topic: &TopicImage,
+        sample: &mut ClusterSample,
+    ) -> TopicSample {
         let mut traffic = self.before.topics.get(&topic.topic_id).copied().unwrap_or_default();
         let (name, mut partitions) = (Arc::<str>::from(topic.name.as_str()), Vec::new());
-        for (number, partition) in (0..).zip(&topic.partitions) {
+        for (number, partition) in hosted.of(topic) {
             let Some(view) = self.broker.partition(partition.group) else { continue };
-            let counted = self.before.counted.get(&partition.group).copied().unwrap_or_default();
             let counts = view.traffic();
-            traffic.add(counts.since(counted));
-            self.now.counted.insert(partition.group, counts);
+            if counts != Traffic::default() {
+                traffic.add(
+                    counts.since(self.before.counted.get(&partition.group).copied().unwrap_or_default()),
+                );
+                self.now.counted.insert(partition.group, counts);
+            }
             if let Some(report) = dirt::report(self.broker.wal(), &view, self.image.levels().helix()) {
                 let delay_ms =
                     report.due_since_ms.map_or(0, |since_ms| self.broker.env().unix_ms() - since_ms);

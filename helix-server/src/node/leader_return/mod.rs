@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use crate::broker::Broker;
 use crate::broker::leader_request::HandOverError;
+use crate::config::leader_racks::LeaderRacks;
 use crate::ops::conditions::Fitness;
 use schedule::Schedule;
 
@@ -33,12 +34,14 @@ pub(super) struct LeaderReturn {
     me: ReplicaId,
     delay: Duration,
     schedule: Schedule,
+    /// The leaderships that may belong elsewhere, and the index of the metadata and the digest at which they did.
+    misplaced: (Vec<GroupId>, (u64, u64)),
 }
 
 impl LeaderReturn {
     pub(super) fn new(broker: Arc<Broker>, me: ReplicaId) -> Self {
         let delay = broker.config().leader_return_delay();
-        Self { broker, me, delay, schedule: Schedule::new(delay) }
+        Self { broker, me, delay, schedule: Schedule::new(delay), misplaced: Default::default() }
     }
 
     /// Runs until it is dropped. Even without `auto.leader.rebalance.enable`, a topic may name racks.
@@ -47,6 +50,7 @@ impl LeaderReturn {
         loop {
             checks.tick().await;
             let now = Instant::now();
+            self.list_misplaced();
             self.schedule.observe(now, self.fit());
             let due: Vec<_> = self.schedule.due(now).take(MAX_TRANSFERS).collect();
             let mut returned = 0;
@@ -64,22 +68,36 @@ impl LeaderReturn {
         }
     }
 
+    fn list_misplaced(&mut self) {
+        let versions = (self.broker.metadata_index(), self.broker.leaders().digest_of(self.me));
+        if versions != self.misplaced.1 {
+            let (hosted, mut led) = (self.broker.hosted(), self.broker.leaders().groups_of(self.me));
+            led.retain(|group| {
+                hosted.find(*group).is_some_and(|(topic, _, partition)| {
+                    partition.replicas.first().is_some_and(|it| it.replica != self.me)
+                        || !LeaderRacks::of(&topic.configs).is_empty()
+                })
+            });
+            self.misplaced = (led, versions);
+        }
+    }
+
     /// The partitions that this node leads and whose preferred leader could take over, with that replica.
     fn fit(&self) -> Vec<(GroupId, ReplicaId)> {
-        let image = self.broker.image();
+        let hosted = self.broker.hosted();
         let (leaders, liveness) = (self.broker.leaders(), self.broker.liveness());
-        let topics = image.topics().filter(|topic| self.broker.returns_leaders(topic));
-        let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
-        let fit = partitions.filter_map(|(topic, partition)| {
-            let preferred = self.broker.preferred_leader(topic, partition, Fitness::Fit)?.replica;
-            let is_fit = preferred != self.me
-                && partition.has_replica(self.me)
-                && liveness.is_alive(preferred)
-                && self.broker.health().fitness(preferred) == Fitness::Fit
-                && !self.broker.lacks_store(preferred, topic, partition.group)
-                && leaders.keeps_up(partition.group, preferred, self.me);
-            is_fit.then_some((partition.group, preferred))
-        });
+        let partitions = self.misplaced.0.iter().filter_map(|group| hosted.find(*group));
+        let fit =
+            partitions.filter(|it| self.broker.returns_leaders(it.0)).filter_map(|(topic, _, partition)| {
+                let preferred = self.broker.preferred_leader(topic, partition, Fitness::Fit)?.replica;
+                let is_fit = preferred != self.me
+                    && partition.has_replica(self.me)
+                    && liveness.is_alive(preferred)
+                    && self.broker.health().fitness(preferred) == Fitness::Fit
+                    && !self.broker.lacks_store(preferred, topic, partition.group)
+                    && leaders.keeps_up(partition.group, preferred, self.me);
+                is_fit.then_some((partition.group, preferred))
+            });
         fit.collect()
     }
 

@@ -45,7 +45,7 @@ impl Hosted {
     /// All partitions with a replica on this disk.
     pub(super) fn all(broker: &Broker, image: &ClusterImage, disk: ReplicaId) -> BTreeMap<GroupId, Self> {
         let (mut all, given_up) = (BTreeMap::new(), given_up(broker, image));
-        for topic in image.topics() {
+        for topic in broker.hosted().topics().filter_map(|it| image.topic(it.topic_id)) {
             let hosted = (0..).zip(&topic.partitions);
             for (number, partition) in
                 hosted.filter(|(_, one)| image.holders(one).any(|it| it.replica == disk))

@@ -176,6 +176,10 @@ impl Fills {
         }
     }
 
+    pub(crate) fn wanted(&self) -> Vec<GroupId> {
+        self.0.wanted.lock().keys().copied().collect()
+    }
+
     pub(super) fn is_wanted(&self, group: GroupId) -> bool {
         self.0.wanted.lock().contains_key(&group)
     }
