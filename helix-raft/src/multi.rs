@@ -518,6 +518,11 @@ impl<P: Payload> MultiRaft<P> {
         self.indexes.tail_bytes as u64
     }
 
+    /// Changes [`MultiRaftConfig::max_tail_bytes`].
+    pub const fn set_max_tail_bytes(&mut self, bytes: usize) {
+        self.cx.config.max_tail_bytes = bytes;
+    }
+
     /// Drops stored and applied entries from memory until the tails fit the budget, beginning with the least
     /// recently used group.
     pub fn trim_tails(&mut self) {

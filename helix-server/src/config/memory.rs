@@ -43,11 +43,10 @@ pub struct MemoryLimits {
     pub kept_bytes: usize,
 }
 
-/// A sixteenth of the memory, which leaves nearly all of it to the page cache. Small machines give up to a quarter,
-/// and more than 4 GiB gains nothing.
+/// A sixteenth of the memory, which leaves nearly all of it to the page cache. Small machines give up to a quarter.
 fn default_budget_bytes(machine_memory_bytes: u64) -> usize {
     let least = (machine_memory_bytes / 4).clamp(16 * MIB, 192 * MIB);
-    usize::try_from((machine_memory_bytes / 16).clamp(least, 4096 * MIB)).unwrap_or(usize::MAX)
+    usize::try_from((machine_memory_bytes / 16).clamp(least, 32_768 * MIB)).unwrap_or(usize::MAX)
 }
 
 impl ServerConfig {
@@ -56,6 +55,12 @@ impl ServerConfig {
     pub fn for_machine(mut self, machine_memory_bytes: u64) -> Self {
         if !self.provenance.places.contains_key(MEMORY_BYTES) {
             self.broker.memory_bytes = default_budget_bytes(machine_memory_bytes);
+        }
+        let usual = BrokerConfig::default().produce_max_pending_requests;
+        if !self.provenance.places.contains_key("helix.produce.max.pending.requests")
+            && self.broker.produce_max_pending_requests == usual
+        {
+            self.broker.produce_max_pending_requests = usual * (self.broker.memory_bytes >> 30).clamp(1, 32);
         }
         self
     }
@@ -67,6 +72,14 @@ impl BrokerConfig {
     pub fn throttle_bytes(&self, machine_memory_bytes: u64) -> u64 {
         let wanted = self.wal_throttle_bytes.unwrap_or((machine_memory_bytes / 16).min(1 << 30));
         wanted.max(2 * self.wal_background_sync_bytes)
+    }
+
+    /// The connections for entries to each other node.
+    pub(crate) fn peer_connections(&self, shards: usize) -> usize {
+        match self.number("helix.peer.connections") {
+            0 => (shards / 4).clamp(1, 8),
+            given => given,
+        }
     }
 
     /// The limits in force: those that are set, and parts of `helix.memory.bytes` for the others.
@@ -140,7 +153,7 @@ mod tests {
         let machines_mib = [32, 256, 1024, 8 << 10, 24 << 10, 1 << 20];
         assert_eq!(
             machines_mib.map(|mib| default_budget_bytes(mib * MIB) >> 20),
-            [16, 64, 192, 512, 1536, 4096]
+            [16, 64, 192, 512, 1536, 32_768]
         );
     }
 }

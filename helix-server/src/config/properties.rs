@@ -613,11 +613,11 @@ properties! {
     /// Memory for requests, responses and replication traffic on their way, for the newest records, and for
     /// caches. Compaction gets a sixteenth. The rest is the memory budget: the following limits are parts of it
     /// unless they are set. The process itself needs more. By
-    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 4 GiB; below
+    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 32 GiB; below
     /// 768 MiB of memory, a quarter of it.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
     /// Maximum number of unanswered produce requests on this node. At the limit the node stops reading
-    /// produce requests: clients wait, and no request fails.
+    /// produce requests: clients wait, and no request fails. By default 2,000 for each GiB of the memory budget.
     "helix.produce.max.pending.requests" => produce_max_pending_requests: usize = 2000, "requests",
         Some(1..=1_000_000);
     /// Maximum size of all unanswered produce requests on this node. Requests that are still arriving may use
@@ -638,8 +638,8 @@ properties! {
     /// Memory for the newest records of all partitions. Consumers and followers that keep up read from it. By
     /// default it grows to an eighth of the memory budget while consumers lag, and shrinks again.
     "helix.tail.max.bytes" => tail_max_bytes: Option<usize> = None, "bytes", Some(MIB..=256 * GIB);
-    /// Number of tasks that process partitions; `0` means one per core. Compaction, sorting and the checks of
-    /// compressed batches grow with it.
+    /// Number of tasks that process partitions; `0` means one per core, up to 64. Compaction, sorting and the
+    /// checks of compressed batches grow with it.
     "helix.shards" => shards: usize = 0, "", Some(0..=1024);
     /// How often a node sends heartbeats to the others.
     "helix.heartbeat.interval.ms" => heartbeat_interval_ms: u64 = 100, "ms", Some(5..=60_000);
@@ -790,6 +790,9 @@ properties! {
         "group.share.max.size" = 200, "", 1..=I32_MAX;
         /// Maximum number of members of all share groups that fetch from this node.
         "group.share.max.share.sessions" = 2000, "", 1..=I32_MAX;
+        /// Connections over which this node sends records to each other one, because clouds limit each flow. A
+        /// partition uses one of them. `0` means one for every four shards, from 1 to 8.
+        "helix.peer.connections" = 0, "", 0..=16;
     }
 }
 

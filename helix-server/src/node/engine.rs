@@ -140,7 +140,9 @@ pub(super) fn start(
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
+    let added_to_tails = Arc::default();
     let context = |number| ShardContext {
+        added_to_tails: Arc::clone(&added_to_tails),
         me: me.replica,
         incarnation: me.incarnation,
         env: parts.env.clone(),
@@ -406,7 +408,7 @@ fn raft_config(parts: &Parts, me: &Identity) -> MultiRaftConfig {
     let ticks = broker.election_timeout_ms.div_ceil(TICK.as_millis() as u64);
     MultiRaftConfig {
         election_timeout_ticks: (ticks as u32).max(2),
-        max_tail_bytes: broker.memory().kept_tail_bytes / parts.shards.count(),
+
         max_append_bytes: broker.batch_max_bytes,
         reads_for_learners: true,
         ..MultiRaftConfig::new(me.replica, me.incarnation, parts.env.random_u64())

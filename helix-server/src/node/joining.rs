@@ -67,9 +67,14 @@ pub(super) async fn join(
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
         return Ok(Joined { storage, events, peers: None, founded });
     };
+    let streams = parts.config.broker.peer_connections(parts.shards.count());
     let marks = std::mem::take(&mut storage.peer_marks);
-    let peers =
-        Arc::new(crate::peers::start(peer_options(parts, &storage, listener, tls), events.clone(), marks)?);
+    let peers = Arc::new(crate::peers::start(
+        peer_options(parts, &storage, listener, tls),
+        events.clone(),
+        marks,
+        streams,
+    )?);
     let mut search = founding::Search::new(&peers, &configured_nodes);
     (search.only_joins, search.wanted) = (parts.config.only_joins, parts.config.cluster_id());
     search.obstacle = parts.obstacle.clone();

@@ -281,7 +281,8 @@ fn unix_s(env: &Env) -> u64 {
 
 fn shard_count(config: &ServerConfig) -> usize {
     match config.broker.shards {
-        0 => std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
+        0 => std::thread::available_parallelism()
+            .map_or(1, |cores| cores.get().min(helix_raft::BUCKETS.into())),
         given => given,
     }
 }

@@ -17,7 +17,7 @@ use super::control::{self, ControlMessage};
 use super::events::PeerEvents;
 use super::heartbeats::HeartbeatService;
 use super::hello::{Hello, Identity, Introduction, Known, Lane, Refusal, admit, admit_stranger};
-use super::link::Link;
+use super::link::{Flow, Link};
 use super::log_limits::PeerLogLimits;
 use super::options::{PeerLimits, RegisteredNode};
 use super::queue::Outgoing;
@@ -68,7 +68,7 @@ pub(super) struct PeerContext {
     pub(super) address: Option<String>,
     pub(super) refuses_new_nodes: bool,
     me: ArcSwap<Identity>,
-    accepted: Mutex<BTreeMap<(NodeId, Lane), Accepted>>,
+    accepted: Mutex<BTreeMap<(NodeId, Flow), Accepted>>,
     accepted_count: AtomicU64,
     started: Instant,
 }
@@ -169,7 +169,7 @@ impl PeerContext {
 
     /// Gives up a node that has never registered, and is gone.
     pub(super) fn forget_if_stray(&self, link: &Link) {
-        let is_heard = self.accepted.lock().contains_key(&(link.node, Lane::Control));
+        let is_heard = self.accepted.lock().contains_key(&(link.node, (Lane::Control, 0)));
         if !is_heard && link.unconfirmed_for().is_some_and(|time| time > STRAY_AFTER) {
             self.unlink(link.node);
         }
@@ -264,24 +264,24 @@ impl PeerContext {
         Ok(())
     }
 
-    /// Registers an accepted connection and closes the previous one of the same node and lane. The receiver
+    /// Registers an accepted connection and closes the previous one of the same node and flow. The receiver
     /// turns true when this one has to close.
-    pub(super) fn register(&self, hello: &Hello) -> (u64, watch::Receiver<bool>) {
-        let (identity, lane) = (hello.from, hello.lane);
+    pub(super) fn register(&self, hello: &Hello, flow: Flow) -> (u64, watch::Receiver<bool>) {
+        let identity = hello.from;
         let newest_level = hello.about.abilities.levels.newest();
         let id = self.accepted_count.fetch_add(1, Ordering::Relaxed);
         let (cancel, cancelled) = watch::channel(false);
         let accepted = Accepted { id, identity, newest_level, cancel };
-        if let Some(earlier) = self.accepted.lock().insert((identity.node, lane), accepted) {
+        if let Some(earlier) = self.accepted.lock().insert((identity.node, flow), accepted) {
             earlier.cancel.send_replace(true);
         }
         (id, cancelled)
     }
 
-    pub(super) fn unregister(&self, node: NodeId, lane: Lane, id: u64) {
+    pub(super) fn unregister(&self, node: NodeId, flow: Flow, id: u64) {
         let mut accepted = self.accepted.lock();
-        if accepted.get(&(node, lane)).is_some_and(|accepted| accepted.id == id) {
-            accepted.remove(&(node, lane));
+        if accepted.get(&(node, flow)).is_some_and(|accepted| accepted.id == id) {
+            accepted.remove(&(node, flow));
         }
     }
 }

@@ -19,7 +19,7 @@ use super::heartbeats::HeartbeatService;
 use super::hello::{Abilities, Identity, Lane, Protocol};
 use super::marks::PeerMarks;
 use super::options::{PeersOptions, RegisteredNode, StartPeersError};
-use super::queue::{NotSent, Outgoing, Part, payload_bytes};
+use super::queue::{NotSent, Outgoing, Part};
 use super::roster::Roster;
 use super::status::PeerStatus;
 use super::{codec, inbound, link};
@@ -39,10 +39,11 @@ pub(crate) fn start(
     options: PeersOptions,
     events: Arc<dyn PeerEvents>,
     marks: PeerMarks,
+    streams: usize,
 ) -> Result<PeersHandle, StartPeersError> {
     let PeersOptions { me, env, listener, limits, data_runtime, .. } = options;
     let heartbeats = HeartbeatService::new(&me, options.heartbeats, options.board);
-    let (roster, mut links) = Roster::new(me.node, &options.peers, limits);
+    let (roster, mut links) = Roster::new(me.node, &options.peers, limits, streams);
     let mut context = PeerContext::new(env.clone(), me, options.about, roster, limits, heartbeats, events);
     (context.tls, context.address) = (options.tls, options.address);
     context.refuses_new_nodes = options.refuses_new_nodes;
@@ -62,10 +63,12 @@ pub(crate) fn start(
                     _ = stop.wait_for(|stop| *stop) => break,
                     Some(link) = links.recv() => link,
                 };
-                let lane = |lane| link::run(Arc::clone(&context), Arc::clone(&link), lane, stop.clone());
-                env.spawn(lane(Lane::Control));
-                env.spawn_on(&data_runtime, env.relayed(lane(Lane::Data)));
-                env.spawn_on(&data_runtime, lane(Lane::Bulk));
+                let run = |flow| link::run(Arc::clone(&context), Arc::clone(&link), flow, stop.clone());
+                env.spawn(run((Lane::Control, 0)));
+                for stream in 0..streams {
+                    env.spawn_on(&data_runtime, env.relayed(run((Lane::Data, stream))));
+                    env.spawn_on(&data_runtime, run((Lane::Bulk, stream)));
+                }
             }
             drop(stop);
             // Returns once all tasks have ended, because each holds a receiver.
@@ -87,10 +90,8 @@ impl PeersHandle {
         // The link counts dropped messages.
         let _ = if message.body.is_control() {
             link.push(Lane::Control, Outgoing::Raft { message, part: Part::Whole })
-        } else if payload_bytes(&message) >= self.context.limits.bulk_bytes {
-            link.push_in_parts(message)
         } else {
-            link.push(Lane::Data, Outgoing::Raft { message, part: Part::Whole })
+            link.push_data(message, self.context.limits.bulk_bytes)
         };
     }
 

@@ -38,8 +38,10 @@ impl Protocol {
     pub const STORES: Self = Self(11);
     /// Adds the question about what a node knows of the sender's leaderships.
     pub const DIGESTS: Self = Self(12);
+    /// Adds further connections of the data and bulk lanes.
+    pub const STREAMS: Self = Self(13);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::DIGESTS;
+    pub const NEWEST: Self = Self::STREAMS;
 }
 
 /// The format of a hello and of its response.
@@ -433,9 +435,19 @@ pub enum HelloError {
 /// # Errors
 /// Never in practice, because a hello is short.
 pub fn encode_hello(hello: &Hello, format: HelloFormat) -> Result<Bytes, FrameError> {
+    encode_stream_hello(hello, 0, format)
+}
+
+/// The first stream is not named.
+pub(super) fn encode_stream_hello(
+    hello: &Hello,
+    stream: usize,
+    format: HelloFormat,
+) -> Result<Bytes, FrameError> {
     let Hello { lane, from, to, about, address } = hello;
     let meta = match format {
         HelloFormat::First => encode(format, &(lane, from, to)),
+        HelloFormat::Extensible if stream > 0 => encode(format, &(lane, from, to, about, address, stream)),
         HelloFormat::Extensible => encode(format, &(lane, from, to, about, address)),
     };
     frame::encode(FrameKind::Hello, &meta)
@@ -484,7 +496,11 @@ impl Refusal {
 /// # Errors
 /// If it is not a hello, or only a later release could read it.
 pub fn decode_hello(meta: &[u8]) -> Result<(Hello, HelloFormat), HelloError> {
-    let (format, body) = split(meta)?;
+    decode_stream_hello(meta).map(|(hello, _, format)| (hello, format))
+}
+
+pub(super) fn decode_stream_hello(meta: &[u8]) -> Result<(Hello, usize, HelloFormat), HelloError> {
+    let ((format, body), mut stream) = (split(meta)?, 0);
     let hello = match format {
         HelloFormat::First => {
             let (lane, from, to) = whole(body)?;
@@ -493,12 +509,13 @@ pub fn decode_hello(meta: &[u8]) -> Result<(Hello, HelloFormat), HelloError> {
         HelloFormat::Extensible => {
             let ((lane, from, to, about), rest) =
                 postcard::take_from_bytes(body).map_err(|_| HelloError::Foreign)?;
+            stream = beginning::<(Option<&str>, usize)>(rest).map_or(0, |(_, stream)| stream);
             let address = beginning::<Option<String>>(rest).ok().flatten();
             let address = address.filter(|address| address.parse::<HostPort>().is_ok());
             Hello { lane, from, to, about, address }
         }
     };
-    Ok((hello, format))
+    Ok((hello, stream, format))
 }
 
 /// Decodes the meta of a response frame.

@@ -20,11 +20,12 @@ use super::encryption::{self, Accepted, Encrypted};
 use super::events::{Inbound, ReceivePermit};
 use super::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use super::hello::{
-    Hello, HelloError, HelloFormat, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, Refusal, decode_hello,
-    encode_answer,
+    Hello, HelloError, HelloFormat, HelloResponse, Identity, Lane, MAX_HELLO_BYTES, Refusal,
+    decode_stream_hello, encode_answer,
 };
 use super::log_limits::PeerLogLimits;
 use super::reader::{PeerFrameReader, ReadFrameError};
+use super::streams::MAX_STREAMS;
 use crate::env::{PeerListener, PeerStream};
 use crate::log_limit::LogLimit;
 use crate::ops::connection_slots::{ConnectionSlot, ConnectionSlots};
@@ -170,7 +171,7 @@ async fn identify(
         identified = in_time(&mut slot, receive_hello(&context, stream)) => identified,
     };
     drop(slot);
-    let (stream, hello) = match identified {
+    let (stream, hello, number) = match identified {
         Ok(Ok(identified)) => identified,
         Ok(Err(InboundError::Refused(Refusal::NoCluster))) => return,
         Ok(Err(error)) => {
@@ -187,12 +188,17 @@ async fn identify(
         }
     };
     match hello.lane {
-        Lane::Control => receive(context, stream, hello, stop).await,
+        Lane::Control => receive(context, stream, hello, number, stop).await,
         Lane::Data | Lane::Bulk => {
             let env = context.env.clone();
             match stream.move_to(&data_runtime) {
                 Ok(stream) => {
-                    drop(env.spawn_on(&data_runtime, env.relayed(receive(context, stream, hello, stop))));
+                    drop(
+                        env.spawn_on(
+                            &data_runtime,
+                            env.relayed(receive(context, stream, hello, number, stop)),
+                        ),
+                    );
                 }
                 Err(error) => tracing::warn!(address, "cannot serve a data connection: {error}"),
             }
@@ -203,7 +209,7 @@ async fn identify(
 async fn receive_hello(
     context: &PeerContext,
     mut stream: PeerStream,
-) -> Result<(PeerStream, Hello), InboundError> {
+) -> Result<(PeerStream, Hello, usize), InboundError> {
     // The other side sends nothing before the response, so dropping this buffer loses nothing.
     let mut reader = PeerFrameReader::new(&mut stream, MAX_HELLO_BYTES, MAX_HELLO_BYTES);
     let header = reader.header().await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
@@ -211,7 +217,8 @@ async fn receive_hello(
         return Err(HelloError::Foreign.into());
     }
     let (meta, _) = reader.body(&header).await?;
-    let (hello, format) = match decode_hello(&meta) {
+    let (hello, number, format) = match decode_stream_hello(&meta) {
+        Ok((_, MAX_STREAMS.., _)) => return Err(HelloError::Foreign.into()),
         Ok(hello) => hello,
         Err(error) => {
             if matches!(error, HelloError::Version(_)) {
@@ -227,7 +234,7 @@ async fn receive_hello(
         Err(refusal) => HelloResponse::Refused(refusal),
     };
     send_response(&mut stream, &response, format).await?;
-    decision.map(|()| (stream, hello)).map_err(InboundError::Refused)
+    decision.map(|()| (stream, hello, number)).map_err(InboundError::Refused)
 }
 
 async fn send_response(
@@ -245,13 +252,14 @@ async fn receive(
     context: Arc<PeerContext>,
     stream: PeerStream,
     hello: Hello,
+    number: usize,
     mut stop: watch::Receiver<bool>,
 ) {
     let (identity, lane) = (hello.from, hello.lane);
-    let (id, mut cancelled) = context.register(&hello);
+    let (id, mut cancelled) = context.register(&hello, (lane, number));
     // Its node may have left since the hello.
     let Some(link) = context.roster.link_to(identity.node) else {
-        return context.unregister(identity.node, lane, id);
+        return context.unregister(identity.node, (lane, number), id);
     };
     let buffer_bytes = if lane == Lane::Control { CONTROL_BUFFER_BYTES } else { DATA_BUFFER_BYTES };
     let limit = match lane {
@@ -259,7 +267,7 @@ async fn receive(
         Lane::Data | Lane::Bulk => context.limits.max_data_frame_bytes,
     };
     let reader = PeerFrameReader::new(stream, buffer_bytes, limit);
-    let (reassembly, batch) = (&link.reassembly, Vec::new());
+    let (reassembly, batch) = (&link.reassembly[number], Vec::new());
     let mut connection = Connection { context: &context, reassembly, identity, lane, reader, batch };
     let ended = tokio::select! {
         biased;
@@ -267,10 +275,10 @@ async fn receive(
         _ = cancelled.wait_for(|cancelled| *cancelled) => Ok(()),
         ended = connection.run() => ended,
     };
-    context.unregister(identity.node, lane, id);
+    context.unregister(identity.node, (lane, number), id);
     if lane != Lane::Control {
         // The missing parts would have arrived on this connection.
-        link.reassembly.lock().clear(identity.incarnation);
+        link.reassembly[number].lock().clear(identity.incarnation);
     }
     match ended {
         Ok(()) | Err(InboundError::Read(ReadFrameError::Io(_))) => {

@@ -23,12 +23,13 @@ use super::events::PeerState;
 use super::frame::{self, FRAME_HEADER_BYTES, FrameKind};
 use super::hello::{
     Abilities, Hello, HelloError, HelloFormat, HelloResponse, Identity, Introduction, Lane, MAX_HELLO_BYTES,
-    Protocol, Refusal, decode_answer, encode_hello,
+    Protocol, Refusal, decode_answer, encode_stream_hello,
 };
 use super::options::PeerLimits;
-use super::queue::{NotSent, Outgoing, Part, SendQueue};
+use super::queue::{NotSent, Outgoing, Part, SendQueue, payload_bytes};
 use super::reader::{PeerFrameReader, ReadFrameError};
 use super::status::{LaneStatus, PeerStatus};
+use super::streams::{MAX_STREAMS, StreamChoice};
 use crate::backoff::Backoff;
 use crate::entry::Command;
 use crate::env::PeerStream;
@@ -68,13 +69,21 @@ pub(super) struct Link {
     /// The factor for the age at which silent connections are renewed.
     patience: Mutex<u32>,
     control: LaneLink,
+    streams: Vec<Stream>,
+    choice: StreamChoice,
+    /// Received messages that came in parts, for each stream of the other node.
+    pub(super) reassembly: [Mutex<Reassembly>; MAX_STREAMS],
+}
+
+/// Names one connection of a link: its lane and its stream.
+pub(super) type Flow = (Lane, usize);
+
+struct Stream {
     data: LaneLink,
     bulk: LaneLink,
     /// The number of the last message that was sent in parts. Locked while both parts are queued, so that
     /// both queues are in order.
     last_number: Mutex<u64>,
-    /// Received messages that came in parts.
-    pub(super) reassembly: Mutex<Reassembly>,
 }
 
 /// The process at the other end of a connection.
@@ -102,9 +111,9 @@ struct LaneLink {
 }
 
 impl LaneLink {
-    fn new(queue_bytes: usize) -> Self {
+    fn new(queue: SendQueue) -> Self {
         Self {
-            queue: SendQueue::new(queue_bytes),
+            queue,
             renewals: watch::Sender::new(0),
             connected: Mutex::new(None),
             sent_messages: AtomicU64::new(0),
@@ -115,15 +124,16 @@ impl LaneLink {
         }
     }
 
-    fn status(&self) -> LaneStatus {
-        LaneStatus {
-            connected: self.connected.lock().as_ref().map(|connected| connected.identity),
-            queued_bytes: self.queue.bytes(),
-            sent_messages: self.sent_messages.load(Ordering::Relaxed),
-            sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
-            dropped_messages: self.dropped_messages.load(Ordering::Relaxed),
-            connections: self.connections.load(Ordering::Relaxed),
-        }
+    fn push(&self, item: Outgoing) -> Result<(), NotSent> {
+        self.queue.push(item).inspect_err(|_| self.dropped(1))
+    }
+
+    fn is_connected(&self) -> bool {
+        self.connected.lock().is_some()
+    }
+
+    fn renew(&self) {
+        self.renewals.send_modify(|renewals| *renewals += 1);
     }
 
     fn dropped(&self, messages: usize) {
@@ -132,21 +142,22 @@ impl LaneLink {
 }
 
 impl Link {
-    pub(super) fn new(node: NodeId, limits: &PeerLimits) -> Self {
-        let [control, data, bulk] =
-            [limits.control_queue_bytes, limits.data_queue_bytes, limits.data_queue_bytes].map(LaneLink::new);
-        let (last_number, reassembly) = (Mutex::new(0), Mutex::new(Reassembly::new()));
+    pub(super) fn new(node: NodeId, limits: &PeerLimits, streams: usize) -> Self {
+        let queues = [limits.data_queue_bytes; 2].map(SendQueue::new);
+        let stream = |_| {
+            let [data, bulk] = queues.each_ref().map(|it| LaneLink::new(it.beside()));
+            Stream { data, bulk, last_number: Mutex::new(0) }
+        };
         Self {
             node,
             addresses: Mutex::default(),
             unconfirmed_since: Mutex::new(Some(Instant::now())),
             ended: watch::Sender::new(false),
             patience: Mutex::new(1),
-            control,
-            data,
-            bulk,
-            last_number,
-            reassembly,
+            control: LaneLink::new(SendQueue::new(limits.control_queue_bytes)),
+            streams: (0..streams).map(stream).collect(),
+            choice: StreamChoice::new(streams),
+            reassembly: std::array::from_fn(|_| Mutex::new(Reassembly::new())),
         }
     }
 
@@ -176,33 +187,40 @@ impl Link {
         self.ended.send_replace(true);
     }
 
-    fn lane(&self, lane: Lane) -> &LaneLink {
+    fn lane(&self, (lane, stream): Flow) -> &LaneLink {
         match lane {
             Lane::Control => &self.control,
-            Lane::Data => &self.data,
-            Lane::Bulk => &self.bulk,
+            Lane::Data => &self.streams[stream].data,
+            Lane::Bulk => &self.streams[stream].bulk,
         }
     }
 
-    pub(super) fn push(&self, lane: Lane, item: Outgoing) -> Result<(), NotSent> {
-        let lane = self.lane(lane);
-        lane.queue.push(item).inspect_err(|_| lane.dropped(1))
+    fn lanes_from(&self, stream: usize) -> impl Iterator<Item = &LaneLink> {
+        self.streams[stream..].iter().flat_map(|it| [&it.data, &it.bulk])
     }
 
-    /// Sends the payloads of a message on the bulk lane, and the rest on the data lane.
-    pub(super) fn push_in_parts(&self, message: Message<Command>) -> Result<(), NotSent> {
-        let mut number = self.last_number.lock();
+    pub(super) fn push(&self, lane: Lane, item: Outgoing) -> Result<(), NotSent> {
+        self.lane((lane, 0)).push(item)
+    }
+
+    /// Sends a message on the stream of its group, or else on the first. Payloads from `bulk_bytes` on take the
+    /// bulk lane.
+    pub(super) fn push_data(&self, message: Message<Command>, bulk_bytes: usize) -> Result<(), NotSent> {
+        let bytes = payload_bytes(&message);
+        let is_up = |at: &usize| *at == 0 || self.lanes_from(*at).take(2).all(LaneLink::is_connected);
+        let stream = &self.streams[Some(self.choice.of(message.group, bytes > 0)).filter(is_up).unwrap_or(0)];
+        if bytes < bulk_bytes {
+            return stream.data.push(Outgoing::Raft { message, part: Part::Whole });
+        }
+        let mut number = stream.last_number.lock();
         *number += 1;
-        let payloads = Outgoing::Raft { message: message.clone(), part: Part::Payloads(*number) };
-        self.push(Lane::Bulk, payloads)?;
-        self.push(Lane::Data, Outgoing::Raft { message, part: Part::Description(*number) })
+        stream.bulk.push(Outgoing::Raft { message: message.clone(), part: Part::Payloads(*number) })?;
+        stream.data.push(Outgoing::Raft { message, part: Part::Description(*number) })
     }
 
     /// Closes and reopens all connections.
     pub(super) fn renew(&self) {
-        for lane in [&self.control, &self.data, &self.bulk] {
-            lane.renewals.send_modify(|renewals| *renewals += 1);
-        }
+        [&self.control].into_iter().chain(self.lanes_from(0)).for_each(LaneLink::renew);
     }
 
     /// Renews the connections if they are at least this old. They look intact, but nothing comes through.
@@ -238,13 +256,30 @@ impl Link {
         self.control_connection().map(|connected| connected.identity)
     }
 
+    /// The sums over all streams.
+    fn status_of(&self, lane: Lane) -> LaneStatus {
+        let all =
+            (0..if lane == Lane::Control { 1 } else { self.streams.len() }).map(|at| self.lane((lane, at)));
+        let sum =
+            |of: fn(&LaneLink) -> &AtomicU64| all.clone().map(|it| of(it).load(Ordering::Relaxed)).sum();
+        let connected = self.lane((lane, 0)).connected.lock().as_ref().map(|it| it.identity);
+        LaneStatus {
+            connected,
+            queued_bytes: all.clone().map(|it| it.queue.bytes()).sum(),
+            sent_messages: sum(|it| &it.sent_messages),
+            sent_bytes: sum(|it| &it.sent_bytes),
+            dropped_messages: sum(|it| &it.dropped_messages),
+            connections: sum(|it| &it.connections),
+        }
+    }
+
     pub(super) fn status(&self) -> PeerStatus {
         PeerStatus {
             node: self.node,
             address: self.address(),
-            control: self.control.status(),
-            data: self.data.status(),
-            bulk: self.bulk.status(),
+            control: self.status_of(Lane::Control),
+            data: self.status_of(Lane::Data),
+            bulk: self.status_of(Lane::Bulk),
         }
     }
 }
@@ -327,22 +362,22 @@ impl FailureLog {
 }
 
 /// Keeps one lane to one node connected and sends queued messages, until this node stops or the link ends.
-pub(super) async fn run(context: Arc<PeerContext>, link: Arc<Link>, lane: Lane, stop: watch::Receiver<bool>) {
+pub(super) async fn run(context: Arc<PeerContext>, link: Arc<Link>, flow: Flow, stop: watch::Receiver<bool>) {
     let mut ended = link.ended.subscribe();
     tokio::select! {
         biased;
         _ = ended.wait_for(|ended| *ended) => {}
-        () = keep_connected(context, link, lane, stop) => {}
+        () = keep_connected(context, link, flow, stop) => {}
     }
 }
 
 async fn keep_connected(
     context: Arc<PeerContext>,
     link: Arc<Link>,
-    lane: Lane,
+    flow: Flow,
     mut stop: watch::Receiver<bool>,
 ) {
-    let lane_link = link.lane(lane);
+    let (lane, lane_link) = (flow.0, link.lane(flow));
     let mut renewals = lane_link.renewals.subscribe();
     let mut backoff = RECONNECT_BACKOFF;
     let mut rng = SmallRng::seed_from_u64(context.env.random_u64());
@@ -357,12 +392,10 @@ async fn keep_connected(
     loop {
         renewals.mark_unchanged();
         let attempt = async {
-            if lane != Lane::Control && context.me().cluster.is_none() {
-                // Only the control lane is needed until this node has a cluster. Founding one renews the
-                // connections.
+            if !is_wanted(&context, &link, flow) {
                 return std::future::pending().await;
             }
-            connect(&context, &link, lane).await
+            connect(&context, &link, flow).await
         };
         let attempt = tokio::select! {
             biased;
@@ -374,19 +407,20 @@ async fn keep_connected(
             Ok((stream, connected)) => {
                 failure_log = FailureLog::default();
                 let (identity, since) = (connected.identity, connected.since);
+                lane_link.queue.open();
                 *lane_link.connected.lock() = Some(Arc::new(connected));
                 lane_link.connections.fetch_add(1, Ordering::Relaxed);
-                lane_link.queue.open();
                 tracing::info!(node = %link.node, ?lane, incarnation = %identity.incarnation, "connected");
                 report_state(PeerState::Connected(identity));
                 if lane == Lane::Control {
                     context.introduce_others(&link);
+                    link.lanes_from(1).filter(|it| !it.is_connected()).for_each(LaneLink::renew);
                 }
                 let ended = tokio::select! {
                     biased;
                     _ = stop.wait_for(|stop| *stop) => None,
                     _ = renewals.changed() => Some("renewing the connection".to_owned()),
-                    error = serve(&context, &link, lane, stream, &identity) => Some(error.to_string()),
+                    error = serve(&context, &link, flow, stream, &identity) => Some(error.to_string()),
                 };
                 *lane_link.connected.lock() = None;
                 lane_link.dropped(lane_link.queue.close());
@@ -418,21 +452,28 @@ async fn keep_connected(
     }
 }
 
+/// A node without a cluster needs only the control lane, and earlier releases know only one stream. Whatever
+/// changes that renews the connections.
+fn is_wanted(context: &PeerContext, link: &Link, (lane, stream): Flow) -> bool {
+    lane == Lane::Control
+        || (context.me().cluster.is_some() && (stream == 0 || link.knows(Protocol::STREAMS)))
+}
+
 /// Connects to the first address at which the node is. That of `--peers` wins for as long as it works.
 async fn connect(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
 ) -> Result<(PeerStream, Connected), ConnectError> {
-    let (mut found, mut address) = search(context, link, lane).await?;
+    let (mut found, mut address) = search(context, link, flow).await?;
     if address.source != Source::Listed
         && context.roster.is_listed(link.node)
         && link.address() != address.text
     {
         drop(found);
         tokio::time::sleep(LISTED_GRACE).await;
-        (found, address) = search(context, link, lane).await?;
-        if address.source != Source::Listed && lane == Lane::Control {
+        (found, address) = search(context, link, flow).await?;
+        if address.source != Source::Listed && flow.0 == Lane::Control {
             tracing::warn!(node = %link.node, address = address.text, "this node has a new address: update --peers");
         }
     }
@@ -444,11 +485,11 @@ async fn connect(
 async fn search(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
 ) -> Result<((PeerStream, Connected), Arc<Address>), ConnectError> {
     let (candidates, mut failure) = (link.addresses.lock().candidates(), None);
     for address in candidates {
-        let error = match connect_to(context, link, lane, &address).await {
+        let error = match connect_to(context, link, flow, &address).await {
             Ok(found) => return Ok((found, address)),
             Err(error) => error,
         };
@@ -467,14 +508,14 @@ async fn search(
 async fn connect_to(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
     address: &Address,
 ) -> Result<(PeerStream, Connected), ConnectError> {
     let connect_as = |format| async move {
         let stream = dial(context, address).await?;
         let greeting = async {
-            let stream = encrypt(context, link, lane, address, stream).await?;
-            shake_hands(context, link, lane, stream, format).await
+            let stream = encrypt(context, link, flow, address, stream).await?;
+            shake_hands(context, link, flow, stream, format).await
         };
         timeout(CONNECT_TIMEOUT, greeting).await.map_err(|_| ConnectError::Timeout)?
     };
@@ -506,16 +547,16 @@ async fn dial(context: &PeerContext, named: &Address) -> Result<PeerStream, Conn
 async fn encrypt(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
     address: &Address,
     stream: PeerStream,
 ) -> Result<PeerStream, ConnectError> {
     let Some(tls) = &context.tls else { return Ok(stream) };
-    let without_tls = &link.lane(lane).without_tls;
+    let without_tls = &link.lane(flow).without_tls;
     if tls.accepts_plain() && without_tls.swap(false, Ordering::Relaxed) {
         return Ok(stream);
     }
-    encryption::connect(tls, stream, &address.text, lane).await.map_err(|error| {
+    encryption::connect(tls, stream, &address.text, flow.0).await.map_err(|error| {
         without_tls.store(true, Ordering::Relaxed);
         ConnectError::Encryption(error)
     })
@@ -524,14 +565,14 @@ async fn encrypt(
 async fn shake_hands(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
     mut stream: PeerStream,
     format: HelloFormat,
 ) -> Result<(PeerStream, Connected), ConnectError> {
     let me = context.me();
     let (about, address) = (context.about.clone(), context.address.clone());
-    let hello = Hello { lane, from: me, to: link.node, about, address };
-    let hello = encode_hello(&hello, format).map_err(ReadFrameError::from)?;
+    let hello = Hello { lane: flow.0, from: me, to: link.node, about, address };
+    let hello = encode_stream_hello(&hello, flow.1, format).map_err(ReadFrameError::from)?;
     stream.write_all(&hello).await.map_err(ReadFrameError::from)?;
     stream.flush().await.map_err(ReadFrameError::from)?;
     // No data follows the response, so dropping this buffer loses nothing.
@@ -550,7 +591,9 @@ async fn shake_hands(
     check_identity(context, link, &identity, &about).map_err(ConnectError::RejectedHere)?;
     let abilities = about.abilities;
     let protocol = context.about.abilities.common_protocol(&abilities);
-    let protocol = protocol.ok_or(ConnectError::RejectedHere(Refusal::OtherVersion))?;
+    let protocol = protocol
+        .filter(|it| flow.1 == 0 || *it >= Protocol::STREAMS)
+        .ok_or(ConnectError::RejectedHere(Refusal::OtherVersion))?;
     Ok((stream, Connected { identity, abilities, protocol, since: Instant::now() }))
 }
 
@@ -587,17 +630,17 @@ fn check_identity(
 async fn serve(
     context: &PeerContext,
     link: &Link,
-    lane: Lane,
+    flow: Flow,
     stream: PeerStream,
     identity: &Identity,
 ) -> io::Error {
     let (mut read, mut write) = tokio::io::split(stream);
-    let lane_link = link.lane(lane);
+    let lane_link = link.lane(flow);
     let mut scratch = BytesMut::new();
     let sending = async {
         loop {
             let batch = lane_link.queue.next_batch(BATCH_BYTES, BATCH_MESSAGES).await;
-            let batch = Batch::encode(context, link, lane, batch, identity, &mut scratch);
+            let batch = Batch::encode(context, link, flow.0, batch, identity, &mut scratch);
             lane_link.dropped(batch.dropped);
             let (messages, bytes) = (batch.messages as u64, batch.bytes as u64);
             if let Err(error) = write_all(&mut write, batch.chunks, context.limits.stall).await {

@@ -5,6 +5,7 @@
 //! entries use the *bulk* lane, so that small messages do not queue after them, and so do requests in the name
 //! of users. On each lane, either node
 //! opens a connection to the other and only sends on it, so that a connection carries data in one direction.
+//! A node may open the data and bulk lanes several times; each such pair is a *stream*.
 //!
 //! Delivery is not reliable. A message that cannot be sent is dropped and counted, and its sender repeats it
 //! if necessary, as Raft does. Sending never blocks, and every queue is limited in bytes.
@@ -34,6 +35,7 @@ mod queue;
 mod reader;
 mod roster;
 mod status;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -57,6 +59,6 @@ impl Peers {
     /// # Errors
     /// If the thread of the control lane cannot be started.
     pub fn start(options: PeersOptions, events: Arc<dyn PeerEvents>) -> Result<PeersHandle, StartPeersError> {
-        start(options, events, PeerMarks::default())
+        start(options, events, PeerMarks::default(), 1)
     }
 }

@@ -1,6 +1,8 @@
 //! The send queue of one connection. It is limited in bytes and never blocks senders.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use helix_raft::{Message, MessageBody, Payload};
@@ -86,11 +88,23 @@ pub(super) struct SendQueue {
     waiting: Mutex<Waiting>,
     arrived: Notify,
     limit_bytes: usize,
+    /// Of all queues that share the limit.
+    all_bytes: Arc<AtomicUsize>,
 }
 
 impl SendQueue {
     pub(super) fn new(limit_bytes: usize) -> Self {
-        Self { waiting: Mutex::new(Waiting::default()), arrived: Notify::new(), limit_bytes }
+        Self {
+            waiting: Mutex::new(Waiting::default()),
+            arrived: Notify::new(),
+            limit_bytes,
+            all_bytes: Arc::default(),
+        }
+    }
+
+    /// Another queue within the same limit.
+    pub(super) fn beside(&self) -> Self {
+        Self { all_bytes: Arc::clone(&self.all_bytes), ..Self::new(self.limit_bytes) }
     }
 
     /// Queues a message, unless there is no connection or the queue is full. A message larger than the limit
@@ -101,10 +115,11 @@ impl SendQueue {
         if !waiting.open {
             return Err(NotSent::NotConnected);
         }
-        if waiting.bytes > 0 && waiting.bytes + length > self.limit_bytes {
+        if waiting.bytes > 0 && self.all_bytes.load(Ordering::Relaxed) + length > self.limit_bytes {
             return Err(NotSent::QueueFull);
         }
         waiting.bytes += length;
+        self.all_bytes.fetch_add(length, Ordering::Relaxed);
         waiting.queue.push_back(item);
         drop(waiting);
         self.arrived.notify_one();
@@ -120,7 +135,7 @@ impl SendQueue {
     pub(super) fn close(&self) -> usize {
         let mut waiting = self.waiting.lock();
         waiting.open = false;
-        waiting.bytes = 0;
+        self.all_bytes.fetch_sub(std::mem::take(&mut waiting.bytes), Ordering::Relaxed);
         std::mem::take(&mut waiting.queue).len()
     }
 
@@ -152,6 +167,7 @@ impl SendQueue {
             waiting.bytes -= next;
             batch.extend(waiting.queue.pop_front());
         }
+        self.all_bytes.fetch_sub(bytes, Ordering::Relaxed);
         batch
     }
 }

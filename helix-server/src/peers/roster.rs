@@ -19,6 +19,7 @@ pub(super) struct Roster {
     /// The other nodes of `--peers`.
     listed: BTreeMap<NodeId, String>,
     limits: PeerLimits,
+    streams: usize,
     links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
     /// Takes new links to their tasks. Locked while `links` changes.
     added: Mutex<mpsc::UnboundedSender<Arc<Link>>>,
@@ -41,11 +42,13 @@ impl Roster {
         me: NodeId,
         peers: &[(NodeId, String)],
         limits: PeerLimits,
+        streams: usize,
     ) -> (Self, mpsc::UnboundedReceiver<Arc<Link>>) {
         let (added, links) = mpsc::unbounded_channel();
         let roster = Self {
             listed: peers.iter().filter(|(node, _)| *node != me).cloned().collect_map(),
             limits,
+            streams,
             links: ArcSwap::default(),
             added: Mutex::new(added),
             removed: Mutex::default(),
@@ -73,7 +76,7 @@ impl Roster {
     pub(super) fn add(&self, node: NodeId, source: Source, address: &str) -> Arc<Link> {
         let added = self.added.lock();
         self.link_to(node).inspect(|link| link.learn_address(source, address)).unwrap_or_else(|| {
-            let link = Arc::new(Link::new(node, &self.limits));
+            let link = Arc::new(Link::new(node, &self.limits, self.streams));
             self.listed.get(&node).inspect(|listed| link.learn_address(Source::Listed, listed));
             link.learn_address(source, address);
             let mut links = BTreeMap::clone(&self.links.load());

@@ -94,6 +94,7 @@ struct Net {
     limits: PeerLimits,
     /// The newest version of the messages that nodes know.
     newest: Protocol,
+    streams: usize,
 }
 
 impl Net {
@@ -105,7 +106,7 @@ impl Net {
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let listeners = listeners.into_iter().map(Some).collect();
         let (limits, newest) = (PeerLimits::default(), Protocol::NEWEST);
-        Self { runtime, addresses, listeners, limits, newest }
+        Self { runtime, addresses, listeners, limits, newest, streams: 1 }
     }
 
     fn start(&mut self, me: Identity) -> Node {
@@ -148,7 +149,9 @@ impl Net {
             data_runtime: self.runtime.handle().clone(),
         };
         let (sender, events) = channel();
-        let handle = Peers::start(options, Arc::new(Mailbox(Mutex::new(sender)))).unwrap();
+        let handle =
+            start(options, Arc::new(Mailbox(Mutex::new(sender))), PeerMarks::default(), self.streams)
+                .unwrap();
         if me.cluster.is_some() {
             handle.join(&members());
         }
@@ -610,4 +613,42 @@ fn messages_of_a_later_release_are_ignored_and_counted() {
     assert_eq!(one.receive_control(), (identity(2, 1), known));
     assert_eq!(one.handle.unknown_messages(), 2);
     net.stop(&one);
+}
+
+#[test]
+fn groups_keep_their_order_on_several_streams_and_earlier_releases_get_one() {
+    for (newest, connections) in [(Protocol::NEWEST, 4), (Protocol::DIGESTS, 1)] {
+        let mut net = Net::new();
+        (net.limits.bulk_bytes, net.streams) = (50_000, 4);
+        let one = net.start(identity(1, 1));
+        (net.newest, net.streams) = (newest, 1);
+        let mut two = net.start(identity(2, 1));
+        let counts = || one.handle.roster().pop().map(|it| [it.data.connections, it.bulk.connections]);
+        wait_until("all streams", || counts() == Some([connections; 2]));
+        for (index, group) in (1..=6).flat_map(|index| (0..8).map(move |group| (index, GroupId(group)))) {
+            let body = append(index, vec![Bytes::from(vec![1; [10, 80_000][index as usize % 2]])]);
+            one.handle.send_raft(Message { group, ..message(2, identity(1, 1), body) });
+        }
+        let mut received = [0; 8];
+        while received != [6; 8] {
+            let Message { group, body: MessageBody::Append(append), .. } = two.receive().message else {
+                panic!("not an append")
+            };
+            received[group.0 as usize] += 1;
+            assert_eq!(append.seq, received[group.0 as usize]);
+        }
+        assert_eq!(counts(), Some([connections; 2]));
+        net.stop(&one);
+        net.stop(&two);
+    }
+}
+
+#[test]
+fn busy_groups_get_the_streams_in_turn() {
+    let choice = streams::StreamChoice::new(3);
+    let calls = [(9, false), (3, true), (6, true), (9, true), (6, false), (12, true), (9, true)];
+    assert_eq!(
+        calls.map(|(group, has_records)| choice.of(GroupId(group), has_records)),
+        [0, 0, 1, 2, 1, 0, 2]
+    );
 }

@@ -2,9 +2,10 @@
 //! core returns.
 
 use std::collections::BTreeMap;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -49,6 +50,7 @@ use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
 use crate::shard::slots::{Slot, Slots};
+use crate::shard::tails::Tails;
 use crate::shard::throttle::Throttle;
 use crate::watch;
 
@@ -77,6 +79,7 @@ pub(crate) struct ShardContext {
     pub(crate) votes: Arc<VoteWriter>,
     pub(crate) loaded_votes: Arc<LoadedVotes>,
     pub(crate) cluster: ClusterLink,
+    pub(crate) added_to_tails: Arc<AtomicUsize>,
     pub(crate) digests: ShardDigests,
     pub(crate) leaders: Arc<LeaderTable>,
     pub(crate) partitions: Arc<PartitionTable>,
@@ -119,9 +122,7 @@ pub(crate) struct Shard {
     pub(super) refused_starts: BTreeSet<GroupId>,
     /// Partitions with batches that are not in an entry yet.
     pub(super) gathering: BTreeSet<GroupId>,
-    /// The entries in this shard's memory tails, oldest first, each with its size, and their total size.
-    pub(super) tails: VecDeque<(GroupId, usize)>,
-    pub(super) tail_bytes: usize,
+    pub(super) tails: Tails,
     /// Closed groups that `tails` still lists. They are removed together, in one pass.
     pub(super) without_tail: BTreeSet<GroupId>,
     /// Permits of messages whose entries are not stored yet. The next WAL append takes them over.
@@ -174,6 +175,7 @@ impl Shard {
         recovered: HashMap<GroupId, RecoveredGroup>,
     ) -> Self {
         Self {
+            tails: Tails::new(&context.added_to_tails),
             context,
             raft,
             replicas: Slots::default(),
@@ -182,8 +184,7 @@ impl Shard {
             refused_starts: BTreeSet::new(),
             recovered,
             gathering: BTreeSet::new(),
-            tails: VecDeque::new(),
-            tail_bytes: 0,
+
             without_tail: BTreeSet::new(),
             permits: Vec::new(),
             uninformed: BTreeSet::new(),

@@ -39,6 +39,7 @@ mod reset;
 mod room;
 mod slots;
 pub mod stage;
+mod tails;
 mod takeover;
 pub(crate) mod throttle;
 mod tier;

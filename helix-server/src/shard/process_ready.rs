@@ -292,8 +292,7 @@ impl Shard {
                 (Machine::Partition(partition), Body::Data(command)) => {
                     let applied = partition.apply(index, term, command, now_ms);
                     if applied.tail_bytes > 0 {
-                        self.tails.push_back((group, applied.tail_bytes));
-                        self.tail_bytes += applied.tail_bytes;
+                        self.tails.push(group, applied.tail_bytes);
                     }
                     new_log_start = applied.new_log_start.or(new_log_start);
                 }
@@ -515,8 +514,7 @@ impl Shard {
     fn remove_closed_tails(&mut self) {
         let closed = std::mem::take(&mut self.without_tail);
         if !closed.is_empty() {
-            self.tails.retain(|(group, _)| !closed.contains(group));
-            self.tail_bytes = self.tails.iter().map(|(_, bytes)| bytes).sum();
+            self.tails.remove(&closed);
         }
     }
 
@@ -524,19 +522,21 @@ impl Shard {
     /// reading them.
     fn trim_tails(&mut self) {
         let (memory, shards) = (self.context.config.get().memory(), self.context.shards.count());
-        while self.tail_bytes > memory.kept_tail_bytes / shards
-            && let Some(&(group, bytes)) = self.tails.front()
+        while let Some((group, age_bytes)) = self.tails.oldest()
+            && age_bytes > memory.kept_tail_bytes
         {
             if let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) {
-                let has_room = self.tail_bytes <= memory.tail_bytes / shards;
+                let has_room = age_bytes <= memory.tail_bytes;
                 if has_room && partition.view().is_oldest_being_read(Instant::now()) {
                     break;
                 }
                 partition.view().drop_oldest();
             }
-            self.tails.pop_front();
-            self.tail_bytes -= bytes;
+            self.tails.pop();
         }
+        // Raft shares the memory of the same entries.
+        let kept_bytes = memory.kept_tail_bytes;
+        self.raft.set_max_tail_bytes(self.tails.bytes().clamp(kept_bytes / shards, kept_bytes));
         self.raft.trim_tails();
     }
 }
