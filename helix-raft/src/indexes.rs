@@ -27,7 +27,7 @@ pub(crate) struct Indexed {
     queued: bool,
     /// In the set of active groups.
     active: bool,
-    electing: bool,
+    electing: [bool; 2],
     touched: bool,
     /// The state that the contribution was computed from.
     digest_inputs: Option<DigestInputs>,
@@ -55,8 +55,9 @@ impl Indexed {
 pub(crate) struct Indexes {
     /// Groups that wait for a timeout.
     active: BTreeSet<GroupId>,
-    /// Those of them whose timers are slowed down if they are many.
-    electing: BTreeSet<GroupId>,
+    /// Those of them whose timers are slowed down if they are many: without and with a live majority. The
+    /// first can't win, and must not delay the second.
+    electing: [BTreeSet<GroupId>; 2],
     /// Groups to which something happened since the last `take_touched`.
     pub(crate) touched: BTreeSet<GroupId>,
     /// Groups to which something happened since the last `take_ready`.
@@ -77,9 +78,15 @@ impl Indexes {
     /// A new tick begins. Returns the groups that it concerns.
     pub(crate) fn tick(&mut self) -> Vec<GroupId> {
         self.ticks += 1;
-        let slowdown = (1 + self.electing.len() / ELECTIONS_PER_TICK).min(MAX_SLOWDOWN) as u64;
-        let has_turn = |id: &GroupId| mix(id.0) % slowdown == self.ticks % slowdown;
-        self.active.iter().copied().filter(|id| has_turn(id) || !self.electing.contains(id)).collect()
+        let has_turn = |id: &GroupId, among: &BTreeSet<GroupId>| {
+            let slowdown = (1 + among.len() / ELECTIONS_PER_TICK).min(MAX_SLOWDOWN) as u64;
+            mix(id.0) % slowdown == self.ticks % slowdown || !among.contains(id)
+        };
+        self.active
+            .iter()
+            .copied()
+            .filter(|id| self.electing.iter().all(|among| has_turn(id, among)))
+            .collect()
     }
 
     /// The group may have changed.
@@ -96,7 +103,12 @@ impl Indexes {
         }
         set_member(&mut self.touched, id, &mut indexed.touched, true);
         set_member(&mut self.active, id, &mut indexed.active, group.is_active(cx));
-        set_member(&mut self.electing, id, &mut indexed.electing, group.is_paced());
+        let queue = group
+            .is_paced()
+            .then(|| usize::from(crate::quorum::has_majority(group.membership(), |voter| cx.hears(voter))));
+        for (at, set) in self.electing.iter_mut().enumerate() {
+            set_member(set, id, &mut indexed.electing[at], queue == Some(at));
+        }
         let digest_inputs = group.digest_inputs();
         if indexed.digest_inputs != Some(digest_inputs) {
             indexed.digest_inputs = Some(digest_inputs);
@@ -131,7 +143,7 @@ impl Indexes {
     /// The group was removed.
     pub(crate) fn remove(&mut self, id: GroupId, indexed: &Indexed) {
         self.active.remove(&id);
-        self.electing.remove(&id);
+        self.electing.iter_mut().for_each(|set| _ = set.remove(&id));
         self.touched.remove(&id);
         self.tails.remove(&(indexed.last_used, id));
         self.tail_bytes -= indexed.tail_bytes;

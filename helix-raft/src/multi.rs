@@ -208,6 +208,11 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, _| group.hurry_transfer());
     }
 
+    /// Tells a leader that a follower is about to give up its log. Its earlier responses no longer count.
+    pub fn assume_recovering(&mut self, id: GroupId, follower: ReplicaId) {
+        self.with_group(id, |group, _| group.assume_recovering(follower));
+    }
+
     /// Names the replicas that should lead only if no other can. They vote as usual, but campaign last.
     pub fn set_demoted(&mut self, replicas: Vec<ReplicaId>) {
         self.cx.demoted = replicas;

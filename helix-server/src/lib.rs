@@ -25,7 +25,8 @@ pub mod env;
 pub mod founding;
 pub mod ids;
 pub mod levels;
-pub mod log_limit;
+pub mod log_dirs;
+mod log_limit;
 mod long_work;
 #[cfg(test)]
 mod manual;

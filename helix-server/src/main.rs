@@ -250,11 +250,31 @@ fn inspect_log(data_dir: &Path, inspection: Inspection) -> ExitCode {
     match inspection {
         Inspection::Dump => printed(inspect::dump(&*disk, DumpOptions::default(), &mut out), out),
         Inspection::DumpJson => printed(inspect::dump_json(&*disk, &mut out), out),
-        Inspection::Verify => match verify(data_dir, &disk) {
+        Inspection::Verify => match verify_all(data_dir, &disk) {
             Ok(report) => show(&report, &mut out),
             Err(error) => fail(&error),
         },
     }
+}
+
+/// With the other log directories of its node.
+fn verify_all(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
+    let mut all = verify(data_dir, log)?;
+    for (path, problem) in helix_server::durable::secondary::survey(&RealDisk::new(data_dir)?) {
+        let named = |text: String| format!("{}: {text}", path.display());
+        let verified =
+            || existing_log(&path).and_then(|log| verify(&path, &log)).map_err(|error| error.to_string());
+        match problem.map_or_else(verified, Err) {
+            Ok(VerifyReport { segments, frames, bytes, problems, notes }) => {
+                (all.segments, all.frames, all.bytes) =
+                    (all.segments + segments, all.frames + frames, all.bytes + bytes);
+                all.notes.extend([format!("{segments} of the segments")].into_iter().chain(notes).map(named));
+                all.problems.extend(problems.into_iter().map(named));
+            }
+            Err(problem) => all.problems.push(named(problem)),
+        }
+    }
+    Ok(all)
 }
 
 fn verify(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {

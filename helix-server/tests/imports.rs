@@ -24,6 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["broker"],
     &["tier"],
     &["shard"],
+    &["log_dirs"],
     &["controller"],
     &["cluster", "founding"],
     &["peers"],

@@ -44,6 +44,8 @@ pub(crate) enum WriterCommand {
     Append(AppendUnit),
     /// Write a frame with the synced position.
     Mark,
+    /// Write such frames up to this LSN.
+    PadTo(Lsn),
     /// Begin another segment, unless the active one has this number or a higher one.
     RollBelow(SegmentId),
     /// Write everything queued before, accept nothing more, and have the last segment sealed.

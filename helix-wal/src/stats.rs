@@ -69,7 +69,48 @@ pub struct LatencyHistogram {
     pub total_us: u64,
 }
 
+impl WalStats {
+    /// The sums for two logs.
+    #[must_use]
+    pub fn plus(&self, other: &Self) -> Self {
+        Self {
+            writes: self.writes + other.writes,
+            bytes: self.bytes + other.bytes,
+            frames: self.frames + other.frames,
+            payload_bytes: self.payload_bytes + other.payload_bytes,
+            appends: self.appends + other.appends,
+            appends_synced: self.appends_synced + other.appends_synced,
+            appends_failed: self.appends_failed + other.appends_failed,
+            syncs: self.syncs + other.syncs,
+            queue_bytes: self.queue_bytes + other.queue_bytes,
+            queue_units: self.queue_units + other.queue_units,
+            unsynced_bytes: self.unsynced_bytes + other.unsynced_bytes,
+            segments: self.segments + other.segments,
+            disk_bytes: self.disk_bytes + other.disk_bytes,
+            spare_bytes: self.spare_bytes + other.spare_bytes,
+            roll_stalls: self.roll_stalls + other.roll_stalls,
+            seals: self.seals + other.seals,
+            segments_retired: self.segments_retired + other.segments_retired,
+            rewritten_bytes: self.rewritten_bytes + other.rewritten_bytes,
+            sorted_bytes: self.sorted_bytes + other.sorted_bytes,
+            append_latency: self.append_latency.plus(&other.append_latency),
+            write_latency: self.write_latency.plus(&other.write_latency),
+            roll_latency: self.roll_latency.plus(&other.roll_latency),
+            throttle_latency: self.throttle_latency.plus(&other.throttle_latency),
+            sync_latency: self.sync_latency.plus(&other.sync_latency),
+        }
+    }
+}
+
 impl LatencyHistogram {
+    fn plus(&self, other: &Self) -> Self {
+        let (mut sum, rest) =
+            if self.buckets_us.is_empty() { (other.clone(), self) } else { (self.clone(), other) };
+        sum.buckets_us.iter_mut().zip(&rest.buckets_us).for_each(|(sum, (_, count))| sum.1 += count);
+        sum.total_us += rest.total_us;
+        sum
+    }
+
     /// Number of values.
     #[must_use]
     pub fn count(&self) -> u64 {

@@ -518,6 +518,23 @@ impl Wal {
         Import::begin(self.shared(), group, bytes)
     }
 
+    /// Writes empty frames if the log is too young for an import of so many entries; see [`Import::is_full`].
+    pub fn prepare_import(&self, entries: u64) {
+        let _is_closed = self.shared().enqueue(WriterCommand::PadTo(Lsn(entries)));
+    }
+
+    /// Stops the log without waiting for the disk. Queued and later appends fail.
+    pub fn abort(&self, reason: &str) {
+        let shared = self.shared();
+        shared.fail(&crate::error::FatalError::new("using the disk", std::io::Error::other(reason)));
+        shared.abandon();
+        for command in shared.take_commands() {
+            if let WriterCommand::Append(unit) = command {
+                (unit.done)(Err(shared.stop_reason()));
+            }
+        }
+    }
+
     /// Creates a temporary file on the log's disk. Blocks on the disk.
     pub fn scratch(&self) -> Result<Scratch, ImportError> {
         Scratch::create(self.shared())

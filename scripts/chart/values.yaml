@@ -14,8 +14,10 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The volume of each node. Kubernetes refuses later changes of these values.
+# The volumes of each node. Kubernetes refuses later changes of these values.
 storage:
+  # Each is a log directory of this size and class. To change the number, see "Several disks" in docs/kubernetes.md.
+  volumes: 1
   size: 20Gi
   className: ""
 

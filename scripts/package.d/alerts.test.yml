@@ -43,6 +43,16 @@ tests:
           - {labels: '{alertname="HelixPanic"}', value: 1}
           - {labels: '{alertname="HelixCompactionBehind"}', value: 1}
 
+  - name: an offline log directory is reported
+    interval: 1m
+    input_series:
+      - {series: 'helix_node_condition{job="helix", instance="a", condition="log_dir_offline"}', values: 0 1}
+    promql_expr_test:
+      - expr: count by (alertname, condition) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="HelixNodeSick", condition="log_dir_offline"}', value: 1}
+
   - name: a transaction that holds up consumers is named, with the command to run
     interval: 1m
     input_series:

@@ -62,8 +62,11 @@ impl<P: Payload> Group<P> {
     }
 
     fn random_timeout(&mut self, cx: &Context) -> u32 {
-        let patience =
-            if self.recovering || cx.stands_back(self.membership()) { RECOVERING_TIMEOUTS } else { 1 };
+        // The preferred leader of a new group may hear of it later than the others.
+        let gives_way =
+            self.log.last().index.0 == 0 && self.id.0 != 0 && !cx.is_first_live_voter(self.membership());
+        let is_patient = self.recovering || gives_way || cx.stands_back(self.membership());
+        let patience = if is_patient { RECOVERING_TIMEOUTS } else { 1 };
         let ticks = cx.config.election_timeout_ticks.max(1) * patience;
         self.rng.between(ticks, 2 * ticks)
     }

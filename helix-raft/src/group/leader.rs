@@ -124,6 +124,14 @@ impl<P: Payload> Group<P> {
         }
     }
 
+    pub(crate) fn assume_recovering(&mut self, follower: ReplicaId) {
+        if let Some(progress) = self.leading.as_mut().and_then(|it| it.progress.get_mut(&follower)) {
+            progress.reset(progress.incarnation);
+            *progress = progress.clone().with_seq_after(progress.seq);
+            progress.recovering = true;
+        }
+    }
+
     /// Tells `replica` that this replica leads, whatever else is in flight.
     pub(super) fn send_heartbeat(&mut self, cx: &Context, replica: ReplicaId) {
         let committed = self.log.committed();

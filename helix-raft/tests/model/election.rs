@@ -69,7 +69,7 @@ impl Setup {
             let voter = state.replica(voter);
             let free =
                 voter.term < term || (voter.term == term && voter.vote.is_none_or(|vote| vote == candidate));
-            free && voter.wal.last() <= last
+            free && voter.wal.last() <= last && !voter.directory.offline
         };
         (state.replica(candidate).term + 1..=self.terms)
             .find(|term| voters.iter().all(|voter| grants(voter, *term)))

@@ -32,7 +32,8 @@ impl Setup {
             for acked in leader.leading.commit + 1..=self.acks_through(leader, replica) {
                 let mut storing = replica.clone();
                 self.acknowledge(&mut storing, leader, acked);
-                for kept in storing.wal.crash_keeps(true).filter(|kept| !storing.wal.holds(acked, *kept)) {
+                let may_lose = |kept: &u8| self.directories || !storing.wal.holds(acked, *kept);
+                for kept in storing.wal.crash_keeps(true).filter(may_lose) {
                     let acked = Some((leader.id, acked));
                     steps.push(Step::Crash { replica: id, machine: true, kept, acked });
                 }
@@ -71,16 +72,16 @@ impl Setup {
                 peer.stale_ack = through;
             }
         }
-        for leader in state.ids() {
-            if let Some(peer) = state.peer_mut(leader, id) {
-                peer.verify_through = None;
-            }
+        let offline = machine && self.directories;
+        if !offline {
+            state.forget_verification(id);
         }
         let replica = state.replica_mut(id);
+        (replica.directory.offline, replica.directory.same_process) = (offline, offline);
         replica.leading = None;
         replica.wal.crash(machine, kept);
         if machine {
-            replica.recovering |= !self.fsync;
+            replica.recovering |= !self.fsync || offline;
             if !self.has(Rule::HardStateSynced) {
                 replica.term = replica.wal.last().0;
                 replica.vote = None;
@@ -93,6 +94,10 @@ impl Setup {
 
     pub(crate) fn lose_disk(&self, state: &mut State, id: u8) {
         state.faults.disk -= 1;
+        if self.directories {
+            self.reset(state, id);
+            return self.come_back(state, id);
+        }
         let lost = self.has(Rule::BlankIsNewReplica);
         *state.replica_mut(id) = Replica { lost, ..Replica::default() };
     }

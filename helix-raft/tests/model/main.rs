@@ -10,6 +10,7 @@
 //! --test model` extends the search. Each bound is optional and applies to every model with all rules.
 //! `--nocapture` prints the number of states, and a history that loses an entry for each removed rule.
 
+mod directories;
 mod election;
 mod faults;
 mod protocol;
@@ -22,7 +23,10 @@ mod wal;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use protocol::{ACKNOWLEDGED, AGREED, KEPT, ONE_LEADER, REPLACED, UNCLEAN, UNCLEAN_KEEPS, VERIFIED_AGAIN};
+use protocol::{
+    ACKNOWLEDGED, AGREED, COPY_LEFT, KEPT, ONE_LEADER, REFILLED, REPLACED, UNCLEAN, UNCLEAN_KEEPS,
+    VERIFIED_AGAIN,
+};
 use rules::{Rule, Setup};
 use state::{Faults, Set, State};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -35,6 +39,7 @@ const CRASHES: Setup = Setup {
     without: None,
     fsync: false,
     replacement: false,
+    directories: false,
     prelude: &[],
     one_leader: true,
     symmetric: true,
@@ -59,6 +64,19 @@ const REPLACEMENT: Setup = Setup {
 
 /// Every machine crashes, but data is synced before it counts.
 const FSYNC: Setup = Setup { fsync: true, writes: 2, ..POWER_LOSS };
+
+/// Two log directories fail. A third failure could take the last unsynced copy of an entry.
+const DIRECTORIES: Setup = Setup {
+    directories: true,
+    one_leader: false,
+    terms: 2,
+    entries: 2,
+    faults: Faults { machine: 2, ..NO_FAULTS },
+    ..CRASHES
+};
+
+/// One directory fails, and an operator declares one lost.
+const DECLARED: Setup = Setup { faults: Faults { machine: 1, disk: 1, ..NO_FAULTS }, ..DIRECTORIES };
 
 fn with(setup: &Setup, faults: Faults) -> Setup {
     Setup { faults, ..setup.clone() }
@@ -86,7 +104,7 @@ fn enlarged(mut setup: Setup) -> Setup {
 /// Checks that no history within the bounds loses anything, and that each state in `reached` occurs.
 fn holds(setup: Setup, reached: &[&'static str]) {
     let checker = enlarged(setup).checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    for property in [KEPT, AGREED, ONE_LEADER] {
+    for property in [KEPT, AGREED, ONE_LEADER, COPY_LEFT] {
         if let Some(path) = checker.discovery(property) {
             panic!("violated: {property}\\n{}", describe(path.into_vec()));
         }
@@ -100,10 +118,10 @@ fn holds(setup: Setup, reached: &[&'static str]) {
 /// Checks that an acknowledged entry gets lost without `rule`.
 fn is_needed(rule: Rule, setup: &Setup) {
     let setup = Setup { without: Some(rule), symmetric: false, ..setup.clone() };
-    let lost = HasDiscoveries::AnyOf(BTreeSet::from([KEPT]));
+    let lost = HasDiscoveries::AnyOf(BTreeSet::from([KEPT, COPY_LEFT]));
     let checker = setup.checker().finish_when(lost).spawn_bfs().join();
     let states = checker.unique_state_count();
-    let path = checker.discovery(KEPT);
+    let path = checker.discovery(KEPT).or_else(|| checker.discovery(COPY_LEFT));
     let path = path.unwrap_or_else(|| panic!("nothing is lost without {rule:?} in {states} states"));
     println!("without {rule:?}, after {states} states:\n{}", describe(path.into_vec()));
 }
@@ -115,6 +133,7 @@ fn describe(history: Vec<(State, Option<Step>)>) -> String {
         for (id, replica) in state.replicas.iter().enumerate() {
             let role = match &replica.leading {
                 _ if replica.lost => " lost".to_owned(),
+                _ if replica.directory.offline => " offline".to_owned(),
                 Some(leading) => format!(" leads, commit {}", leading.commit),
                 None if replica.recovering => " recovering".to_owned(),
                 None => String::new(),
@@ -156,6 +175,17 @@ fn replacing_a_disk_loses_nothing() {
 #[test]
 fn synced_entries_survive_every_power_loss() {
     holds(FSYNC, &[ACKNOWLEDGED]);
+}
+
+#[test]
+fn refills_lose_nothing() {
+    holds(DIRECTORIES, &[REFILLED]);
+    holds(Setup { fsync: true, ..with(&DIRECTORIES, POWER_LOSS.faults) }, &[REFILLED]);
+}
+
+#[test]
+fn declaring_a_directory_lost_keeps_what_the_others_hold() {
+    holds(DECLARED, &[VERIFIED_AGAIN, UNCLEAN_KEEPS]);
 }
 
 #[test]
@@ -259,4 +289,21 @@ fn syncing_configurations_is_needed() {
     let faults = Faults { machine: 2, ..NO_FAULTS };
     let setup = Setup { prelude: LEARNER, entries: 3, ..with(&REPLACEMENT, faults) };
     is_needed(Rule::ConfigurationsSynced, &setup);
+}
+
+#[test]
+fn each_condition_for_a_refill_is_needed() {
+    let short = Setup { writes: 1, ..DIRECTORIES };
+    is_needed(Rule::ReadyBeforeConsent, &short);
+    is_needed(Rule::OthersHoldCommitted, &short);
+    is_needed(Rule::ConfirmedBeforeConsent, &short);
+    is_needed(Rule::ConsentForgetsProgress, &DIRECTORIES);
+    is_needed(Rule::ConsentEndsWithProcess, &DIRECTORIES);
+}
+
+#[test]
+fn each_part_of_a_reset_is_needed() {
+    let setup = with(&DECLARED, Faults { disk: 1, ..NO_FAULTS });
+    is_needed(Rule::ResetIsRecovering, &setup);
+    is_needed(Rule::ResetKeepsVote, &setup);
 }

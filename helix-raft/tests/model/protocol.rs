@@ -11,6 +11,7 @@ use crate::wal::Body;
 pub(crate) const KEPT: &str = "later leaders hold acknowledged entries";
 pub(crate) const AGREED: &str = "committed prefixes agree";
 pub(crate) const ONE_LEADER: &str = "a term has one leader";
+pub(crate) const COPY_LEFT: &str = "a disk holds the acknowledged entries that a refill has discarded";
 
 /// States that the search must reach, so that the properties above mean something.
 pub(crate) const ACKNOWLEDGED: &str = "an entry is acknowledged";
@@ -18,6 +19,7 @@ pub(crate) const VERIFIED_AGAIN: &str = "a leader verifies a recovering replica"
 pub(crate) const REPLACED: &str = "a voter is replaced, and its successor leads and commits";
 pub(crate) const UNCLEAN: &str = "an unclean recovery is won, and commits";
 pub(crate) const UNCLEAN_KEEPS: &str = "an unclean recovery keeps acknowledged entries";
+pub(crate) const REFILLED: &str = "a refilled replica leads and commits";
 
 impl Model for Setup {
     type State = State;
@@ -31,6 +33,7 @@ impl Model for Setup {
             replicas,
             outgoing: 0,
             acknowledged: Vec::new(),
+            discarded: 0,
             conflict: false,
             rivals: false,
             faults: self.faults,
@@ -51,6 +54,7 @@ impl Model for Setup {
         self.elections(state, steps);
         self.replications(state, steps);
         self.faults(state, steps);
+        self.refills(state, steps);
     }
 
     fn next_state(&self, state: &State, step: Step) -> Option<State> {
@@ -65,6 +69,12 @@ impl Model for Setup {
             Property::always(KEPT, |_, state: &State| later_leaders_hold_what_was_acknowledged(state)),
             Property::always(AGREED, |_, state: &State| !state.conflict),
             Property::always(ONE_LEADER, |_, state: &State| !state.rivals),
+            Property::always(COPY_LEFT, |_, state: &State| {
+                state.ids().any(|id| state.acknowledged_on(id) >= state.discarded)
+            }),
+            Property::sometimes(REFILLED, |_, state: &State| {
+                state.leaders().any(|leader| leader.replica.directory.same_process && leader.is_ready())
+            }),
             Property::sometimes(ACKNOWLEDGED, |_, state: &State| !state.acknowledged.is_empty()),
             Property::sometimes(VERIFIED_AGAIN, |setup: &Setup, state: &State| {
                 let crashed = setup.faults.machine > state.faults.machine;
@@ -114,6 +124,9 @@ impl Setup {
             }
             Step::LoseDisk { replica } => self.lose_disk(state, replica),
             Step::Found => Setup::found(state),
+            Step::Return { replica } => self.come_back(state, replica),
+            Step::Consent { leader, to } => self.consent(state, leader, to),
+            Step::Refill { replica } => self.refill(state, replica),
         }
     }
 
@@ -129,7 +142,8 @@ impl Setup {
                 }
             }
         }
-        let binding = [Rule::HardStateSynced, Rule::BlankIsNewReplica, Rule::AllBlankToFound];
+        let binding =
+            [Rule::HardStateSynced, Rule::BlankIsNewReplica, Rule::AllBlankToFound, Rule::ResetKeepsVote];
         if binding.into_iter().all(|rule| self.has(rule)) {
             forget_votes(state);
         }
@@ -143,7 +157,7 @@ impl Setup {
 fn forget_votes(state: &mut State) {
     for id in state.ids() {
         let term = state.replica(id).term;
-        let may_ask = state.live().any(|other| other != id && state.replica(other).term < term);
+        let may_ask = state.replicas.iter().any(|other| !other.lost && other.term < term);
         if !may_ask {
             state.replica_mut(id).vote = None;
         }

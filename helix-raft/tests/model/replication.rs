@@ -51,6 +51,7 @@ impl Setup {
         follow(&mut follower, leader.replica.term);
         if becomes_verified {
             follower.recovering = false;
+            follower.directory.emptied = false;
             follower.wal.write_through(leader.peer(to).verify_through.unwrap_or(0));
         }
         *state.replica_mut(to) = follower;
@@ -158,9 +159,10 @@ impl Setup {
     pub(crate) fn verify(&self, state: &mut State, leader: u8, to: u8) {
         let found = state.leader(leader);
         let point = found.and_then(|leader| self.verification_point(leader));
+        let is_new = !state.replica(to).directory.same_process;
         let Some(peer) = state.peer_mut(leader, to) else { return };
         peer.verify_through = point;
-        if self.has(Rule::Incarnations) {
+        if is_new && self.has(Rule::Incarnations) {
             peer.stale_ack = 0;
         }
     }

@@ -39,6 +39,20 @@ pub(crate) enum Rule {
     JointConsensus,
     /// A configuration counts once it is synced, whatever the durability of the group.
     ConfigurationsSynced,
+    /// A leader consents to a refill only after it has committed an entry of its own term.
+    ReadyBeforeConsent,
+    /// A majority without the asker holds every committed entry. A short lag is not enough.
+    OthersHoldCommitted,
+    /// A majority confirms the leader after the question.
+    ConfirmedBeforeConsent,
+    /// The leader forgets the asker's progress, including acknowledgements in flight.
+    ConsentForgetsProgress,
+    /// Only the process that has asked uses a consent.
+    ConsentEndsWithProcess,
+    /// A replica that was reset is recovering.
+    ResetIsRecovering,
+    /// It keeps its term and vote.
+    ResetKeepsVote,
 }
 
 /// One model: its rules and its bounds.
@@ -50,6 +64,8 @@ pub(crate) struct Setup {
     pub(crate) fsync: bool,
     /// A fourth replica replaces one voter.
     pub(crate) replacement: bool,
+    /// A machine crash takes a log directory offline, and a lost disk is a directory declared lost.
+    pub(crate) directories: bool,
     /// The steps between the first election and the beginning of the search.
     pub(crate) prelude: &'static [Step],
     /// An old leader does nothing once there is a newer one. This loses no behaviour: each replica follows

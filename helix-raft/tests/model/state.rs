@@ -1,5 +1,6 @@
 //! The state of the model: the replicas, what they know of each other, and the acknowledged entries.
 
+use crate::directories::Directory;
 use crate::wal::{Body, Entry, Wal};
 
 /// The fourth replica, which replaces another one.
@@ -78,6 +79,7 @@ pub(crate) struct Replica {
     /// The durable mark that its log may lack acknowledged entries.
     pub(crate) recovering: bool,
     pub(crate) wal: Wal,
+    pub(crate) directory: Directory,
     pub(crate) leading: Option<Leading>,
 }
 
@@ -132,7 +134,7 @@ impl<'a> Leader<'a> {
     /// Whether `follower` accepts its messages.
     pub(crate) fn reaches(self, follower: &Replica) -> bool {
         let rival = follower.leading.is_some() && follower.term == self.replica.term;
-        !follower.lost && follower.term <= self.replica.term && !rival
+        !follower.lost && !follower.directory.offline && follower.term <= self.replica.term && !rival
     }
 }
 
@@ -162,6 +164,8 @@ pub(crate) struct State {
     pub(crate) outgoing: u8,
     /// The entries that clients know to be committed, from index 1 on.
     pub(crate) acknowledged: Vec<Acknowledged>,
+    /// The highest acknowledged index that a refill has discarded.
+    pub(crate) discarded: u8,
     /// Two different entries were committed at one index.
     pub(crate) conflict: bool,
     /// Two replicas were elected in one term.
@@ -184,7 +188,7 @@ impl State {
     }
 
     pub(crate) fn live(&self) -> impl Iterator<Item = u8> {
-        self.ids().filter(|id| !self.replica(*id).lost)
+        self.ids().filter(|id| !self.replica(*id).lost && !self.replica(*id).directory.offline)
     }
 
     pub(crate) fn leaders(&self) -> impl Iterator<Item = Leader<'_>> {
@@ -202,6 +206,21 @@ impl State {
     pub(crate) fn peer_mut(&mut self, leader: u8, peer: u8) -> Option<&mut Peer> {
         let leading = self.replica_mut(leader).leading.as_mut();
         leading.map(|leading| &mut leading.peers[usize::from(peer)])
+    }
+
+    /// A new process drops the messages that would have verified the old one.
+    pub(crate) fn forget_verification(&mut self, id: u8) {
+        for leader in self.ids() {
+            if let Some(peer) = self.peer_mut(leader, id) {
+                peer.verify_through = None;
+            }
+        }
+    }
+
+    /// The index through which a replica holds the acknowledged entries.
+    pub(crate) fn acknowledged_on(&self, id: u8) -> u8 {
+        let pairs = self.acknowledged.iter().zip(self.replica(id).wal.log());
+        pairs.take_while(|(one, entry)| one.entry == **entry).count() as u8
     }
 
     /// The configuration that `body` puts in force.
@@ -222,7 +241,8 @@ impl State {
 
     /// Whether the last configuration in `log` allows `replica` to campaign.
     pub(crate) fn may_campaign(&self, replica: u8, log: &[Entry]) -> bool {
-        replica != NEWCOMER || matches!(last_change(log).1, Body::Joint | Body::Replaced)
+        let has_members = !self.replica(replica).directory.emptied || last_change(log).0 > 0;
+        has_members && (replica != NEWCOMER || matches!(last_change(log).1, Body::Joint | Body::Replaced))
     }
 
     pub(crate) fn is_verified(&self, replica: u8) -> bool {

@@ -24,4 +24,10 @@ pub(crate) enum Step {
     LoseDisk { replica: u8 },
     /// Blank nodes found a cluster.
     Found,
+    /// A node restarts, and its offline directory works again.
+    Return { replica: u8 },
+    /// The leader agrees that the offline replica `to` gives up its log.
+    Consent { leader: u8, to: u8 },
+    /// The consent arrives, and the replica is reset in another directory.
+    Refill { replica: u8 },
 }

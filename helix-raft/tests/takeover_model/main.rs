@@ -16,13 +16,15 @@ use steps::{Rule, Rules, Step};
 const KEPT: &str = "a leader that takes records has all that were acknowledged and not given up";
 const IN_ORDER: &str = "the leader epoch of acknowledged records never goes back";
 const MATCHING: &str = "entries with the same index and term are the same";
+const NOT_EMPTY: &str = "a log that was reset wins no election while it is empty";
 const WAY_OUT: &str = "an operator can make the partition take records";
 const BY_ITSELF: &str = "both founders are replaced without force, and the records are kept";
 
-const CALM: Bounds = Bounds { swaps: 3, crashes: 0, elections: 0, writes: 1, forces: 0 };
-const CRASH: Bounds = Bounds { swaps: 2, crashes: 1, elections: 1, writes: 1, forces: 0 };
-const FORCE: Bounds = Bounds { swaps: 2, crashes: 0, elections: 1, writes: 1, forces: 1 };
-const ALONE: Bounds = Bounds { swaps: 3, crashes: 1, elections: 2, writes: 2, forces: 2 };
+const CALM: Bounds = Bounds { swaps: 3, crashes: 0, elections: 0, writes: 1, forces: 0, resets: 0 };
+const CRASH: Bounds = Bounds { swaps: 2, crashes: 1, elections: 1, writes: 1, forces: 0, resets: 0 };
+const FORCE: Bounds = Bounds { swaps: 2, crashes: 0, elections: 1, writes: 1, forces: 1, resets: 0 };
+const ALONE: Bounds = Bounds { swaps: 3, crashes: 1, elections: 2, writes: 2, forces: 2, resets: 0 };
+const RESET: Bounds = Bounds { swaps: 1, resets: 2, ..FORCE };
 
 #[derive(Clone, Copy)]
 struct Partition {
@@ -39,7 +41,7 @@ impl Partition {
 
     /// Lets the mounted disks do all they can, and forces a takeover where that is not enough.
     fn has_way_out(&self, state: &State) -> bool {
-        let left = Bounds { swaps: 0, crashes: 0, elections: 4, writes: 1, forces: 1 };
+        let left = Bounds { swaps: 0, crashes: 0, elections: 4, writes: 1, forces: 1, resets: 0 };
         let each =
             |steps: &'static [fn(u8) -> Step]| steps.iter().flat_map(move |step| state.running().map(step));
         let settle = || each(&[Step::Learn, Step::TakeOver, Step::Campaign, Step::Campaign, Step::Replicate]);
@@ -65,6 +67,7 @@ impl Model for Partition {
             acknowledged: Vec::new(),
             epoch: 0,
             went_back: false,
+            led_empty: false,
             left: self.bounds,
         };
         let founding = [Step::Register(0), Step::Register(1), Step::Campaign(0), Step::Replicate(0)];
@@ -79,7 +82,7 @@ impl Model for Partition {
             let of_disk = [Step::Register, Step::Learn, Step::Campaign, Step::Write, Step::Replicate];
             let more = [Step::Reconfigure, Step::Propose, Step::Force, Step::TakeOver];
             steps.extend(of_disk.iter().chain(&more).map(|step| step(disk)));
-            steps.extend([Step::Kill(disk), Step::LosePower(disk)]);
+            steps.extend([Step::Kill(disk), Step::LosePower(disk), Step::Reset(disk)]);
         }
     }
 
@@ -92,6 +95,7 @@ impl Model for Partition {
             Property::always(KEPT, |_, state: &State| state.running().all(|disk| keeps(state, disk))),
             Property::always(IN_ORDER, |_, state: &State| !state.went_back),
             Property::always(MATCHING, |_, state: &State| logs_match(state)),
+            Property::always(NOT_EMPTY, |_, state: &State| !state.led_empty),
             Property::always(WAY_OUT, |model: &Self, state: &State| {
                 // Every other state leads to one of these.
                 let is_informed = |disk| state.disk(disk).serves && state.disk(disk).knows == state.takeover;
@@ -133,7 +137,7 @@ fn steps_of(path: stateright::Path<State, Step>) -> String {
 fn holds(replicas: usize, bounds: Bounds) -> bool {
     let model = Partition { replicas, bounds, rules: Rules { without: None } };
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    for property in [KEPT, IN_ORDER, MATCHING, WAY_OUT] {
+    for property in [KEPT, IN_ORDER, MATCHING, NOT_EMPTY, WAY_OUT] {
         if let Some(path) = checker.discovery(property) {
             panic!("violated: {property}\n{}", steps_of(path));
         }
@@ -188,4 +192,17 @@ fn force_must_not_overtake_a_takeover() {
 fn a_disk_that_returns_must_wait() {
     is_needed(Rule::SupersededWaits, 1, ALONE, KEPT);
     is_needed(Rule::LearnsBeforeServing, 1, ALONE, IN_ORDER);
+}
+
+#[test]
+fn a_replica_that_was_reset_waits_for_a_leader_or_the_operator() {
+    holds(1, Bounds { crashes: 1, ..RESET });
+    holds(2, Bounds { resets: 1, ..RESET });
+    holds(2, Bounds { swaps: 0, ..RESET });
+}
+
+#[test]
+fn each_part_of_a_reset_is_needed() {
+    is_needed(Rule::ResetForgetsMembers, 1, RESET, NOT_EMPTY);
+    is_needed(Rule::ResetIsRecovering, 2, RESET, KEPT);
 }

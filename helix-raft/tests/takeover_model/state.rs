@@ -59,6 +59,9 @@ pub(crate) struct Disk {
     /// It leads, and may have sent its last entry without having stored it.
     pub(crate) unstored: bool,
     pub(crate) recovering: bool,
+    /// It was reset, and no leader has refilled it.
+    pub(crate) emptied: bool,
+    pub(crate) forgot_founders: bool,
     pub(crate) leads: bool,
     /// Its process has registered, and so knows the takeovers before that.
     pub(crate) serves: bool,
@@ -92,6 +95,7 @@ pub(crate) struct Bounds {
     pub(crate) elections: u8,
     pub(crate) writes: u8,
     pub(crate) forces: u8,
+    pub(crate) resets: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -111,6 +115,8 @@ pub(crate) struct State {
     pub(crate) epoch: u8,
     /// A record was acknowledged in a lower term than an earlier one.
     pub(crate) went_back: bool,
+    /// A replica that was reset has won an election before it held any entry.
+    pub(crate) led_empty: bool,
     pub(crate) left: Bounds,
 }
 
@@ -149,7 +155,8 @@ impl State {
             Body::Voters(voters) => Some(voters),
             _ => None,
         });
-        let founders = if disk < 2 { (1 << self.replicas) - 1 } else { 0 };
+        let founders =
+            if disk < 2 && !self.disk(disk).forgot_founders { (1 << self.replicas) - 1 } else { 0 };
         in_log.unwrap_or(Voters { disks: founders, joint: false })
     }
 }

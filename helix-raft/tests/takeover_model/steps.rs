@@ -21,6 +21,10 @@ pub(crate) enum Rule {
     LearnsBeforeServing,
     /// No takeover is forced while a sound replica is about to carry out the last one.
     OneAtATime,
+    /// A replica that is reset has no configuration.
+    ResetForgetsMembers,
+    /// It is recovering.
+    ResetIsRecovering,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub(crate) enum Step {
     Learn(u8),
     Kill(u8),
     LosePower(u8),
+    /// The node starts with the log's directory declared lost. Its id and term stay.
+    Reset(u8),
     Campaign(u8),
     /// The leader appends a record, its voters store it, and it acknowledges it.
     Write(u8),
@@ -76,6 +82,7 @@ impl Rules {
             Step::Learn(disk) => require(state.disk(disk).serves).map(|()| self.learn(state, disk)),
             Step::Kill(disk) => crash(state, disk, false),
             Step::LosePower(disk) => crash(state, disk, true),
+            Step::Reset(disk) => self.reset(state, disk),
             Step::Campaign(disk) => self.campaign(state, disk),
             Step::Write(disk) => write(state, disk),
             Step::Replicate(disk) => replicate(state, disk),
@@ -104,6 +111,16 @@ impl Rules {
         raise_term(state, disk, takeover.map_or(0, |takeover| takeover.term));
     }
 
+    fn reset(self, state: &mut State, disk: u8) -> Option<()> {
+        spend(&mut state.left.resets)?;
+        stop(state, disk);
+        let replica = state.disk_mut(disk);
+        (replica.log, replica.emptied) = (Vec::new(), true);
+        replica.forgot_founders = self.without != Some(Rule::ResetForgetsMembers);
+        replica.recovering = self.without != Some(Rule::ResetIsRecovering);
+        Some(())
+    }
+
     fn campaign(self, state: &mut State, disk: u8) -> Option<()> {
         let (voters, candidate) = (state.voters(disk), state.disk(disk));
         require(voters.has(disk) && !candidate.leads && voters.iter().all(|voter| state.runs(voter)))?;
@@ -119,6 +136,7 @@ impl Rules {
         if voters.iter().all(|voter| state.disk(voter).recovering) {
             give_up_missing(state, disk);
         }
+        state.led_empty |= state.disk(disk).emptied && state.disk(disk).log.is_empty();
         lead(state, disk, Body::NoOp);
         Some(())
     }
@@ -243,6 +261,7 @@ fn replicate(state: &mut State, disk: u8) -> Option<()> {
     raise_term(state, to, leader.term);
     let follower = state.disk_mut(to);
     (follower.log, follower.recovering) = (leader.log, false);
+    (follower.emptied, follower.forgot_founders) = (false, false);
     Some(())
 }
 

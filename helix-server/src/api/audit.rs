@@ -6,11 +6,12 @@ use std::fmt::Display;
 use kafka_protocol::messages::alter_client_quotas_request::EntityData;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterShareGroupOffsetsRequest,
-    AlterShareGroupOffsetsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
-    CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest,
-    DeleteGroupsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DeleteShareGroupOffsetsRequest,
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest,
+    CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteGroupsRequest, DeleteGroupsResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, OffsetDeleteRequest,
     OffsetDeleteResponse, UnregisterBrokerRequest, UnregisterBrokerResponse, UpdateFeaturesRequest,
@@ -250,6 +251,25 @@ impl Administrative for UpdateFeaturesRequest {
         for update in &self.feature_updates {
             let (feature, level) = (shortened(&update.feature), update.max_version_level);
             log!(client, "feature level raised", feature = feature, level = level);
+        }
+    }
+}
+
+impl Administrative for AlterReplicaLogDirsRequest {
+    type Response = AlterReplicaLogDirsResponse;
+
+    fn log_changes(&self, response: &Self::Response, client: &Client<'_>, _: &ClusterImage) {
+        for topic in &response.results {
+            let moved =
+                listed(topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| it.partition_index));
+            if !moved.is_empty() {
+                log!(
+                    client,
+                    "log directories assigned",
+                    topic = topic.topic_name.as_str(),
+                    partitions = moved
+                );
+            }
         }
     }
 }

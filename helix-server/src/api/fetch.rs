@@ -522,7 +522,7 @@ fn without_reading(
     if offset < view.log_start() || (leads && offset > view.log_end()) {
         return out_of_range(view).map(Some);
     }
-    let is_remote = offset < trimmed_end(broker.wal(), view);
+    let is_remote = offset < trimmed_end(broker.wal(view), view);
     if leads
         && !is_remote
         && let Some(rack) = &options.rack
@@ -582,7 +582,8 @@ async fn after_reading(
         ResponseError::KafkaStorageError
     };
     // A trim has overtaken the read, or the disk's copy is damaged.
-    let is_trimmed = read.as_ref().is_ok_and(|it| it.bytes == 0) && offset < trimmed_end(broker.wal(), view);
+    let is_trimmed =
+        read.as_ref().is_ok_and(|it| it.bytes == 0) && offset < trimmed_end(broker.wal(view), view);
     if (is_trimmed || read.is_err()) && offset >= view.log_start() && view.segments().at(offset).is_some() {
         return Ok(Found::Remote);
     }

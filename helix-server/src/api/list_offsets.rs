@@ -247,7 +247,7 @@ async fn look_up(
     match spec {
         OffsetSpec::Latest => Ok(at(view.high_watermark())),
         OffsetSpec::Earliest => Ok(at(view.log_start())),
-        OffsetSpec::EarliestLocal => Ok(at(local_start(broker.wal(), view))),
+        OffsetSpec::EarliestLocal => Ok(at(local_start(broker.wal(view), view))),
         OffsetSpec::LatestTiered => Ok(at(view.segments().end() - 1)),
         OffsetSpec::MaxTimestamp => searched(lookup::of_max_timestamp(broker, view).await),
         OffsetSpec::Since(timestamp) => searched(lookup::first_at_or_after(broker, view, timestamp).await),

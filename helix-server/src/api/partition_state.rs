@@ -37,7 +37,11 @@ pub(super) fn of(
         _ => leader.map(|n| BrokerId(n.0)).into_iter().collect(),
     };
     let has_listener = |node| broker.endpoint(image, node, listener).is_some();
-    let offline = image.holders(partition).filter(|r| !broker.is_running(r.node) || !has_listener(r.node));
+    let offline = image.holders(partition).filter(|r| {
+        !broker.is_running(r.node)
+            || !has_listener(r.node)
+            || broker.health().is_offline(r.replica, partition.group)
+    });
     let (error_code, leader) = match leader {
         None => (ResponseError::LeaderNotAvailable.code(), -1),
         Some(node) if has_listener(node) => (errors::NONE, node.0),

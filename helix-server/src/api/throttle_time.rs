@@ -106,6 +106,7 @@ mod tests {
             DeleteAcls DeleteAclsResponse,
             DescribeConfigs DescribeConfigsResponse,
             AlterConfigs AlterConfigsResponse,
+            AlterReplicaLogDirs AlterReplicaLogDirsResponse,
             DescribeLogDirs DescribeLogDirsResponse,
             CreatePartitions CreatePartitionsResponse,
             DeleteGroups DeleteGroupsResponse,

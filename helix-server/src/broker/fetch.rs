@@ -8,6 +8,7 @@ use thiserror::Error;
 
 use super::Broker;
 use crate::entry::ToWal;
+use crate::log_dirs::LogDirs;
 use crate::partition::reader::aborted;
 use crate::partition::reader::records::{self, Stored, Wanted};
 use crate::partition::slices::{SMALL_CHUNK_BYTES, Slice};
@@ -94,19 +95,19 @@ pub(crate) async fn read_together(
     if reading.results.len() == count {
         return reading.results;
     }
-    let wal = broker.wal().clone();
+    let dirs = Arc::clone(broker.dirs());
     let places = Vec::from_iter(reading.reads.iter().map(|read| (Arc::clone(&read.view), read.offset)));
     let env = broker.env().clone();
     let read = move || {
-        let prefetch = |next: Vec<ComingRead>| {
+        let prefetch = |wal: &Wal, next: Vec<ComingRead>, max_bytes: usize| {
             if prefetches && !next.is_empty() {
                 let wal = wal.clone();
                 env.spawn_blocking(move || wal.prefetch(&next, max_bytes as u64));
             }
         };
-        reading.finish(&wal, prefetch)
+        reading.finish(&dirs, prefetch)
     };
-    let results = match on_disk(broker, read).await {
+    let results = match on_disk(broker, places.iter().map(|it| it.0.dir()).collect(), read).await {
         Ok(results) => results,
         Err(why) => return places.iter().map(|(view, _)| Err(why.of(view.group))).collect(),
     };
@@ -134,8 +135,8 @@ pub(crate) async fn with_aborted(
     if let Some(listed) = listed {
         return Ok(Some((slice, listed)));
     }
-    let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
-    let found = on_disk(broker, move || aborted::among(&wal, &view, slice, from)).await;
+    let (wal, group, view) = (broker.wal(view).clone(), view.group, Arc::clone(view));
+    let found = on_disk(broker, vec![view.dir()], move || aborted::among(&wal, &view, slice, from)).await;
     found.map_err(|why| why.of(group))?.map_err(|source| {
         broker.repairs().report_failed_read(&source);
         FetchError::Wal { group, source }
@@ -163,11 +164,19 @@ impl Abandoned {
 /// Reads on a thread that may block. No client waits for a stalled disk: it has to look for the new leader.
 pub(super) async fn on_disk<T: Send + 'static>(
     broker: &Broker,
+    dirs: Vec<usize>,
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Abandoned> {
-    unless_stalled(broker, async { broker.env().spawn_blocking(read).await })
-        .await?
-        .map_err(|_| Abandoned::Stopping)
+    let reading = async move {
+        let mut threads = Vec::new();
+        for dir in &broker.dirs().all()[1..] {
+            if dirs.contains(&dir.number) {
+                threads.push(dir.env.dir_thread().await);
+            }
+        }
+        broker.env().spawn_blocking(move || (read(), threads).0).await
+    };
+    unless_stalled(broker, reading).await?.map_err(|_| Abandoned::Stopping)
 }
 
 pub(crate) async fn unless_stalled<T>(
@@ -232,23 +241,42 @@ impl Reading {
         }
     }
 
-    fn finish(mut self, wal: &Wal, prefetch: impl FnOnce(Vec<ComingRead>)) -> Vec<Result<Slice, FetchError>> {
+    /// A plan for each directory. They share the limit as their reads do.
+    fn plans(
+        &self,
+        dirs: &LogDirs,
+        prefetch: impl Fn(&Wal, Vec<ComingRead>, usize),
+    ) -> Vec<helix_wal::ReadPlan> {
         // The pages of a head lie together anyway.
         let is_in_log =
             |read: &&PartitionRead| !read.view.is_in_tail(read.offset) && read.offset >= read.view.head().end;
-        let on_disk = self.reads[self.results.len()..].iter().filter(is_in_log);
-        let wanted = on_disk.map(|read| read.wanted(read.max_bytes));
-        let plan = records::plan(wal, wanted, self.max_bytes.saturating_sub(self.bytes));
-        let views: FxHashMap<_, _> = self.reads.iter().map(|it| (it.view.group.to_wal(), &it.view)).collect();
-        prefetch(
-            plan.next()
-                .iter()
-                .filter(|it| !views[&it.group].is_in_tail(it.offset.0 as i64))
-                .copied()
-                .collect(),
-        );
+        let on_disk = Vec::from_iter(self.reads[self.results.len()..].iter().filter(is_in_log));
+        let views: FxHashMap<_, _> = on_disk.iter().map(|it| (it.view.group.to_wal(), &it.view)).collect();
+        let plans = dirs.all().iter().map(|dir| {
+            let here = on_disk.iter().filter(|read| read.view.dir() == dir.number);
+            let count = here.clone().count();
+            let share = |bytes: usize| bytes.saturating_mul(count).div_ceil(on_disk.len().max(1));
+            let plan = records::plan(
+                &dir.wal,
+                here.map(|read| read.wanted(read.max_bytes)),
+                share(self.max_bytes.saturating_sub(self.bytes)),
+            );
+            let next = plan.next().iter().filter(|it| !views[&it.group].is_in_tail(it.offset.0 as i64));
+            prefetch(&dir.wal, next.copied().collect(), share(self.max_bytes));
+            plan
+        });
+        plans.collect()
+    }
+
+    fn finish(
+        mut self,
+        dirs: &LogDirs,
+        prefetch: impl Fn(&Wal, Vec<ComingRead>, usize),
+    ) -> Vec<Result<Slice, FetchError>> {
+        let plans = self.plans(dirs, prefetch);
         while let Some((read, max_bytes, at_least_one)) = self.next() {
-            let result = match records::read(wal, &plan, &read.view, read.wanted(max_bytes), at_least_one) {
+            let (wal, plan) = (dirs.wal(&read.view), &plans[read.view.dir()]);
+            let result = match records::read(wal, plan, &read.view, read.wanted(max_bytes), at_least_one) {
                 Ok(Stored::Records(slice)) => Ok(slice),
                 // The view has the new log start by the next read.
                 Ok(Stored::Removed) => Ok(Slice::default()),

@@ -22,7 +22,8 @@ impl Broker {
     pub(crate) async fn trim_while_full(&self) {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if self.fitness(self.node()) != Fitness::Full {
+            let (health, me) = (self.health().view(), self.parts.cluster.own_disk());
+            if !health.has_full_replicas(me) {
                 continue;
             }
             for leader in self
@@ -32,7 +33,9 @@ impl Broker {
                 .collect::<Vec<_>>()
             {
                 let led = self.leaders().groups_of(leader.replica).into_iter();
-                let followed = Vec::from_iter(led.filter(|group| self.partition(*group).is_some()));
+                let followed = Vec::from_iter(led.filter(|group| {
+                    self.partition(*group).is_some() && health.of_replica(me, *group).fitness == Fitness::Full
+                }));
                 for groups in followed.chunks(GROUPS_PER_REQUEST) {
                     self.follow_log_starts(leader.node, groups).await;
                 }

@@ -29,6 +29,7 @@ use crate::env::clock::Reading;
 use crate::ids::NodeId;
 use crate::ops::readiness::ReadyClock;
 use crate::ordered::CollectOrdered;
+use crate::partition::reader::stored_bytes;
 use crate::partition::table::PartitionTable;
 use crate::peers::control::ControlMessage;
 use crate::peers::hello::Protocol;
@@ -40,6 +41,9 @@ use crate::versioned::{self, VersionedError};
 /// The number of election timeouts after which a leadership transfer has failed. The leader gives up after
 /// one, and an election that the other replica started at the last moment takes at most two.
 const TRANSFER_ELECTION_TIMEOUTS: u32 = 3;
+
+/// One group without a majority must not hold up the answer for others.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request to another node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +103,9 @@ pub(super) enum LaterRequest {
     Stopping(ReplicaId, helix_raft::Incarnation),
     // From `Protocol::DIGESTS` on.
     LeadersDigest(ReplicaId),
+    // From `Protocol::LOG_DIRS` on.
+    Impaired,
+    Refill(ReplicaId, Vec<GroupId>),
 }
 
 /// Their version byte.
@@ -297,7 +304,11 @@ impl LeaderRequests {
     pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
         let protocol = self.shared.cluster.protocol_with(node);
         if protocol >= Protocol::STORES {
-            let (report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
+            let (mut report, reading, store): (HealthReport, _, _) =
+                self.ask(node, LaterRequest::HealthWithStore, until).await?;
+            if report.findings.iter().any(|it| it.is_of_log_dir()) {
+                report.impaired = Arc::new(self.ask(node, LaterRequest::Impaired, until).await?);
+            }
             return Some((HealthReport { store, ..report }, reading));
         }
         (protocol >= Protocol::CONDITIONS).then_some(())?;
@@ -426,9 +437,43 @@ impl LeaderRequests {
                 versioned::encode(&())
             }
             LaterRequest::LeadersDigest(disk) => versioned::encode(&self.shared.leaders.digest_of(disk)),
+            LaterRequest::Impaired => versioned::encode(&*self.shared.cluster.health().view().own.impaired),
+            LaterRequest::Refill(disk, groups) => {
+                versioned::encode(&self.consent_to_refills(disk, groups).await)
+            }
             LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),
             LaterRequest::LogStarts(groups) => versioned::encode(&self.log_starts(groups).await),
         }
+    }
+
+    /// Those of these offline replicas whose logs their leader can do without, with the size of each.
+    pub(crate) async fn ask_to_refill(
+        &self,
+        leader: NodeId,
+        groups: Vec<GroupId>,
+        until: Instant,
+    ) -> Vec<(GroupId, u64)> {
+        if self.shared.cluster.protocol_with(leader) < Protocol::LOG_DIRS {
+            return Vec::new();
+        }
+        self.ask(leader, LaterRequest::Refill(self.shared.cluster.own_disk(), groups), until)
+            .await
+            .unwrap_or_default()
+    }
+
+    /// The replicas that ask are silent, so they confirm nothing.
+    async fn consent_to_refills(&self, disk: ReplicaId, groups: Vec<GroupId>) -> Vec<(GroupId, u64)> {
+        let RequestContext { partitions, shards, gauge, .. } = &*self.shared;
+        let consent = async |group| {
+            let view = partitions.get(group)?;
+            let epoch = view.leadership().epoch;
+            let confirmed =
+                tokio::time::timeout(CONFIRM_TIMEOUT, shards.confirm_leadership(group, epoch)).await;
+            let is_given = planted("refill-without-majority")
+                || (confirmed == Ok(true) && shards.consent_to_refill(group, epoch, disk).await);
+            is_given.then(|| (group, stored_bytes(gauge.dirs.wal(&view), &view).unwrap_or(0)))
+        };
+        join_all(groups.into_iter().map(consent)).await.into_iter().flatten().collect()
     }
 
     /// Objects are deleted on this answer. So it comes from a confirmed leader, and is on its disk.
@@ -442,11 +487,12 @@ impl LeaderRequests {
             (leadership.serving
                 && log_start > 0
                 && self.shared.shards.confirm_leadership(group, leadership.epoch).await)
-                .then_some((group, (leadership.epoch, log_start)))
+                .then_some((view.dir(), (group, (leadership.epoch, log_start))))
         };
         let found = join_all(groups.into_iter().map(confirmed)).await;
-        let is_synced = self.shared.tier.sync_log().await.is_ok();
-        found.into_iter().flatten().filter(|_| is_synced).collect_map()
+        let synced =
+            join_all(self.shared.tier.dirs.all().iter().map(|dir| dir.sync()).collect::<Vec<_>>()).await;
+        found.into_iter().flatten().filter(|(dir, _)| synced[*dir].is_ok()).map(|(_, it)| it).collect_map()
     }
 
     /// Asks a node, which may be this one; `None` without a response in time.

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_raft::GroupId;
-use helix_wal::Wal;
 use serde::{Deserialize, Serialize};
 
 use crate::config::live::LiveConfig;
 use crate::controller::image::ClusterImage;
 use crate::controller::room::{Allotment, Room};
 use crate::ids::NodeId;
+use crate::log_dirs::LogDirs;
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::stored_bytes;
 use crate::partition::table::PartitionTable;
@@ -69,7 +69,8 @@ pub(crate) fn allot(image: &ClusterImage, loads: &Loads) -> Allotment {
 
 /// Measures the load of this node.
 pub(crate) struct LoadGauge {
-    pub(crate) wal: Wal,
+    pub(crate) node: NodeId,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) repairs: Repairs,
@@ -85,16 +86,18 @@ impl std::fmt::Debug for LoadGauge {
 impl LoadGauge {
     pub(super) async fn measure(&self, shards: &Shards, image: &ClusterImage, detail: Detail) -> DiskLoad {
         let (views, config) = (self.partitions.all(), self.config.get());
-        let mut sizes: Vec<(GroupId, u64)> =
-            views.iter().map(|view| (view.group, stored_bytes(&self.wal, view).unwrap_or(0))).collect();
+        let mut sizes: Vec<(GroupId, u64)> = views
+            .iter()
+            .map(|view| (view.group, stored_bytes(self.dirs.wal(view), view).unwrap_or(0)))
+            .collect();
         let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
-        let free_bytes = self.wal.disk_space().map_or(0, |space| space.free_bytes);
-        let room = Room::of(
-            self.wal.stats().disk_bytes,
-            free_bytes,
-            config.disk_reserve_bytes,
-            config.wal_segment_bytes,
-        );
+        // The others are measured each second, on threads that may hang.
+        let _or_no_room = self.dirs.measure(self.dirs.primary(), &config);
+        let me = image.broker(self.node).map(|it| it.replica);
+        let arriving = image.moves().iter().filter(|(_, one)| me.is_some_and(|me| one.adds(me)));
+        let room = self
+            .dirs
+            .room(&config, arriving.filter_map(|(group, _)| Some(self.partitions.get(group)?.dir())));
         let is_moving = |group: &GroupId| image.moves().of(*group).is_some();
         sizes.retain(|(group, _)| detail == Detail::Sizes || is_moving(group));
         sizes.sort_unstable_by_key(|(group, bytes)| (u64::MAX - bytes, *group));

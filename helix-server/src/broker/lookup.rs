@@ -41,7 +41,7 @@ pub async fn first_at_or_after(
     target_ms: i64,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
     loop {
-        let trimmed = trimmed_end(broker.wal(), view);
+        let trimmed = trimmed_end(broker.wal(view), view);
         if let Some(found) = first_in_store(broker, view, trimmed, target_ms).await? {
             return Ok(Some(found));
         }
@@ -50,7 +50,7 @@ pub async fn first_at_or_after(
         })
         .await;
         // A trim may have taken records that neither search has seen.
-        if trimmed == trimmed_end(broker.wal(), view) {
+        if trimmed == trimmed_end(broker.wal(view), view) {
             return found;
         }
     }
@@ -65,7 +65,7 @@ pub async fn of_max_timestamp(
     view: &Arc<PartitionView>,
 ) -> Result<Option<TimestampedOffset>, FetchError> {
     let mut best = search(broker, view, by_time::of_max_timestamp).await?;
-    let (trimmed, log_start) = (trimmed_end(broker.wal(), view), view.log_start());
+    let (trimmed, log_start) = (trimmed_end(broker.wal(view), view), view.log_start());
     let segments = first_and_newest(view.segments().up_to(trimmed), |it| it.max_timestamp_ms);
     for segment in segments {
         if best.is_some_and(|it| it.timestamp_ms > segment.max_timestamp_ms) {
@@ -165,14 +165,15 @@ async fn on_blocking_thread<T: Send + 'static>(
     threads: &Budget,
     work: impl FnOnce(&Wal, &PartitionView) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, FetchError> {
-    let (wal, group, view) = (broker.wal().clone(), view.group, Arc::clone(view));
+    let (wal, group, view) = (broker.wal(view).clone(), view.group, Arc::clone(view));
     let permit = unless_stalled(broker, threads.acquire(1)).await.map_err(|why| why.of(group))?;
+    let (dirs, permit) = (vec![view.dir()], broker.dirs().of(&view).lend(permit));
     let search = move || {
         // The thread continues if the caller gives up, so it must keep the permit.
         let _permit = permit;
         work(&wal, &view)
     };
-    on_disk(broker, search)
+    on_disk(broker, dirs, search)
         .await
         .map_err(|why| why.of(group))?
         .inspect_err(|error| broker.repairs().report_failed_read(error))

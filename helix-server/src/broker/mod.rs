@@ -59,6 +59,7 @@ use crate::controller::image::{ClusterImage, TopicImage};
 use crate::durable::founded::FoundedCluster;
 use crate::env::Env;
 use crate::ids::{ClusterId, NodeId};
+use crate::log_dirs::LogDirs;
 use crate::ops::conditions::Fitness;
 use crate::ops::metrics::Metrics;
 use crate::partition::append_request::{
@@ -139,7 +140,7 @@ pub(crate) struct BrokerParts {
     pub(crate) producer_ids: ProducerIds,
     /// The index up to which the image includes the metadata.
     pub(crate) metadata_applied: watch::Receiver<Index>,
-    pub(crate) wal: Wal,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) repairs: Repairs,
     pub(crate) leader_requests: LeaderRequests,
     pub(crate) user_calls: UserCalls,
@@ -241,8 +242,12 @@ impl Broker {
         &self.parts.producer_ids
     }
 
-    pub(crate) fn wal(&self) -> &Wal {
-        &self.parts.wal
+    pub(crate) fn dirs(&self) -> &Arc<LogDirs> {
+        &self.parts.dirs
+    }
+
+    pub(crate) fn wal(&self, view: &PartitionView) -> &Wal {
+        self.parts.dirs.wal(view)
     }
 
     pub(crate) fn tier(&self) -> &Arc<Tier> {
@@ -360,7 +365,11 @@ impl Broker {
             .ok()
             .and_then(|number| topic.partitions.get(number))
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
-        let view = self.partition(partition.group).ok_or(ResponseError::NotLeaderOrFollower)?;
+        let view =
+            self.partition(partition.group).ok_or_else(|| match self.dirs().is_offline(partition.group) {
+                true => ResponseError::KafkaStorageError,
+                false => ResponseError::NotLeaderOrFollower,
+            })?;
         let leadership = view.leadership();
         if current_leader_epoch >= 0 {
             if current_leader_epoch < leadership.epoch {
@@ -375,7 +384,8 @@ impl Broker {
 
     /// The number of stored pieces that belong to no head. Only running passes and fills should have any.
     pub fn loose_pieces(&self) -> usize {
-        crate::partition::reader::head::loose_pieces(self.wal(), &self.parts.partitions.all())
+        let views = self.parts.partitions.all();
+        self.dirs().online().map(|dir| crate::partition::reader::head::loose_pieces(&dir.wal, &views)).sum()
     }
 
     /// A partition replica of this node, unless it still waits for its history.

@@ -28,16 +28,17 @@ impl Broker {
             return first;
         }
         let Some(known) = self.leaders().get(partition.group) else { return first };
-        let is_healthy = |it: &&ReplicaAssignment| match self.health().fitness(it.replica) {
-            // A node that has just recovered keeps its leaderships.
-            fitness if known.leader == Some(it.replica) => fitness <= Fitness::Recovered,
-            fitness => {
-                fitness <= worst
-                    && known.in_sync.contains(&it.replica)
-                    && self.is_alive(it.node)
-                    && !self.lacks_store(it.replica, topic, partition.group)
-            }
-        };
+        let is_healthy =
+            |it: &&ReplicaAssignment| match self.health().replica_fitness(it.replica, partition.group) {
+                // A node that has just recovered keeps its leaderships.
+                fitness if known.leader == Some(it.replica) => fitness <= Fitness::Recovered,
+                fitness => {
+                    fitness <= worst
+                        && known.in_sync.contains(&it.replica)
+                        && self.is_alive(it.node)
+                        && !self.lacks_store(it.replica, topic, partition.group)
+                }
+            };
         let (image, healthy) = (self.image(), partition.replicas.iter().filter(is_healthy));
         racks.best(healthy.map(|it| (*it, image.rack_of(it.node)))).or(first)
     }

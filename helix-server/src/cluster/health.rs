@@ -1,13 +1,13 @@
 //! The conditions of all nodes, as this one knows them. `node/health` publishes them. Handovers, placement,
 //! healing and everything that operators see read them here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use helix_raft::ReplicaId;
+use helix_raft::{GroupId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use super::stores::Stores;
@@ -31,6 +31,16 @@ pub(crate) struct HealthReport {
     /// It travels beside the rest, from `Protocol::STORES` on.
     #[serde(skip)]
     pub(crate) store: Option<StoreReport>,
+    /// It is requested only if a finding concerns a log directory.
+    #[serde(skip)]
+    pub(crate) impaired: Arc<Impaired>,
+}
+
+/// The replicas of a node whose own log directory is in trouble.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Impaired {
+    pub(crate) offline: BTreeSet<GroupId>,
+    pub(crate) full: BTreeSet<GroupId>,
 }
 
 /// What a node has sent to the others in the last 20 s.
@@ -45,6 +55,7 @@ pub(crate) struct Traffic {
 #[must_use]
 pub fn read_health_report(bytes: &[u8]) -> Vec<String> {
     drop(versioned::decode::<(HealthReport, Reading, Option<StoreReport>)>(bytes));
+    drop(versioned::decode::<Impaired>(bytes));
     let (report, _): (HealthReport, Reading) = versioned::decode(bytes).unwrap_or_default();
     report.findings.iter().map(ToString::to_string).collect()
 }
@@ -64,10 +75,35 @@ pub(crate) struct HealthView {
     pub(crate) stores: Stores,
     /// Of the nodes that this one reaches, itself included.
     pub(crate) nodes: BTreeMap<ReplicaId, NodeHealth>,
+    /// Of those among them that have any.
+    pub(crate) impaired: BTreeMap<ReplicaId, Arc<Impaired>>,
     pub(crate) findings: Vec<Finding>,
 }
 
 impl HealthView {
+    /// That of its node, or worse because of its log directory.
+    pub(crate) fn of_replica(&self, disk: ReplicaId, group: GroupId) -> NodeHealth {
+        let node = self.of(disk);
+        match self.impaired.get(&disk) {
+            Some(it) if it.offline.contains(&group) => {
+                NodeHealth { fitness: Fitness::Stalled, can_take_over: false, ..node }
+            }
+            Some(it) if it.full.contains(&group) => {
+                NodeHealth { fitness: node.fitness.max(Fitness::Full), ..node }
+            }
+            _ => node,
+        }
+    }
+
+    pub(crate) fn stores_records(&self, disk: ReplicaId, group: GroupId) -> bool {
+        self.nodes.contains_key(&disk) && self.of_replica(disk, group).fitness.stores_records()
+    }
+
+    pub(crate) fn has_full_replicas(&self, disk: ReplicaId) -> bool {
+        self.of(disk).fitness == Fitness::Full
+            || self.impaired.get(&disk).is_some_and(|it| !it.full.is_empty())
+    }
+
     pub(crate) fn of(&self, disk: ReplicaId) -> NodeHealth {
         self.nodes.get(&disk).copied().unwrap_or_default()
     }
@@ -110,6 +146,14 @@ impl Health {
 
     pub(crate) fn fitness(&self, disk: ReplicaId) -> Fitness {
         self.view.load().of(disk).fitness
+    }
+
+    pub(crate) fn replica_fitness(&self, disk: ReplicaId, group: GroupId) -> Fitness {
+        self.view.load().of_replica(disk, group).fitness
+    }
+
+    pub(crate) fn is_offline(&self, disk: ReplicaId, group: GroupId) -> bool {
+        self.view.load().impaired.get(&disk).is_some_and(|it| it.offline.contains(&group))
     }
 
     pub(crate) fn publish(&self, view: HealthView, stalls: Stalls) {

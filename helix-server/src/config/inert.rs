@@ -119,11 +119,10 @@ pub(super) static INERT: &[InertGroup] = &[
         ],
     },
     InertGroup {
-        why: "only moves between nodes are throttled, by helix.move.bytes.per.second",
+        why: "only moves are throttled, by helix.move.bytes.per.second",
         properties: &[
             fixed("alter.log.dirs.replication.quota.window.num", Int),
             fixed("alter.log.dirs.replication.quota.window.size.seconds", Int),
-            alterable("replica.alter.log.dirs.io.max.bytes.per.second", Long),
             fixed("replication.quota.window.num", Int),
             fixed("replication.quota.window.size.seconds", Int),
         ],
@@ -335,7 +334,6 @@ pub(super) static INERT: &[InertGroup] = &[
     InertGroup {
         why: "the partitions of a node share one log, which has its own settings (`helix.wal.*`)",
         properties: &[
-            fixed("log.dir.failure.timeout.ms", Long),
             fixed("log.flush.offset.checkpoint.interval.ms", Int),
             fixed("log.flush.scheduler.interval.ms", Long),
             fixed("log.flush.start.offset.checkpoint.interval.ms", Int),

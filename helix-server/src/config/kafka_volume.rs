@@ -13,7 +13,7 @@ use super::note::Note;
 /// A file in a data directory that began with such variables. Others keep the settings that they have had.
 pub(crate) const MARK: &str = "kafka-variables";
 /// Every node's directory has this file, and Kafka's have the next.
-const OF_HELIX: &str = "state";
+pub(super) const OF_HELIX: &str = "state";
 const OF_KAFKA: &str = "meta.properties";
 const USUAL_PLACES: [&str; 4] =
     ["/var/lib/kafka/data", "/bitnami/kafka/data", "/tmp/kraft-combined-logs", "/tmp/kafka-logs"];
@@ -27,7 +27,8 @@ fn is_directory(given: &Given) -> bool {
 }
 
 fn has(directory: &Given, file: &str) -> bool {
-    Path::new(&directory.value).join(file).exists()
+    let mut paths = super::log_dirs::entries(&directory.value).chain([&*directory.value]);
+    paths.any(|path| Path::new(path).join(file).exists())
 }
 
 /// What the variables add to `given`, and whether they count.
@@ -43,8 +44,14 @@ pub(super) fn take(variables: &[(String, String)], given: &[Given], is_dev: bool
     };
     let mut found = kafka_variables::read(variables, &rustix::system::uname().nodename().to_string_lossy());
     let named = found.given.extract_if(.., |it| is_directory(it)).last();
-    let (mounts, is_settled) =
-        (mounts(), is_dev || own.source > Source::File || has(own, OF_HELIX) || has(of_image, OF_HELIX));
+    let (mounts, is_settled) = (
+        mounts(),
+        is_dev
+            || own.source > Source::File
+            || own.value.contains(',')
+            || has(own, OF_HELIX)
+            || has(of_image, OF_HELIX),
+    );
     let directory = if is_settled { own.clone() } else { choose(own, named.as_ref(), &mounts) };
     let is_elsewhere = directory != *own;
     let counts = is_dev || !has(&directory, OF_HELIX) || has(&directory, MARK);
@@ -125,7 +132,7 @@ fn choose(own: &Given, named: Option<&Given>, mounts: &[PathBuf]) -> Given {
 
 fn unfit(directory: &Given) -> Option<ConfigError> {
     let (path, user) = (&directory.value, rustix::process::geteuid().as_raw());
-    let existing = Path::new(path).ancestors().find(|it| it.exists())?;
+    let existing = Path::new(super::log_dirs::entries(path).next()?).ancestors().find(|it| it.exists())?;
     let reason = if has(directory, OF_KAFKA) {
         format!(
             "{path} has Kafka's files, which Helix can't read: mount an empty volume, and copy the topics with `helix-server mirror`"

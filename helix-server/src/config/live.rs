@@ -149,7 +149,7 @@ static SHOWN_SETTINGS: &[ShownSetting] = &[
         kind: ConfigKind::String,
         doc: "Where everything is stored (`--data-dir`).",
         flag: "data-dir",
-        value: |config| Some(config.data_dir.display().to_string()),
+        value: |config| Some(Vec::from_iter(config.log_dirs().map(|it| it.to_string_lossy())).join(",")),
     },
     ShownSetting {
         name: "node.id",

@@ -74,6 +74,11 @@ impl BrokerConfig {
         wanted.max(2 * self.wal_background_sync_bytes)
     }
 
+    /// The sockets that further connections take: two lanes in both directions.
+    pub(crate) fn further_peer_sockets(&self, shards: usize, nodes: usize) -> u64 {
+        (4 * (self.peer_connections(shards) - 1) * nodes.saturating_sub(1)) as u64
+    }
+
     /// The connections for entries to each other node.
     pub(crate) fn peer_connections(&self, shards: usize) -> usize {
         match self.number("helix.peer.connections") {

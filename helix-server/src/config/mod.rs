@@ -32,6 +32,7 @@ pub mod kind;
 pub(crate) mod leader_racks;
 pub mod listeners;
 pub mod live;
+mod log_dirs;
 pub(crate) mod log_filter;
 pub mod memory;
 pub mod moves;

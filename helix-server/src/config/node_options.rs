@@ -2,6 +2,7 @@
 //! break their code. Add new settings here, and reach them through `BrokerConfig::node_options`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use super::address::HostPort;
 use super::connection_limits::ConnectionLimits;
@@ -33,6 +34,15 @@ pub(super) struct NodeOptions {
     pub(super) restored_from: Option<String>,
     /// `helix.standby.of`.
     pub(super) standby_of: Option<String>,
+    pub(super) secondary_dirs: Vec<PathBuf>,
+    /// `cordoned.log.dirs`.
+    pub(super) cordoned_dirs: String,
+    /// `helix.log.dirs.lost`.
+    pub(super) lost_dirs: Vec<u32>,
+    /// `log.dir.failure.timeout.ms`.
+    pub(super) dir_failure_timeout_ms: Option<i64>,
+    /// `replica.alter.log.dirs.io.max.bytes.per.second`.
+    pub(super) dir_move_rate: Option<i64>,
     pub(super) connections: ConnectionLimits,
     /// Whether the variables of Kafka's images count.
     pub(super) takes_kafka_variables: bool,

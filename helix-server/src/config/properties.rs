@@ -195,9 +195,80 @@ macro_rules! properties {
             CONNECTIONS_OVERRIDES,
             CONNECTION_RATE,
             LOGIN_DELAY,
+            CORDONED_DIRS,
+            LOST_DIRS,
+            DIR_FAILURE_TIMEOUT,
+            DIR_MOVE_RATE,
         ];
     };
 }
+
+const CORDONED_DIRS: Property = Property {
+    name: "cordoned.log.dirs",
+    doc: "Entries of `log.dirs` that get [no new replicas](disks.md#remove-a-disk), or `*` for all.",
+    type_name: "a list of paths",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::List,
+    dynamic: true,
+    set: |config, text, _| {
+        text.clone_into(&mut config.node_options_mut().cordoned_dirs);
+        Ok(())
+    },
+    show: |config| config.node_options().cordoned_dirs.clone(),
+};
+
+const LOST_DIRS: Property = Property {
+    name: "helix.log.dirs.lost",
+    doc: "The ids of log directories that are [gone for good](disks.md#replace-a-disk). Their replicas start \
+          empty, so records that no other node has are lost.",
+    type_name: "a list of ids",
+    unit: "",
+    range: None,
+    narrow_kind: ConfigKind::List,
+    dynamic: false,
+    set: |config, text, _| {
+        let ids = text.split([',', ' ']).filter(|it| !it.is_empty()).map(|it| u32::from_str_radix(it, 16));
+        let expected = |_| "ids of log directories as `cluster health` shows them, such as 9f3c07b2";
+        config.node_options_mut().lost_dirs = ids.collect::<Result<_, _>>().map_err(expected)?;
+        Ok(())
+    },
+    show: |config| {
+        Vec::from_iter(config.node_options().lost_dirs.iter().map(|id| format!("{id:08x}"))).join(",")
+    },
+};
+
+const DIR_FAILURE_TIMEOUT_MS: i64 = 30_000;
+const DIR_FAILURE_TIMEOUT: Property = Property {
+    name: "log.dir.failure.timeout.ms",
+    doc: "A secondary log directory that doesn't respond for this long, but at least for 6 s, \
+          [goes offline](disks.md#when-a-disk-fails).",
+    type_name: <i64 as Value>::TYPE,
+    unit: "ms",
+    range: Some(i64::MIN..=i64::MAX),
+    narrow_kind: ConfigKind::Long,
+    dynamic: false,
+    set: |config, text, range| {
+        let ms = Some(i64::read(text, range)?).filter(|ms| *ms != DIR_FAILURE_TIMEOUT_MS);
+        config.node_options_mut().dir_failure_timeout_ms = ms;
+        Ok(())
+    },
+    show: |config| config.dir_failure_timeout_ms().show(),
+};
+
+const DIR_MOVE_RATE: Property = Property {
+    name: "replica.alter.log.dirs.io.max.bytes.per.second",
+    doc: "The most that a node copies between its log directories. By default `helix.move.bytes.per.second`.",
+    type_name: <Option<i64> as Value>::TYPE,
+    unit: "bytes/s",
+    range: Some(i64::MIN..=i64::MAX),
+    narrow_kind: ConfigKind::Long,
+    dynamic: true,
+    set: |config, text, range| {
+        Value::read(text, range).map(|rate| config.node_options_mut().dir_move_rate = rate)
+    },
+    show: |config| config.node_options().dir_move_rate.show(),
+};
 
 const USUAL_PREFIX: &str = "dlq.";
 const DEAD_LETTER_PREFIX: Property = Property {
@@ -857,6 +928,10 @@ impl BrokerConfig {
 
     pub(crate) fn scrub_interval_ms(&self) -> i64 {
         self.node_options().scrub_interval_ms.unwrap_or(SCRUB_INTERVAL_MS)
+    }
+
+    pub(super) fn dir_failure_timeout_ms(&self) -> i64 {
+        self.node_options().dir_failure_timeout_ms.unwrap_or(DIR_FAILURE_TIMEOUT_MS)
     }
 
     fn heal_after_ms(&self) -> i64 {

@@ -100,6 +100,7 @@ impl Gathered {
         };
         reader.raw.image_data_dir = overridden_by_file(&given, "data-dir").map(PathBuf::from);
         reader.broker.node_options_mut().takes_kafka_variables = takes_kafka_variables;
+        reader.broker.node_options_mut().secondary_dirs = translated.secondary_dirs;
         reader.raw.listeners = translated.listeners;
         reader.raw.listener_name = translated.listener_name;
         for given in &given {

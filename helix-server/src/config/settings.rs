@@ -62,6 +62,11 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
+    /// The data directory, and then the other entries of `log.dirs`.
+    pub(crate) fn log_dirs(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.data_dir].into_iter().chain(self.broker.secondary_dirs())
+    }
+
     /// `--cluster-id`.
     pub(crate) const fn cluster_id(&self) -> Option<ClusterId> {
         self.broker.node_options().cluster_id

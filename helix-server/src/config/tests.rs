@@ -364,7 +364,7 @@ fn the_nodes_of_a_kafka_cluster_become_peers() {
 #[test]
 fn settings_that_cannot_be_translated_are_refused_with_a_reason() {
     let refusal = |line: &str| properties(&format!("{KAFKAS}{line}\n")).expect_err("refused").to_string();
-    assert!(refusal("log.dirs=/a,/b").contains("one directory"));
+    assert!(refusal("log.dirs=,").contains("one directory"));
     assert!(refusal("process.roles=controller").contains("broker and controller"));
     assert!(refusal("authorizer.class.name=com.example.Authorizer").contains("only Kafka's own rules"));
     assert!(refusal("super.users=User:admin").contains("without authorizer.class.name"));

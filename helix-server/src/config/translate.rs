@@ -2,6 +2,7 @@
 //! cluster.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use super::address::{HostPort, parse_peers};
 use super::java_security::{OPEN_PEERS, Protection};
@@ -30,7 +31,7 @@ pub(super) const TRANSLATED: &[(&str, &str)] = &[
         "the same for clients: `--listen` is a single `PLAINTEXT` listener; the controller listener is `--peer-listen`",
     ),
     ("log.dir", "`--data-dir`"),
-    ("log.dirs", "`--data-dir`"),
+    ("log.dirs", "`--data-dir`, or [several directories](disks.md)"),
     (
         "log.message.timestamp.difference.max.ms",
         "`log.message.timestamp.before.max.ms` and `log.message.timestamp.after.max.ms`",
@@ -48,6 +49,7 @@ const KAFKA_PORT: u16 = 9092;
 /// Kafka's settings under Helix's names.
 #[derive(Debug, Default)]
 pub(super) struct Translation {
+    pub(super) secondary_dirs: Vec<PathBuf>,
     pub(super) given: Vec<Given>,
     pub(super) notes: Vec<Note>,
     pub(super) problems: Vec<ConfigError>,
@@ -134,11 +136,19 @@ impl<'a> Translator<'a> {
 
     fn directories(&mut self) {
         let Some(given) = self.find("log.dirs").or_else(|| self.find("log.dir")) else { return };
-        let directories: Vec<&str> = given.value.split(',').map(str::trim).collect();
+        let mut directories = Vec::from_iter(super::log_dirs::entries(&given.value));
         match directories[..] {
-            [directory] => self.set(given, "data-dir", directory),
-            _ if self.find("data-dir").is_some() => {}
-            _ => self.refuse(given, "Helix stores everything in one directory: give a single one"),
+            [directory] if !given.value.contains(',') => self.set(given, "data-dir", directory),
+            _ if self.find("data-dir").is_some() => self.note(given, "ignored, because --data-dir is set"),
+            [] => self.refuse(given, "name at least one directory"),
+            _ => {
+                // The primary directory keeps its role wherever it is listed or mounted.
+                let primary = directories
+                    .iter()
+                    .position(|it| Path::new(it).join(super::kafka_volume::OF_HELIX).exists());
+                self.set(given, "data-dir", directories.remove(primary.unwrap_or(0)));
+                self.out.secondary_dirs = directories.into_iter().map(PathBuf::from).collect();
+            }
         }
     }
 

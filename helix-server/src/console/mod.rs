@@ -23,6 +23,7 @@ mod health;
 mod held;
 mod history;
 mod lag;
+mod log_dirs;
 mod login;
 mod members;
 mod messages;

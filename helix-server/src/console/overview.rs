@@ -2,15 +2,14 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use helix_wal::DiskSpace;
-use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 
 use super::alarms::{Alarm, Findings};
 use super::health::Nodes;
+use super::log_dirs::{self, Disk};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use super::{Console, stuck, transactions};
@@ -23,10 +22,7 @@ use crate::ops::journal::RackRates;
 use crate::ops::move_report::MoveReport;
 use crate::security::acl::{CLUSTER, Operation, ResourceKind};
 
-const LOG_DIRS_VERSION: i16 = 4;
 const MAX_MOVES: usize = 20;
-/// How long other nodes may take to respond. The page shows the rest without them.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
@@ -56,12 +52,6 @@ struct NodeRow {
     replicas: usize,
     disk: Option<Disk>,
     rack_rates: Option<RackRates>,
-}
-
-#[derive(Debug, Clone, Copy, Serialize)]
-struct Disk {
-    total_bytes: u64,
-    free_bytes: u64,
 }
 
 /// What is counted over all partitions.
@@ -183,7 +173,13 @@ async fn nodes(
         let is_alive = viewer.broker().is_alive(broker.node);
         let (leaders, replicas) = places.get(&broker.node).copied().unwrap_or_default();
         let (disk, rack_rates) = match is_alive && sees_cluster {
-            true => join(disk(viewer, broker.node), reports::rack_rates(&viewer.services, broker.node)).await,
+            true => {
+                join(
+                    log_dirs::fullest(viewer, broker.node),
+                    reports::rack_rates(&viewer.services, broker.node),
+                )
+                .await
+            }
             false => (None, None),
         };
         NodeRow {
@@ -200,16 +196,4 @@ async fn nodes(
         }
     });
     join_all(rows).await
-}
-
-async fn disk(viewer: &Viewer, node: NodeId) -> Option<Disk> {
-    // An empty list of topics leaves only the disk itself.
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-    let asked = tokio::time::timeout(RESPONSE_TIMEOUT, viewer.call_on(node, LOG_DIRS_VERSION, &request));
-    let response = asked.await.ok()?.ok()?;
-    let disk = response.results.first().filter(|disk| disk.error_code == 0)?;
-    Some(Disk {
-        total_bytes: disk.total_bytes.try_into().ok()?,
-        free_bytes: disk.usable_bytes.try_into().ok()?,
-    })
 }

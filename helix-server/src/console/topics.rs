@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::alarms::Alarm;
 use super::configs::{self, Config};
 use super::health::Nodes;
+use super::log_dirs::{self, LogDirRow};
 use super::pages::{Order, Page, Wanted};
 use super::refusal::Refusal;
 use super::transactions;
@@ -104,6 +105,8 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
 pub(super) struct Disks {
     /// `None` for a node that doesn't tell.
     nodes: BTreeMap<NodeId, Option<DiskUse>>,
+    /// Of the nodes that have several.
+    log_dirs: Vec<LogDirRow>,
     /// The largest first.
     topics: Page<TopicRow>,
 }
@@ -112,7 +115,14 @@ pub(super) async fn disks(viewer: &Viewer, wanted: Wanted) -> Result<Disks, Refu
     viewer.check_cluster()?;
     let usage = ClusterUse::ask(viewer).await;
     let topics = rows(viewer, &usage, &Wanted { sort: Order::Size, ..wanted });
-    Ok(Disks { nodes: usage.disks, topics })
+    let reporting = usage.disks.iter().filter(|it| it.1.is_some());
+    let all =
+        futures_util::future::join_all(Vec::from_iter(reporting.map(|it| log_dirs::of(viewer, *it.0)))).await;
+    Ok(Disks {
+        nodes: usage.disks,
+        log_dirs: all.into_iter().filter(|it| it.len() > 1).flatten().collect(),
+        topics,
+    })
 }
 
 /// Asks for a topic and a page of its partitions.
@@ -185,7 +195,7 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             oldest: best.map(|best| best.oldest),
             newest: best.map(|best| best.newest),
             bytes: best.filter(|_| sees_cluster).map(|best| best.bytes),
-            compaction: view.and_then(|view| dirt::report(viewer.broker().wal(), &view, level)),
+            compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view, level)),
             tiering: tiers.get(&partition.group).cloned(),
         }
     });

@@ -70,7 +70,7 @@ pub(crate) struct Answer {
 pub(crate) enum TakeoverError {
     #[error(
         "the replica on node {0} has not answered, and may hold more: start that node with this release, with an \
-         empty data directory if its disk is lost"
+         empty data directory if its disk is lost. If it has lost one of several, use helix.log.dirs.lost"
     )]
     NoAnswer(NodeId),
     #[error("the replica on node {0} holds more: run the command there")]

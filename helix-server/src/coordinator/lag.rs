@@ -110,7 +110,7 @@ pub(crate) async fn written_at_here(broker: &Arc<Broker>, places: Vec<Place>) ->
     let reading = Arc::clone(broker);
     let written = move |(group, offset): Place| {
         let view = reading.partition(group)?;
-        Some(((group, offset), by_time::written_ms(reading.wal(), &view, offset.max(view.log_start()))?))
+        Some(((group, offset), by_time::written_ms(reading.wal(&view), &view, offset.max(view.log_start()))?))
     };
     let read = move || places.into_iter().take(MAX_PLACES).filter_map(written).collect();
     broker.env().spawn_blocking(read).await.unwrap_or_default()
@@ -125,7 +125,7 @@ async fn empty_end(broker: &Broker, view: &Arc<PartitionView>) -> Option<Range<i
     let log_start = view.log_start();
     let known = Some(view.empty_end().clone()).filter(|known| (log_start..=end).contains(&known.end));
     let known = known.unwrap_or(log_start..log_start);
-    let trimmed = trimmed_end(broker.wal(), view).min(end);
+    let trimmed = trimmed_end(broker.wal(view), view).min(end);
     let remote_end = view.segments().up_to(trimmed).map(|it| it.records_end).rfind(|end| *end > 0);
     let known = if known.end < trimmed { remote_end.unwrap_or(0).max(log_start)..trimmed } else { known };
     let mut search = Search::new(known.end..end);

@@ -29,7 +29,22 @@ pub fn find_loss(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<Option<Loss
 
 /// An earlier release may have run since the inventory was written.
 fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
-    Ok(whole_file::read(directory, STATE_FILE)?.is_some_and(|stored| state::keeps_inventory(&stored)))
+    match whole_file::read(directory, STATE_FILE)? {
+        Some(stored) => Ok(state::keeps_inventory(&stored)),
+        None => Ok(whole_file::read(directory, super::layout::IDENTITY_FILE)?.is_some()),
+    }
+}
+
+/// Like [`check`], for a secondary directory that has been used. It stays offline without the operator's consent.
+pub(crate) fn check_secondary(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<bool> {
+    let loss = match directory.open(FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Some("its inventory is missing".to_owned()),
+        _ => find_loss(directory, wal)?.map(|loss| loss.to_string()),
+    };
+    match loss {
+        Some(loss) if directory.open(ACCEPT_FILE).is_err() => Err(io::Error::other(loss)),
+        loss => Ok(loss.is_some()),
+    }
 }
 
 /// Returns a loss with which the node may start, because other nodes can repair it. Fails for any other: once

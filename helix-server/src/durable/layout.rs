@@ -34,7 +34,9 @@ pub const VOTES_FILE: &str = "votes";
 /// Name of the directory of the WAL.
 pub const WAL_DIRECTORY: &str = "wal";
 pub(crate) const PEER_MARKS_FILE: &str = "peer-marks";
-const LOCK_FILE: &str = "lock";
+/// A secondary log directory has it in place of the state file.
+pub(crate) const IDENTITY_FILE: &str = "directory";
+pub(super) const LOCK_FILE: &str = "lock";
 
 /// A data directory, locked by this process until the value is dropped.
 pub struct DataDir {
@@ -90,6 +92,11 @@ impl DataDir {
     /// # Errors
     /// If it can't be created, written or locked, or if it has data but no state file.
     pub fn open(path: &Path) -> Result<Self, OpenDataDirError> {
+        Self::open_among(path, 1)
+    }
+
+    /// So many directories share the limit of open files.
+    pub(crate) fn open_among(path: &Path, count: usize) -> Result<Self, OpenDataDirError> {
         let wal = path.join(WAL_DIRECTORY);
         create_directories(&wal)?;
         let lock = Box::new(lock(path)?);
@@ -98,7 +105,7 @@ impl DataDir {
         }
         // The WAL may be on a file system of its own.
         let file_system = FileSystem::of(&wal);
-        let max_open_segments = open_files::max_open_segments(open_files::limit());
+        let max_open_segments = open_files::max_open_segments(open_files::limit()).div_ceil(count);
         let root = RealDisk::with_idle_files(path, max_open_segments)
             .map_err(io_error("open the directory", path))?;
         let wal = root.subdirectory(WAL_DIRECTORY).map_err(io_error("open the directory", &wal))?;
@@ -152,7 +159,7 @@ impl DataDir {
     fn check_state_exists(&self) -> Result<(), OpenDataDirError> {
         let names = self.root.list().map_err(io_error("list", &self.path))?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
-        if has(STATE_FILE) {
+        if has(STATE_FILE) || has(IDENTITY_FILE) {
             return Ok(());
         }
         let segments = self.wal.list().map_err(io_error("list the log in", &self.path))?;

@@ -3,11 +3,14 @@
 
 pub mod arrival_times;
 pub(crate) mod ballast;
+pub(crate) mod directories;
+pub(crate) mod directory_match;
 pub mod file_system;
 pub mod founded;
 pub mod inventory;
 pub mod layout;
 pub(crate) mod scrub_cursor;
+pub mod secondary;
 pub mod start;
 pub mod state;
 pub mod state_file;

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::directories::Directories;
 use super::founded::Founding;
 use crate::durable::suspect::Recovering;
 use crate::ids::{Incarnation, NodeId, ReplicaId};
@@ -79,7 +80,9 @@ struct SecondAddition {
 const KEEPS_INVENTORY: bool = true;
 
 const MAGIC: [u8; 8] = *b"HELIXND\0";
-const VERSION: u32 = 1;
+/// With it, [`Directories`] follow. Earlier releases would ignore them, and vote with empty logs.
+const VERSION: u32 = 2;
+const SINGLE_DIRECTORY_VERSION: u32 = 1;
 /// Magic, version, length of the body, CRC32 of version, length and body.
 const HEADER_BYTES: usize = 8 + 4 + 4 + 4;
 
@@ -100,16 +103,24 @@ impl NodeState {
     /// Encodes the state file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        self.encode_with(&Directories::default())
+    }
+
+    pub(super) fn encode_with(&self, directories: &Directories) -> Vec<u8> {
         let addition = Addition { file_system: self.file_system, disk_failed: self.disk_failed };
         let body =
             postcard::to_stdvec(&(self, addition, SecondAddition { mark: self.mark }, KEEPS_INVENTORY));
-        let body = body.expect("a state without maps or foreign types always encodes");
+        let (version, body) = match directories.is_single() {
+            true => (SINGLE_DIRECTORY_VERSION, body),
+            false => (VERSION, body.and_then(|body| postcard::to_extend(directories, body))),
+        };
+        let body = body.expect("numbers, texts and lists always encode");
         let length = u32::try_from(body.len()).expect("a list of groups fits into 4 GiB");
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
+        bytes.extend_from_slice(&version.to_le_bytes());
         bytes.extend_from_slice(&length.to_le_bytes());
-        bytes.extend_from_slice(&checksum(VERSION, length, &body).to_le_bytes());
+        bytes.extend_from_slice(&checksum(version, length, &body).to_le_bytes());
         bytes.extend_from_slice(&body);
         bytes
     }
@@ -119,6 +130,10 @@ impl NodeState {
     /// # Errors
     /// If any bit is wrong, or if a newer version wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeStateError> {
+        Self::decode_all(bytes).map(|(state, _)| state)
+    }
+
+    pub(super) fn decode_all(bytes: &[u8]) -> Result<(Self, Directories), DecodeStateError> {
         let (magic, rest) = bytes.split_first_chunk().ok_or(DecodeStateError::Damaged("too short"))?;
         if *magic != MAGIC {
             return Err(DecodeStateError::Damaged("not a Helix state file"));
@@ -133,14 +148,19 @@ impl NodeState {
             return Err(DecodeStateError::Damaged("wrong checksum"));
         }
         // Checked last: a version is only certain if the checksum is right.
-        if version != VERSION {
+        if !(SINGLE_DIRECTORY_VERSION..=VERSION).contains(&version) {
             return Err(DecodeStateError::Version(version));
         }
         let malformed = |_| DecodeStateError::Damaged("malformed body");
         let (state, rest) = postcard::take_from_bytes::<Self>(body).map_err(malformed)?;
         let (Addition { file_system, disk_failed }, rest) = addition(rest).map_err(malformed)?;
-        let (SecondAddition { mark }, _) = addition(rest).map_err(malformed)?;
-        Ok(Self { file_system, disk_failed, mark, ..state })
+        let (SecondAddition { mark }, rest) = addition(rest).map_err(malformed)?;
+        let (_, directories): (bool, _) = if version == VERSION {
+            postcard::from_bytes(rest).map_err(malformed)?
+        } else {
+            Default::default()
+        };
+        Ok((Self { file_system, disk_failed, mark, ..state }, directories))
     }
 }
 
@@ -209,7 +229,7 @@ pub(super) mod tests {
         assert_eq!(read, state);
         let body = postcard::to_stdvec(&state).unwrap();
         let length = body.len() as u32;
-        let header = [VERSION, length, checksum(VERSION, length, &body)].map(u32::to_le_bytes).concat();
+        let header = [1, length, checksum(1, length, &body)].map(u32::to_le_bytes).concat();
         assert_eq!(NodeState::decode(&[&MAGIC[..], &header, &body].concat()), Ok(state));
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use helix_wal::disk::{Disk, is_out_of_space};
 use thiserror::Error;
 
+use super::directories::{DirChange, Directories};
 use super::founded::{FoundedCluster, Founding};
 use super::layout::STATE_FILE;
 use super::start::{StartContext, StartDecision, WrongNode, decide};
@@ -81,13 +82,25 @@ pub enum SyncedChangeError<E: std::error::Error + 'static> {
 /// # Errors
 /// If the state can't be read, belongs to another node, or can't be stored. The node must not start then.
 pub fn start(disk: Arc<dyn Disk>, around: &StartContext) -> Result<Starting, StartError> {
+    start_with(disk, around, |_, _, _| {})
+}
+
+/// `judge` adds what follows for the other directories to the same write. It learns whether the stop was clean.
+pub(crate) fn start_with(
+    disk: Arc<dyn Disk>,
+    around: &StartContext,
+    judge: impl FnOnce(&mut StartDecision, &mut Directories, bool),
+) -> Result<Starting, StartError> {
     let previous = read(&*disk).map_err(StartError::Read)?;
-    let previous = previous.as_deref().map(NodeState::decode).transpose()?;
+    let (previous, directories) = previous.as_deref().map(NodeState::decode_all).transpose()?.unzip();
+    let (was_clean, mut directories) =
+        (previous.as_ref().is_none_or(|it| it.clean), directories.unwrap_or_default());
     let suspect = previous.as_ref().map(|state| state.recovering.clone()).unwrap_or_default();
-    let decision = decide(previous, around)?;
+    let mut decision = decide(previous, around)?;
+    judge(&mut decision, &mut directories, was_clean);
     change_damaged(&*disk, |damaged| damaged.intersect(&suspect)).map_err(WriteStateError::Io)?;
-    write(&*disk, &decision.state).map_err(WriteStateError::Io)?;
-    Ok(Starting { disk, decision })
+    write(&*disk, &decision.state, &directories).map_err(WriteStateError::Io)?;
+    Ok(Starting { disk, decision, directories })
 }
 
 /// The state of a node that must not write data yet, because its write mode is not settled.
@@ -95,6 +108,7 @@ pub fn start(disk: Arc<dyn Disk>, around: &StartContext) -> Result<Starting, Sta
 pub struct Starting {
     disk: Arc<dyn Disk>,
     decision: StartDecision,
+    directories: Directories,
 }
 
 impl Starting {
@@ -104,11 +118,24 @@ impl Starting {
         &self.decision
     }
 
+    pub(crate) const fn directories(&self) -> &Directories {
+        &self.directories
+    }
+
+    /// Stores a change of the directories. The `damaged` groups may lack entries, also synced ones.
+    pub(crate) fn change_directories(
+        &mut self,
+        damaged: &[GroupId],
+        change: impl FnOnce(&mut Directories),
+    ) -> Result<(), WriteStateError> {
+        change_directories(&*self.disk, (&mut self.decision.state, &mut self.directories), damaged, change)
+    }
+
     /// Records that any log may lack entries, also synced ones.
     pub(crate) fn mark_all_recovering(&mut self) -> Result<(), WriteStateError> {
         change_damaged(&*self.disk, |damaged| *damaged = Recovering::all())?;
         (self.decision.state.recovering, self.decision.writes_intact) = (Recovering::all(), false);
-        Ok(write(&*self.disk, &self.decision.state)?)
+        Ok(write(&*self.disk, &self.decision.state, &self.directories)?)
     }
 
     /// Records that the WAL can't be opened because the disk failed, so that the disk may lack data from the
@@ -117,7 +144,7 @@ impl Starting {
     /// # Errors
     /// If the state can't be stored.
     pub fn mark_disk_failed(&self) -> Result<(), WriteStateError> {
-        Ok(write(&*self.disk, &after_disk_failure(&self.decision.state))?)
+        Ok(write(&*self.disk, &after_disk_failure(&self.decision.state), &self.directories)?)
     }
 
     /// Settles the mode in which data is written from now on. If it differs from the previous one, `sync_wal`
@@ -130,13 +157,13 @@ impl Starting {
         mode: WriteMode,
         sync_wal: impl FnOnce() -> Result<(), E>,
     ) -> Result<StateFile, SyncedChangeError<E>> {
-        let Self { disk, decision: StartDecision { mut state, .. } } = self;
+        let Self { disk, directories, decision: StartDecision { mut state, .. } } = self;
         if state.written_in != mode {
             sync_wal().map_err(SyncedChangeError::Sync)?;
             state.written_in = mode;
-            write(&*disk, &state).map_err(WriteStateError::Io)?;
+            write(&*disk, &state, &directories).map_err(WriteStateError::Io)?;
         }
-        Ok(StateFile { disk, state, stopped: false })
+        Ok(StateFile { disk, state, directories, stopped: false })
     }
 }
 
@@ -144,6 +171,7 @@ impl Starting {
 pub struct StateFile {
     disk: Arc<dyn Disk>,
     state: NodeState,
+    directories: Directories,
     stopped: bool,
 }
 
@@ -152,6 +180,24 @@ impl StateFile {
     #[must_use]
     pub const fn state(&self) -> &NodeState {
         &self.state
+    }
+
+    pub(crate) const fn directories(&self) -> &Directories {
+        &self.directories
+    }
+
+    pub(crate) fn record_directories(&mut self, changes: &[DirChange]) -> Result<(), WriteStateError> {
+        let emptied = changes.iter().filter_map(|change| match change {
+            DirChange::Emptied(group, _) if !helix_raft::planted("emptied-is-sound") => Some(*group),
+            _ => None,
+        });
+        let apply = |all: &mut Directories| changes.iter().for_each(|change| all.apply(*change));
+        change_directories(
+            &*self.disk,
+            (&mut self.state, &mut self.directories),
+            &Vec::from_iter(emptied),
+            apply,
+        )
     }
 
     /// Binds this disk to a founding record that not every node may have accepted yet.
@@ -292,7 +338,7 @@ impl StateFile {
         let mut state = self.state.clone();
         change(&mut state)?;
         if state != self.state {
-            write(&*self.disk, &state)?;
+            write(&*self.disk, &state, &self.directories)?;
             self.state = state;
         }
         Ok(())
@@ -306,6 +352,25 @@ pub(crate) fn damaged(disk: &dyn Disk) -> Recovering {
         Ok(Some(bytes)) => Recovering::decode(&bytes),
         Err(_) => Recovering::all(),
     }
+}
+
+fn change_directories(
+    disk: &dyn Disk,
+    stored: (&mut NodeState, &mut Directories),
+    damaged: &[GroupId],
+    change: impl FnOnce(&mut Directories),
+) -> Result<(), WriteStateError> {
+    let (mut state, mut directories) = (stored.0.clone(), stored.1.clone());
+    change(&mut directories);
+    if !damaged.is_empty() {
+        change_damaged(disk, |known| known.mark(damaged.iter().copied()))?;
+        state.recovering.mark(damaged.iter().copied());
+    }
+    if state != *stored.0 || directories != *stored.1 {
+        write(disk, &state, &directories)?;
+        (*stored.0, *stored.1) = (state, directories);
+    }
+    Ok(())
 }
 
 fn change_damaged(disk: &dyn Disk, change: impl FnOnce(&mut Recovering)) -> io::Result<()> {
@@ -327,8 +392,8 @@ fn read(disk: &dyn Disk) -> io::Result<Option<Vec<u8>>> {
     whole_file::read(disk, STATE_FILE)
 }
 
-fn write(disk: &dyn Disk, state: &NodeState) -> io::Result<()> {
-    whole_file::replace(disk, STATE_FILE, TEMPORARY_FILE, &state.encode())
+fn write(disk: &dyn Disk, state: &NodeState, directories: &Directories) -> io::Result<()> {
+    whole_file::replace(disk, STATE_FILE, TEMPORARY_FILE, &state.encode_with(directories))
 }
 
 #[cfg(test)]

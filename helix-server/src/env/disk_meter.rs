@@ -1,5 +1,6 @@
 //! Measures what the node's disk is doing, so that a check can tell its state without waiting for it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -30,6 +31,24 @@ pub(crate) struct DiskSample {
     pub(crate) has_failed_read: bool,
 }
 
+impl DiskSample {
+    /// A long sync doesn't count while others end.
+    pub(crate) fn storing_wait(&self) -> u32 {
+        self.write_wait.max(self.other_wait.min(self.since_sync))
+    }
+
+    /// The worse of two disks.
+    pub(crate) fn worse(self, other: Self) -> Self {
+        let slower = std::cmp::max_by_key(self, other, |it| (it.storing_wait(), it.other_wait, it.longest));
+        Self {
+            read_wait: self.read_wait.max(other.read_wait),
+            has_failed_read: self.has_failed_read || other.has_failed_read,
+            bytes: self.bytes + other.bytes,
+            ..slower
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Measured {
     /// Each with its wait. Free places are reused.
@@ -41,6 +60,7 @@ struct Measured {
 #[derive(Debug, Default)]
 pub(crate) struct DiskMeter {
     measured: Mutex<Measured>,
+    is_closed: AtomicBool,
 }
 
 /// An operation that is under way until this is dropped.
@@ -60,6 +80,15 @@ impl DiskMeter {
         pending.resize(pending.len().max(place + 1), None);
         pending[place] = Some((operation, 0));
         Pending { meter: self, place, begun }
+    }
+
+    /// Further operations fail at once, so that no more threads wait for a disk that was given up.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn reads(&self) -> u64 {

@@ -16,7 +16,15 @@ pub(super) struct Metered<T: ?Sized> {
 }
 
 impl<T: ?Sized> Metered<T> {
-    fn timed<R>(&self, operation: Operation, bytes: usize, work: impl FnOnce(&T) -> R) -> R {
+    fn timed<R>(
+        &self,
+        operation: Operation,
+        bytes: usize,
+        work: impl FnOnce(&T) -> io::Result<R>,
+    ) -> io::Result<R> {
+        if self.meter.is_closed() {
+            return Err(rustix::io::Errno::IO.into());
+        }
         let _pending = self.meter.begin(operation, bytes);
         work(&self.inner)
     }

@@ -36,6 +36,7 @@ use helix_raft::GroupId;
 use helix_wal::disk::Disk;
 use helix_wal::{OpenError, Recovered, Wal, WalOptions};
 use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle};
 use tracing::Instrument;
 use uuid::{Builder, Uuid, Version};
@@ -58,6 +59,9 @@ pub(crate) use task::Task;
 use task::{AnyOutput, boxed};
 pub use transport::{PeerConnection, PeerListener, PeerStream, tcp_listener};
 
+/// An eighth of the runtime's.
+const DIR_THREADS: usize = 64;
+
 /// The platform that a node runs on.
 pub trait Platform: Send + Sync + 'static {
     /// Milliseconds since 1970, by a clock that may jump.
@@ -79,6 +83,22 @@ pub trait Platform: Send + Sync + 'static {
     /// # Errors
     /// If it can't be used.
     fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError>;
+
+    /// The same for one of `count` log directories.
+    ///
+    /// # Errors
+    /// If it can't be used.
+    fn open_log_dir(&self, path: &Path, _count: usize) -> Result<DataDir, OpenDataDirError> {
+        self.open_data_dir(path)
+    }
+
+    /// A directory, if it exists. Creates and locks nothing.
+    ///
+    /// # Errors
+    /// If it can't be read.
+    fn look_at_dir(&self, path: &Path) -> io::Result<Option<Arc<dyn Disk>>> {
+        Ok(if path.try_exists()? { Some(Arc::new(helix_wal::disk::RealDisk::new(path)?)) } else { None })
+    }
 
     /// Listens for other nodes.
     ///
@@ -131,6 +151,11 @@ pub trait Stepper: Send + Sync + 'static {
         false
     }
 
+    /// Whether the disk of a secondary log directory hangs.
+    fn holds_up_dir(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// Ready unless the process is paused. No task of the node runs meanwhile.
     fn poll_running(&self, _context: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
@@ -149,6 +174,10 @@ pub struct Env {
     newest: Level,
     clock: Arc<Clock>,
     disk_meter: Arc<DiskMeter>,
+    /// The secondary log directory that the work is for.
+    dir: Option<Arc<Path>>,
+    /// Its share of the threads that may block, so that its hang leaves some to the others.
+    dir_threads: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Env {
@@ -167,7 +196,16 @@ impl Env {
     fn on(platform: Arc<dyn Platform>) -> Self {
         let machine = Arc::clone(&platform);
         let (clock, disk_meter) = (Arc::new(Clock::new(move || machine.unix_ms())), Arc::default());
-        Self { platform, stepper: None, observer: None, newest: Level::NEWEST, clock, disk_meter }
+        Self {
+            platform,
+            stepper: None,
+            observer: None,
+            newest: Level::NEWEST,
+            clock,
+            disk_meter,
+            dir: None,
+            dir_threads: None,
+        }
     }
 
     /// A simulated platform.
@@ -210,6 +248,27 @@ impl Env {
 
     pub(crate) fn disk_meter(&self) -> &DiskMeter {
         &self.disk_meter
+    }
+
+    /// The same for a secondary log directory, with its own meter.
+    pub(crate) fn of_directory(&self, path: &Path) -> Self {
+        Self {
+            disk_meter: Arc::default(),
+            dir: Some(path.into()),
+            dir_threads: Some(Arc::new(Semaphore::new(DIR_THREADS))),
+            ..self.clone()
+        }
+    }
+
+    /// Waits until another thread may block on this directory. The primary and closed ones need no permit.
+    pub(crate) async fn dir_thread(&self) -> Option<OwnedSemaphorePermit> {
+        self.dir_threads.clone()?.acquire_owned().await.ok()
+    }
+
+    /// Further operations on this directory fail at once.
+    pub(crate) fn close_dir(&self) {
+        self.disk_meter.close();
+        self.dir_threads.iter().for_each(|it| it.close());
     }
 
     /// The same directory, with its operations measured.
@@ -294,7 +353,19 @@ impl Env {
     #[expect(clippy::disallowed_methods, reason = "this is the production side")]
     fn spawn_blocking_boxed(&self, work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
         match &self.stepper {
-            None => tokio::task::spawn_blocking(work),
+            None if self.dir.is_none() => tokio::task::spawn_blocking(work),
+            None => {
+                let env = self.clone();
+                tokio::spawn(async move {
+                    let thread = env.dir_thread().await;
+                    let done = tokio::task::spawn_blocking(move || (work(), thread).0).await;
+                    match done.map_err(tokio::task::JoinError::try_into_panic) {
+                        Ok(output) => output,
+                        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                        Err(Err(_runtime_ends)) => std::future::pending().await,
+                    }
+                })
+            }
             Some(stepper) => {
                 let (env, pause) = (self.clone(), stepper.pause_before(Work::Blocking));
                 let delayed = async move {
@@ -373,4 +444,25 @@ impl Apart {
             Self::Task(task) => task.await.is_ok(),
         }
     }
+}
+
+#[test]
+fn a_hung_directory_leaves_threads_to_the_others() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(DIR_THREADS + 1)
+        .enable_time()
+        .build()
+        .unwrap();
+    let (disk, env) = (Arc::new(parking_lot::RwLock::new(())), Env::real());
+    let (_hang, dir) = (disk.write(), env.of_directory("/hung".as_ref()));
+    runtime.block_on(async {
+        for disk in vec![Arc::clone(&disk); 2 * DIR_THREADS] {
+            dir.spawn_blocking(move || drop(disk.read()));
+        }
+        env.spawn(async {}).await.unwrap();
+        assert_eq!(
+            tokio::time::timeout(Duration::from_secs(60), env.spawn_blocking(|| 7)).await.unwrap().unwrap(),
+            7
+        );
+    });
 }

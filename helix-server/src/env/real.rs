@@ -33,6 +33,10 @@ impl Platform for OperatingSystem {
         DataDir::open(path)
     }
 
+    fn open_log_dir(&self, path: &Path, count: usize) -> Result<DataDir, OpenDataDirError> {
+        DataDir::open_among(path, count)
+    }
+
     fn listen_for_peers(&self, address: &HostPort) -> io::Result<Box<dyn PeerListener>> {
         let bound = std::net::TcpListener::bind((address.host.as_str(), address.port))?;
         transport::tcp_listener(bound)

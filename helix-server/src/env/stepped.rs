@@ -116,14 +116,20 @@ async fn sync_in_background(env: Env, wal: Wal, every: Duration) {
 
 /// Waits while a sick disk holds up this work. To the node, that is an operation under way.
 pub(super) async fn wait_for_disk(env: &Env, work: Work) {
-    let Some(stepper) = env.stepper.as_ref().filter(|it| it.holds_up(work, Duration::ZERO)) else { return };
+    let Some(stepper) = &env.stepper else { return };
+    let holds_up = |waited| {
+        stepper.holds_up(work, waited) || env.dir.as_ref().is_some_and(|it| stepper.holds_up_dir(it))
+    };
+    if !holds_up(Duration::ZERO) {
+        return;
+    }
     let operation = match work {
         Work::Blocking => Operation::Read,
         Work::WalWrite => Operation::Write,
         _ => Operation::Sync,
     };
     let (_pending, begun) = (env.disk_meter.begin(operation, 0), Instant::now());
-    while stepper.holds_up(work, begun.elapsed()) {
+    while holds_up(begun.elapsed()) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -30,7 +30,7 @@ impl Lookup for Sizes {
 
     fn read(response: &DescribeLogDirsResponse, found: &mut Found<u64>) {
         for topic in response.results.iter().flat_map(|disk| &disk.topics) {
-            for it in &topic.partitions {
+            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
                 found.add(&topic.name, it.partition_index, 0, it.partition_size.try_into().ok());
             }
         }

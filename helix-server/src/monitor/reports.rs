@@ -98,7 +98,7 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
         has_gaps: view.head().exists()
             || view.mirrored().is_some()
             || !view.transactions().producers().is_empty(),
-        bytes: stored_bytes(broker.wal(), &view).unwrap_or(0),
+        bytes: stored_bytes(broker.wal(&view), &view).unwrap_or(0),
     };
     let image = broker.image();
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
@@ -106,7 +106,12 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
 }
 
 fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
-    let (space, log) = (broker.wal().disk_space().ok()?, broker.wal().stats());
+    let (mut space, log) = (helix_wal::DiskSpace::default(), broker.dirs().stats());
+    for dir in broker.dirs().online().map(|dir| (dir.device, dir)).collect_map().into_values() {
+        let more = dir.wal.disk_space().ok()?;
+        space.total_bytes += more.total_bytes;
+        space.free_bytes += more.free_bytes;
+    }
     let topics_bytes = replicas.iter().map(|replica| replica.bytes).sum();
     Some(DiskUse {
         total_bytes: space.total_bytes,

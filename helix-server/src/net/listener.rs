@@ -38,6 +38,14 @@ pub(super) struct ConnectionLimit {
 }
 
 impl ConnectionLimit {
+    fn of_node(broker: &crate::broker::Broker) -> Self {
+        let (config, limit) = (broker.config(), open_files::limit());
+        let for_peers =
+            config.further_peer_sockets(broker.parts.shards.count(), broker.image().brokers().count());
+        let rest = Self::of(config.max_connections, limit - for_peers.min(limit / 2));
+        Self { open_files: rest.open_files.and(Some(limit)), ..rest }
+    }
+
     fn of(max_connections: usize, open_files: u64) -> Self {
         let most = open_files::max_connections(open_files);
         if most < max_connections {
@@ -92,7 +100,7 @@ pub(crate) async fn run(doors: Vec<Door>, services: Arc<Services>, mut stop: wat
                 Ok((socket, mut peer)) => {
                     // An IPv6 socket shows its IPv4 clients as `::ffff:a.b.c.d`.
                     peer.set_ip(peer.ip().to_canonical());
-                    let limit = ConnectionLimit::of(broker.config().max_connections, open_files::limit());
+                    let limit = ConnectionLimit::of_node(&broker);
                     if connections.len() >= limit.connections {
                         broker.metrics().connection_rejected();
                         log.too_many(&peer, limit);

@@ -21,6 +21,7 @@ use crate::coordinator::schema_registry::SchemaRegistry;
 use crate::coordinator::share::service::Shares;
 use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
 use crate::durable::founded::FoundedCluster;
+use crate::log_dirs::LogDir;
 use crate::monitor::survey::Surveyor;
 use crate::node::parts::Parts;
 use crate::ops::metrics::HistorySample;
@@ -90,7 +91,7 @@ pub(super) fn gather(
     parts: &Parts,
     engine: &Engine,
     producer_ids: ProducerIds,
-    wal: &helix_wal::Wal,
+
     founded: Arc<FoundedCluster>,
 ) -> BrokerParts {
     let broker = &parts.config.broker;
@@ -110,7 +111,7 @@ pub(super) fn gather(
         controller: engine.controller.clone(),
         producer_ids,
         metadata_applied: engine.metadata_applied.clone(),
-        wal: wal.clone(),
+        dirs: Arc::clone(&engine.dirs),
         repairs: engine.repairs.clone(),
         tier: Arc::clone(&engine.tier),
         leader_requests: engine.leader_requests.clone(),
@@ -156,16 +157,7 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
             unless_stalled(&services.broker, surveyor.survey(Arc::clone(&services))).await.ok()?
         })
     });
-    let wal = broker.wal().clone();
-    let (env, log, tier) = (parts.env.clone(), wal.clone(), Arc::clone(broker.tier()));
-    parts.metrics.watch_history(move || HistorySample {
-        index_bytes: log.index_bytes(),
-        unsorted_segments: log.unsorted_segments() as u64,
-        scrubbed_bytes: log.scrubbed_bytes(),
-        reads: env.disk_meter().reads(),
-        tier: tier.sample(),
-    });
-    parts.metrics.watch_wal(move || wal.stats());
+    watch_logs(parts, broker);
     let budgets = broker.budgets().clone();
     let of_coordinators = [
         services.groups.budgets(),
@@ -218,6 +210,21 @@ pub(super) fn watch_metrics(parts: &Parts, services: &Arc<Services>, cluster: &C
             .into_iter()
             .chain(of_coordinators.iter().map(|(name, limit)| budget(name, limit)))
             .collect(),
+        }
+    });
+}
+
+fn watch_logs(parts: &Parts, broker: &Broker) {
+    let (dirs, tier) = (Arc::clone(broker.dirs()), Arc::clone(broker.tier()));
+    parts.metrics.watch_wal(move || dirs.stats());
+    parts.metrics.watch_history(move || {
+        let sum = |of: fn(&LogDir) -> u64| tier.dirs.all().iter().map(|dir| of(dir)).sum();
+        HistorySample {
+            index_bytes: sum(|it| it.wal.index_bytes()),
+            unsorted_segments: sum(|it| if it.is_offline() { 0 } else { it.wal.unsorted_segments() as u64 }),
+            scrubbed_bytes: sum(|it| it.wal.scrubbed_bytes()),
+            reads: sum(|it| it.env.disk_meter().reads()),
+            tier: tier.sample(),
         }
     });
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use helix_raft::{Incarnation, ReplicaId};
 use tokio::time::Instant;
 
+use crate::cluster::health::Health;
 use crate::cluster::leaders::LeaderTable;
 use crate::controller::hosted::HostedIndex;
 use crate::node::parts::Parts;
@@ -24,13 +25,20 @@ const LEADER_DEADLINE: Duration = Duration::from_secs(10);
 pub(super) struct CatchingUp {
     hosted: Arc<HostedIndex>,
     leaders: Arc<LeaderTable>,
+    health: Arc<Health>,
     me: ReplicaId,
     incarnation: Incarnation,
 }
 
 impl CatchingUp {
     pub(super) fn new(parts: &Parts, me: &Identity, hosted: Arc<HostedIndex>) -> Self {
-        Self { hosted, leaders: Arc::clone(&parts.leaders), me: me.replica, incarnation: me.incarnation }
+        Self {
+            hosted,
+            leaders: Arc::clone(&parts.leaders),
+            health: Arc::clone(&parts.health),
+            me: me.replica,
+            incarnation: me.incarnation,
+        }
     }
 
     /// Publishes how many partitions are still catching up, until all have caught up.
@@ -53,7 +61,10 @@ impl CatchingUp {
         let hosted = self.hosted.get();
         let image = &hosted.image;
         image.broker_of_replica(self.me).filter(|broker| broker.incarnation == self.incarnation)?;
+        let impaired = self.health.view().impaired.get(&self.me).cloned().unwrap_or_default();
         let lags = |group| match self.leaders.get(group) {
+            // It can't catch up, and the other directories serve.
+            _ if impaired.offline.contains(&group) || impaired.full.contains(&group) => false,
             Some(info) if info.leader.is_some() => !info.in_sync.contains(&self.me),
             _ => without_leader,
         };
@@ -123,6 +134,7 @@ mod tests {
             CatchingUp {
                 hosted: HostedIndex::new(&image, ME),
                 leaders: Arc::default(),
+                health: Arc::default(),
                 me: ME,
                 incarnation: Incarnation(2),
             },

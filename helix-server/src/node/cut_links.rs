@@ -3,10 +3,12 @@
 //! The node asks the others about the missing one, and so learns which partitions that one leads. If the node
 //! leads the metadata, it hands that over to one that reaches more nodes, so that all get the changes again.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use helix_raft::ReplicaId;
+use tokio::time::Instant;
 use tracing::{debug, info};
 
 use crate::broker::Broker;
@@ -17,6 +19,13 @@ use crate::peers::hello::Identity;
 
 /// How often a node asks. It first waits as long, so that the others have noticed a death too.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What all witnesses together repeat of one node's partitions. Overload may be why it is missed.
+const LEADERS_PER_S: u32 = 2000;
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// When each node may hear again what another one leads.
+pub(super) type Repeats = BTreeMap<(NodeId, ReplicaId), Instant>;
 
 /// Asks about every node that is out of reach. Runs until it is dropped.
 pub(super) async fn ask(broker: Arc<Broker>) {
@@ -32,12 +41,17 @@ pub(super) async fn ask(broker: Arc<Broker>) {
 }
 
 /// Tells a node what this one knows of the one that it misses, if that one is in reach.
-pub(super) fn testify(broker: &Broker, to: NodeId, replica: ReplicaId) {
+pub(super) fn testify(broker: &Broker, to: NodeId, replica: ReplicaId, repeats: &mut Repeats) {
     let reached = reached(broker);
     if !reached.contains(&replica) {
         return;
     }
-    let known = [Some(replica), None].map(|leader| broker.leaders().with_leader(leader)).concat();
+    let (now, mut known) = (Instant::now(), Vec::new());
+    repeats.retain(|_, at| *at > now);
+    repeats.entry((to, replica)).or_insert_with(|| {
+        known = [Some(replica), None].map(|leader| broker.leaders().with_leader(leader)).concat();
+        now + (Duration::from_secs((known.len() * reached.len()) as u64) / LEADERS_PER_S).min(MAX_PAUSE)
+    });
     for leaders in leaders::deltas(&known).chain(known.is_empty().then(Vec::new)) {
         let testimony = Testimony { replica, reached: reached.len() as u32, leaders };
         broker.parts.cluster.send_control(to, &ControlMessage::Witnessed(testimony));

@@ -1,17 +1,20 @@
 //! Watches the disk of the log, and reports when the node refuses records for lack of space and when it
 //! accepts them again.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use helix_wal::disk::Disk;
 use helix_wal::{DiskSpace, OutOfSpace, SpaceClass, Wal};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
+use crate::config::BrokerConfig;
 use crate::config::live::LiveConfig;
-use crate::env::{Env, Task};
+use crate::env::Task;
+use crate::log_dirs::{LogDir, LogDirs};
 use crate::node::parts::Parts;
+use crate::ops::metrics::LogDirSample;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -21,9 +24,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DiskReport {
-    /// `None` before the first check, and if the file system doesn't report its space.
+    /// Of the fullest disk. `None` before the first check, and if the file system doesn't report its space.
     pub(super) space: Option<DiskSpace>,
+    /// That of the whole node.
     pub(super) trouble: Option<Trouble>,
+    /// The directories that refuse records while others take them.
+    pub(super) full_dirs: Vec<(PathBuf, Trouble)>,
     /// One of the files with records that the cluster has given up.
     pub(super) given_up_file: Option<String>,
 }
@@ -62,46 +68,83 @@ impl std::fmt::Display for Trouble {
     }
 }
 
-/// Checks the disk every second until this is dropped.
+/// Checks each directory every second until this is dropped.
 pub(super) struct DiskWatch {
-    report: Arc<Mutex<DiskReport>>,
+    dirs: Arc<LogDirs>,
+    reports: Arc<[Mutex<DiskReport>]>,
     task: Task<()>,
 }
 
 impl DiskWatch {
-    pub(super) fn start(parts: &Parts, wal: Wal, directory: Arc<dyn Disk>) -> Self {
-        let latest = Arc::<Mutex<DiskReport>>::default();
-        let published = Arc::clone(&latest);
-        let publish = move |now: DiskReport| {
-            let before = std::mem::replace(&mut *published.lock(), now.clone());
-            log_change(&before, &now);
-        };
-        let (env, config) = (parts.env.clone(), Arc::clone(&parts.live));
+    pub(super) fn start(parts: &Parts, dirs: &Arc<LogDirs>) -> Self {
+        let reports: Arc<[_]> = dirs.all().iter().map(|_| Mutex::default()).collect();
+        let (all, latest, config) = (Arc::clone(dirs), Arc::clone(&reports), Arc::clone(&parts.live));
         let task = parts.env.spawn(async move {
-            loop {
-                // A second check would only block another thread.
-                let mut checking = std::pin::pin!(check(&env, &wal, &directory, &config));
-                publish(match tokio::time::timeout(RESPONSE_TIMEOUT, &mut checking).await {
-                    Ok(now) => now,
-                    Err(_) => {
-                        publish(report(
-                            Err(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs())),
-                            None,
-                            0,
-                        ));
-                        checking.await
-                    }
-                });
-                tokio::time::sleep(INTERVAL).await;
+            let mut tasks = Vec::new();
+            for dir in all.all() {
+                tasks.push(dir.while_online(keep_checking(&all, dir, &config, &latest[dir.number])));
             }
+            futures_util::future::join_all(tasks).await;
         });
-        Self { report: latest, task }
+        let measured = Arc::clone(dirs);
+        parts.metrics.watch_log_dirs(move || samples(&measured));
+        Self { dirs: Arc::clone(dirs), reports, task }
     }
 
-    /// Returns a function that reads the latest report.
+    /// Returns a function that sums up the latest reports.
     pub(super) fn reports(&self) -> impl Fn() -> DiskReport + Send + Sync + Clone + use<> {
-        let report = Arc::clone(&self.report);
-        move || report.lock().clone()
+        let (dirs, reports) = (Arc::clone(&self.dirs), Arc::clone(&self.reports));
+        move || {
+            let of = |dir: &Arc<LogDir>| reports[dir.number].lock().clone();
+            let fullest = dirs.online().max_by_key(|dir| dir.used_percent());
+            let mut all = DiskReport { space: fullest.and_then(|dir| of(dir).space), ..of(dirs.primary()) };
+            if !dirs.online().all(|dir| dir.usage().is_full) {
+                let full = dirs.online().filter(|dir| dir.usage().is_full);
+                all.full_dirs = full.filter_map(|dir| Some((dir.path.clone(), of(dir).trouble?))).collect();
+                all.trouble = dirs
+                    .online()
+                    .filter_map(|dir| of(dir).trouble)
+                    .find(|it| matches!(it, Trouble::Unknown(_)));
+            }
+            all
+        }
+    }
+}
+
+fn samples(dirs: &LogDirs) -> Vec<LogDirSample> {
+    let online = dirs.online().map(|dir| LogDirSample {
+        path: dir.path.clone(),
+        space: dir.usage().space,
+        log: Some(dir.wal.stats()),
+    });
+    online
+        .chain(dirs.offline().into_iter().map(|dir| LogDirSample { path: dir.path, space: None, log: None }))
+        .collect()
+}
+
+async fn keep_checking(
+    dirs: &Arc<LogDirs>,
+    dir: &Arc<LogDir>,
+    config: &LiveConfig,
+    latest: &Mutex<DiskReport>,
+) {
+    let publish = |now: DiskReport| {
+        dir.usage.lock().is_full =
+            matches!(now.trouble, Some(Trouble::Full { .. } | Trouble::TooManyOpenFiles));
+        let before = std::mem::replace(&mut *latest.lock(), now.clone());
+        log_change(&dir.path.to_string_lossy(), &before, &now);
+    };
+    loop {
+        // A second check would only block another thread.
+        let mut checking = std::pin::pin!(check(dirs, dir, config));
+        publish(match tokio::time::timeout(RESPONSE_TIMEOUT, &mut checking).await {
+            Ok(now) => now,
+            Err(_) => {
+                publish(report(Err(format!("no response in {} s", RESPONSE_TIMEOUT.as_secs())), None, 0));
+                checking.await
+            }
+        });
+        tokio::time::sleep(INTERVAL).await;
     }
 }
 
@@ -111,9 +154,9 @@ impl Drop for DiskWatch {
     }
 }
 
-async fn check(env: &Env, wal: &Wal, directory: &Arc<dyn Disk>, config: &LiveConfig) -> DiskReport {
-    let (queried, directory, mut given_up_file) = (wal.clone(), Arc::clone(directory), None);
-    let response = env.spawn_blocking(move || (queried.disk_space(), directory.list()));
+async fn check(dirs: &Arc<LogDirs>, dir: &Arc<LogDir>, config: &LiveConfig) -> DiskReport {
+    let (dirs, queried, now, mut given_up_file) = (Arc::clone(dirs), Arc::clone(dir), config.get(), None);
+    let response = dir.env.spawn_blocking(move || (dirs.measure(&queried, &now), queried.root.list()));
     let space = match response.await {
         Ok((space, files)) => {
             given_up_file = files.into_iter().flatten().filter(|name| name.starts_with("given-up-")).min();
@@ -122,8 +165,11 @@ async fn check(env: &Env, wal: &Wal, directory: &Arc<dyn Disk>, config: &LiveCon
         Err(error) => Err(error.to_string()),
     };
     let config = config.get();
-    let refused = wal.check_space(config.max_entry_bytes(), SpaceClass::Normal).err();
-    DiskReport { given_up_file, ..report(space, refused, config.wal_segment_bytes) }
+    DiskReport { given_up_file, ..report(space, refusal(&dir.wal, &config), config.wal_segment_bytes) }
+}
+
+fn refusal(wal: &Wal, config: &BrokerConfig) -> Option<OutOfSpace> {
+    wal.check_space(config.max_entry_bytes(), SpaceClass::Normal).err()
 }
 
 fn report(space: Result<DiskSpace, String>, refused: Option<OutOfSpace>, segment_bytes: u64) -> DiskReport {
@@ -135,23 +181,23 @@ fn report(space: Result<DiskSpace, String>, refused: Option<OutOfSpace>, segment
         }
         (Ok(_), None) => None,
     };
-    DiskReport { space: space.ok(), trouble, given_up_file: None }
+    DiskReport { space: space.ok(), trouble, ..DiskReport::default() }
 }
 
 /// Logs only when the kind of trouble changes: while the disk is full, the numbers change all the time.
-fn log_change(before: &DiskReport, now: &DiskReport) {
+fn log_change(path: &str, before: &DiskReport, now: &DiskReport) {
     let kind = |report: &DiskReport| report.trouble.as_ref().map(std::mem::discriminant);
     if kind(before) == kind(now) {
         return;
     }
     match (&now.trouble, now.space) {
         (Some(trouble), Some(DiskSpace { free_bytes, total_bytes })) => {
-            warn!(free_bytes, total_bytes, "{trouble}");
+            warn!(path, free_bytes, total_bytes, "{trouble}");
         }
-        (Some(trouble), None) => warn!("{trouble}"),
+        (Some(trouble), None) => warn!(path, "{trouble}"),
         (None, space) => {
             let DiskSpace { free_bytes, total_bytes } = space.unwrap_or_default();
-            info!(free_bytes, total_bytes, "the disk has space again: accepting records");
+            info!(path, free_bytes, total_bytes, "the disk has space again: accepting records");
         }
     }
 }
@@ -170,14 +216,11 @@ mod tests {
         for part in ["disk is full", "300 of 700 MiB", "256 MiB", "helix.disk.reserve.bytes", "128 MiB"] {
             assert!(full.contains(part), "{full}");
         }
-        assert_eq!(
-            report(Ok(SPACE), None, 0),
-            DiskReport { space: Some(SPACE), trouble: None, given_up_file: None }
-        );
+        assert_eq!(report(Ok(SPACE), None, 0), DiskReport { space: Some(SPACE), ..DiskReport::default() });
     }
 
-    #[tokio::test]
-    async fn a_disk_with_room_for_a_message_but_not_for_an_entry_is_full() {
+    #[test]
+    fn a_disk_with_room_for_a_message_but_not_for_an_entry_is_full() {
         let disk = helix_wal::disk::FaultyDisk::new(0);
         disk.set_capacity_bytes(8 << 20);
         let options =
@@ -186,14 +229,7 @@ mod tests {
         for (batch_max_bytes, is_full) in [(1 << 20, false), (8 << 20, true)] {
             let mut config = crate::config::resolve(Vec::new()).unwrap();
             config.broker.batch_max_bytes = batch_max_bytes;
-            let found = check(
-                &Env::real(),
-                &wal,
-                &(Arc::new(helix_wal::disk::FaultyDisk::new(0)) as Arc<dyn Disk>),
-                &LiveConfig::new(Arc::new(config)),
-            )
-            .await;
-            assert_eq!(matches!(found.trouble, Some(Trouble::Full { .. })), is_full);
+            assert_eq!(refusal(&wal, &config.broker).is_some(), is_full);
         }
     }
 

@@ -1,8 +1,9 @@
 //! Starts the shards from the data found on disk, together with the tasks that support them.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::{join, join_all, join4};
 use helix_raft::{Durability, GroupId, Index, MultiRaft, MultiRaftConfig};
 use helix_wal::RecoveredGroup;
 use tokio::sync::Notify;
@@ -12,8 +13,9 @@ use super::erasure::Erasures;
 use super::events::Running;
 use super::notes::Notes;
 use super::scrubber::Scrubber;
+use super::storage::Storage;
 use super::suspect_log_keeper::Marker;
-use super::{NodeError, joining, reclaim};
+use super::{NodeError, dir_watch, joining, reclaim};
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
@@ -26,9 +28,9 @@ use crate::controller::image::ClusterImage;
 use crate::durable::founded::FoundedCluster;
 use crate::durable::state_file::StateFile;
 use crate::durable::suspect::SuspectLogUpdate;
-use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::LoadedVotes;
 use crate::env::Task;
+use crate::log_dirs::LogDirs;
 use crate::node::parts::Parts;
 use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
@@ -77,6 +79,7 @@ pub(super) struct Engine {
     pub(super) repairer: Task<()>,
     pub(super) leader_requests: LeaderRequests,
     pub(super) tier: Arc<Tier>,
+    pub(super) dirs: Arc<LogDirs>,
 }
 
 impl Engine {
@@ -105,40 +108,28 @@ impl Engine {
     }
 }
 
-/// What the shards need from the disk.
-pub(super) struct DiskState {
-    pub(super) state: StateFile,
-    pub(super) directory: Arc<dyn helix_wal::disk::Disk>,
-    pub(super) recovered: HashMap<GroupId, RecoveredGroup>,
-    pub(super) damaged: Vec<(GroupId, Index)>,
-    pub(super) unusable: BTreeSet<GroupId>,
-    pub(super) loaded_votes: Arc<LoadedVotes>,
-    pub(super) wal: helix_wal::Wal,
-    pub(super) votes: Arc<VoteWriter>,
-    pub(super) cluster: Arc<FoundedCluster>,
-}
-
 /// Starts the shards with their stored groups, and the tasks that support them.
 pub(super) fn start(
     parts: &Parts,
-    disk: DiskState,
+    disk: Storage,
+    founded: &Arc<FoundedCluster>,
     peers: Option<Arc<PeersHandle>>,
     mailboxes: Mailboxes,
 ) -> Result<Engine, NodeError> {
-    let DiskState { ref wal, ref votes, cluster: ref founded, .. } = disk;
+    let Storage { ref dirs, ref votes, .. } = disk;
     let state = disk.state.state();
     let me = joining::identity(state, Some(founded.cluster));
     let recovering = Arc::new(state.recovering.clone());
-    let damaged = crate::durable::state_file::damaged(&*disk.directory);
+    let damaged = crate::durable::state_file::damaged(&*dirs.primary().root);
     let cluster = cluster_link(parts, &me, peers);
     let (applied, metadata_applied) = watch::channel(Index::ZERO);
     let controller = controller(parts, &cluster, metadata_applied.clone());
     let throttle =
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
-    let tier = tier(parts, wal, founded, &cluster);
+    let tier = tier(parts, dirs, founded, &cluster);
     let find_unread = FindUnread::default();
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
-    let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.unusable));
+    let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
     let added_to_tails = Arc::default();
     let context = |number| ShardContext {
@@ -150,7 +141,7 @@ pub(super) fn start(
         config: Arc::clone(&parts.live),
         required: required_durability(&parts.config),
         shards: parts.shards.clone(),
-        wal: wal.clone(),
+        dirs: Arc::clone(dirs),
         votes: Arc::clone(votes),
         loaded_votes: Arc::clone(&disk.loaded_votes),
         cluster: cluster.clone(),
@@ -165,7 +156,7 @@ pub(super) fn start(
         findings: suspect_log_updates.clone(),
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
-        directory: Arc::clone(&disk.directory),
+        directory: Arc::clone(&dirs.primary().root),
         fills: fills.clone(),
         founded: Arc::clone(founded),
         throttle: Arc::clone(&throttle),
@@ -174,19 +165,20 @@ pub(super) fn start(
         metrics: Arc::clone(&parts.metrics),
         fatal: parts.fatal.clone(),
     };
-    let stored = stored_groups(&disk.recovered, &disk.loaded_votes);
+    let stored = stored_groups(&disk.logs.recovered, &disk.loaded_votes, &disk.state);
     let last_stored = stored.iter().map(|(group, _)| *group).max().unwrap_or(METADATA_GROUP);
-    let recovered = split_by_shard(disk.recovered, &parts.shards);
+    let recovered = split_by_shard(disk.logs.recovered, &parts.shards);
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
     let reconciler = reconciler(parts, &me, founded, &cluster, suspect_log_updates);
     let (is_current, followed) = (reconciler.is_current.subscribe(), reconciler.followed.subscribe());
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
-    let marker = Marker { wal: wal.clone(), cluster: cluster.clone(), is_accepted: is_current.clone() };
-    let suspect_log_keeper = marker.start(parts, disk.state, received_updates);
+    let marker = Marker { dirs: Arc::clone(dirs), cluster: cluster.clone(), is_accepted: is_current.clone() };
+    let suspect_log_keeper = marker.start(parts, disk.state, received_updates, disk.dir_updates);
 
-    let (notes, note_keeper) = Notes::start(parts, wal, &disk.directory, &cluster, &is_current);
+    let (notes, note_keeper) = Notes::start(parts, dirs, &cluster, &is_current);
     Ok(Engine {
         me,
+        dirs: Arc::clone(dirs),
         last_stored,
         notes,
         note_keeper,
@@ -196,7 +188,7 @@ pub(super) fn start(
         controller,
         shards,
         reconciler,
-        reclaimer: start_reclaimer(parts, wal, &disk.directory, metadata_applied.clone()),
+        reclaimer: start_reclaimer(parts, dirs, &metadata_applied),
         suspect_log_keeper,
         repairer: parts.env.spawn(repairer),
         repairs,
@@ -220,10 +212,18 @@ fn controller(parts: &Parts, cluster: &ClusterLink, applied: watch::Receiver<Ind
     Controller::new(env, cluster.own_disk(), leaders, parts.shards.clone(), cluster.clone(), applied)
 }
 
-/// The groups with a log or a vote here, and whether each has entries.
-fn stored_groups(recovered: &HashMap<GroupId, RecoveredGroup>, votes: &LoadedVotes) -> Vec<(GroupId, bool)> {
+/// The groups with a log, a vote or a directory here, and whether each has entries.
+fn stored_groups(
+    recovered: &HashMap<GroupId, RecoveredGroup>,
+    votes: &LoadedVotes,
+    state: &StateFile,
+) -> Vec<(GroupId, bool)> {
     let logs = recovered.iter().map(|(group, found)| (*group, found.bounds.last_index.0 > 0));
-    let only_voted = votes.states().keys().filter(|group| !recovered.contains_key(group));
+    let only_voted = votes
+        .states()
+        .keys()
+        .chain(state.directories().assigned.keys())
+        .filter(|group| !recovered.contains_key(group));
     logs.chain(only_voted.map(|group| (*group, false))).collect()
 }
 
@@ -250,7 +250,7 @@ fn reconciler(
     }
 }
 
-fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster, cluster: &ClusterLink) -> Arc<Tier> {
+fn tier(parts: &Parts, dirs: &Arc<LogDirs>, founded: &FoundedCluster, cluster: &ClusterLink) -> Arc<Tier> {
     let (env, config) = (parts.env.clone(), &parts.config.broker);
     let remote =
         Remote::new(env.clone(), config.remote().store.clone(), founded.cluster, Arc::clone(&parts.image));
@@ -259,12 +259,12 @@ fn tier(parts: &Parts, wal: &helix_wal::Wal, founded: &FoundedCluster, cluster: 
         config: Arc::clone(&parts.live),
         image: Arc::clone(&parts.image),
         partitions: Arc::clone(&parts.partitions),
-        wal: wal.clone(),
+        dirs: Arc::clone(dirs),
         hosted: HostedIndex::new(&parts.image, cluster.own_disk()),
         sweep_error: Default::default(),
         cluster: cluster.clone(),
         probe: Default::default(),
-        disk_percent: 0.into(),
+
         env,
         remote,
     })
@@ -280,7 +280,8 @@ fn leader_requests(
     let (tier, node, shards) = (Arc::clone(tier), parts.config.node_id, parts.shards.clone());
     let (leaders, partitions) = (Arc::clone(&parts.leaders), Arc::clone(&parts.partitions));
     let gauge = LoadGauge {
-        wal: tier.wal.clone(),
+        node: parts.config.node_id,
+        dirs: Arc::clone(&tier.dirs),
         partitions,
         throttle: Arc::clone(throttle),
         repairs: repairs.clone(),
@@ -312,40 +313,41 @@ fn start_shards(
     Ok(running)
 }
 
-fn start_reclaimer(
-    parts: &Parts,
-    wal: &helix_wal::Wal,
-    directory: &Arc<dyn helix_wal::disk::Disk>,
-    metadata_applied: watch::Receiver<Index>,
-) -> Task<()> {
-    let (env, partitions, fatal) = (parts.env.clone(), Arc::clone(&parts.partitions), parts.fatal.clone());
-    let interval = parts.config.broker.wal_reclaim_interval();
-    let segment_bytes = parts.config.broker.wal_segment_bytes;
-    wal.set_copy_threads(parts.shards.count().div_ceil(2).min(reclaim::MAX_THREADS));
-    parts.env.spawn(reclaim::run(
-        env,
-        interval,
-        segment_bytes,
-        (wal.clone(), Erasures::load(Arc::clone(directory))),
-        partitions,
-        metadata_applied,
-        fatal,
-    ))
+fn start_reclaimer(parts: &Parts, dirs: &LogDirs, metadata_applied: &watch::Receiver<Index>) -> Task<()> {
+    let (broker, threads) = (&parts.config.broker, parts.shards.count().div_ceil(2 * dirs.all().len()));
+    let tasks = join_all(dirs.all().iter().cloned().map(|dir| {
+        dir.wal.set_copy_threads(threads.min(reclaim::MAX_THREADS));
+        let task = reclaim::run(
+            dir.env.clone(),
+            broker.wal_reclaim_interval(),
+            broker.wal_segment_bytes,
+            (dir.wal.clone(), Erasures::load(Arc::clone(&dir))),
+            Arc::clone(&parts.partitions),
+            metadata_applied.clone(),
+            dir.fatal.clone(),
+        );
+        async move { dir.while_online(task).await }
+    }));
+    parts.env.spawn(async { drop(tasks.await) })
 }
 
 fn repair_and_compaction(
     parts: &Parts,
-    disk: &DiskState,
+    disk: &Storage,
     cluster: &ClusterLink,
     throttle: &Arc<Throttle>,
     find_unread: &FindUnread,
 ) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
-    let DiskState { wal, damaged, directory, .. } = disk;
-    let ages = Ages::load(parts.env.clone(), wal.clone(), Arc::clone(directory));
+    let (dirs, damaged) = (&disk.dirs, &disk.logs.damaged);
+    let ages: Arc<[Ages]> = dirs
+        .all()
+        .iter()
+        .map(|it| Ages::load(it.env.clone(), it.wal.clone(), Arc::clone(&it.root)))
+        .collect();
     let compaction = CompactionParts {
         ages: ages.clone(),
         env: parts.env.clone(),
-        wal: wal.clone(),
+        dirs: Arc::clone(dirs),
         partitions: Arc::clone(&parts.partitions),
         shards: parts.shards.clone(),
         config: Arc::clone(&parts.live),
@@ -355,7 +357,7 @@ fn repair_and_compaction(
         Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders), Arc::clone(throttle));
     let repairs = Repairs::new(RepairParts {
         env: parts.env.clone(),
-        wal: wal.clone(),
+        dirs: Arc::clone(dirs),
         cluster: cluster.clone(),
         leaders: Arc::clone(&parts.leaders),
         shards: parts.shards.clone(),
@@ -366,22 +368,20 @@ fn repair_and_compaction(
         repairs.report(*group, *index);
     }
     let worker = Worker::new(compaction, fills.clone(), repairs.clone(), Arc::clone(find_unread));
-    let scrubber = Scrubber {
-        shards: parts.shards.clone(),
-        env: parts.env.clone(),
-        wal: wal.clone(),
-        directory: Arc::clone(directory),
-        config: Arc::clone(&parts.live),
-        partitions: Arc::clone(&parts.partitions),
-        repairs: repairs.clone(),
-    };
-    let tasks = futures_util::future::join5(
-        scrubber.run(),
-        ages.run(),
-        repairs.clone().run(),
-        fills.clone().run(),
-        worker.run(),
-    );
+    let of_dirs = join_all(dirs.all().iter().cloned().zip(ages.iter().cloned()).map(|(dir, ages)| {
+        let scrubber = Scrubber {
+            shards: parts.shards.clone(),
+            env: dir.env.clone(),
+            wal: dir.wal.clone(),
+            directory: Arc::clone(&dir.root),
+            config: Arc::clone(&parts.live),
+            partitions: Arc::clone(&parts.partitions),
+            repairs: repairs.clone(),
+        };
+        let watching = dir_watch::run(parts, dirs, &dir);
+        async move { join(dir.while_online(join(scrubber.run(), ages.run())), watching).await }
+    }));
+    let tasks = join4(of_dirs, repairs.clone().run(), fills.clone().run(), worker.run());
     (repairs, fills, async move { _ = tasks.await })
 }
 

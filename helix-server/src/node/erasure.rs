@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use helix_raft::GroupId;
 use helix_wal::Wal;
-use helix_wal::disk::Disk;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::durable::to_erase;
 use crate::entry::ToWal;
 use crate::env::Env;
+use crate::log_dirs::LogDir;
 use crate::ordered::CollectOrdered;
 use crate::partition::table::PartitionTable;
 
@@ -41,7 +41,7 @@ struct Running {
 
 /// Decides when an erasure begins, and for which partitions.
 pub(super) struct Erasures {
-    directory: Arc<dyn Disk>,
+    directory: Arc<LogDir>,
     stored: BTreeSet<GroupId>,
     watched: BTreeMap<GroupId, Watched>,
     /// By period, the erasures that are more recent than it.
@@ -50,8 +50,8 @@ pub(super) struct Erasures {
 }
 
 impl Erasures {
-    pub(super) fn load(directory: Arc<dyn Disk>) -> Self {
-        let stored = to_erase::load(&*directory).unwrap_or_else(|error| {
+    pub(super) fn load(directory: Arc<LogDir>) -> Self {
+        let stored = to_erase::load(&*directory.root).unwrap_or_else(|error| {
             warn!(%error, "can't read which topics have a deadline: deleted ones may stay on the disk");
             BTreeSet::new()
         });
@@ -70,7 +70,7 @@ impl Erasures {
         let directory = Arc::clone(&self.directory);
         if groups != self.stored
             && let Ok(Ok(stored)) =
-                env.spawn_blocking(move || to_erase::store(&*directory, &groups).map(|()| groups)).await
+                env.spawn_blocking(move || to_erase::store(&*directory.root, &groups).map(|()| groups)).await
         {
             self.stored = stored;
         }
@@ -102,7 +102,7 @@ impl Erasures {
             watched.has_removed = false;
             self.recent.insert(watched.period, Instant::now());
         }
-        self.watched.retain(|group, it| it.has_removed || partitions.get(*group).is_some());
+        self.watched.retain(|group, it| it.has_removed || is_here(&self.directory, partitions, *group));
     }
 
     fn must_wait(&mut self, wal: &Wal) -> bool {
@@ -128,7 +128,9 @@ impl Erasures {
 
     fn watch(&mut self, wal: &Wal, partitions: &PartitionTable) {
         // All records of a replica that is gone are removed.
-        self.watched.iter_mut().for_each(|(group, it)| it.has_removed |= partitions.get(*group).is_none());
+        self.watched
+            .iter_mut()
+            .for_each(|(group, it)| it.has_removed |= !is_here(&self.directory, partitions, *group));
         for view in partitions.all() {
             let config = view.config();
             if !config.compacts || config.compaction.max_lag_ms == i64::MAX {
@@ -137,12 +139,22 @@ impl Erasures {
                 }
                 continue;
             }
+            if !is_here(&self.directory, partitions, view.group) {
+                continue;
+            }
             let period = Duration::from_millis(config.compaction.segment_ms.unsigned_abs()).min(MAX_PERIOD);
             // An earlier process may have removed records.
             let is_trimmed = || wal.bounds(view.group.to_wal()).is_some_and(|log| log.start_offset.0 > 0);
             let had_removed = self.watched.get(&view.group).map_or_else(is_trimmed, |it| it.has_removed);
-            let has_removed = std::mem::take(&mut view.compaction_status().has_removed) || had_removed;
+            let is_own = view.dir() == self.directory.number;
+            let has_removed =
+                (is_own && std::mem::take(&mut view.compaction_status().has_removed)) || had_removed;
             self.watched.insert(view.group, Watched { period, has_removed });
         }
     }
+}
+
+/// Whether the directory has the replica, or a copy of it.
+fn is_here(dir: &LogDir, partitions: &PartitionTable, group: GroupId) -> bool {
+    partitions.get(group).is_some_and(|view| view.dir() == dir.number) || dir.has_entries(group)
 }

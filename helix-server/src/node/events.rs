@@ -208,6 +208,7 @@ impl NodeEvents {
         events: Weak<Self>,
         mut news: mpsc::Receiver<(Identity, ControlMessage)>,
     ) {
+        let mut repeats = cut_links::Repeats::new();
         while let Some((from, message)) = news.recv().await
             && let Some(events) = events.upgrade()
         {
@@ -216,7 +217,9 @@ impl NodeEvents {
                     events.leaders.note_process(from.replica, from.incarnation);
                     events.leaders.learn(deltas.into_iter().map(|it| (it.group, LeaderInfo::from(it))));
                 }
-                (ControlMessage::Missing(disk), Some(it)) => cut_links::testify(&it.broker, from.node, disk),
+                (ControlMessage::Missing(disk), Some(it)) => {
+                    cut_links::testify(&it.broker, from.node, disk, &mut repeats)
+                }
                 (ControlMessage::Witnessed(word), Some(it)) => cut_links::believe(&it.broker, from, word),
                 _ => {}
             }

@@ -8,6 +8,10 @@ mod can_stop;
 mod catching_up;
 mod cut_links;
 mod dev;
+mod dir_balance;
+mod dir_copy;
+mod dir_moves;
+mod dir_watch;
 mod disk;
 mod engine;
 mod erasure;
@@ -26,10 +30,12 @@ mod parts;
 mod raise_levels;
 mod reclaim;
 pub mod reconcile;
+mod refill;
 mod registration;
 mod replacing_disk;
 mod replanning;
 mod scrubber;
+mod secondary_dirs;
 mod steward;
 mod storage;
 mod suspect_log_keeper;
@@ -77,6 +83,7 @@ use parts::Parts;
 use registration::Registration;
 
 pub use crate::monitor::survey;
+pub(crate) use own_directory::check_log_dirs;
 pub use own_directory::{DataElsewhere, check_directory};
 pub use parts::NodeError;
 pub use storage::OpenStorageError;
@@ -163,8 +170,9 @@ async fn run_node(
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
     warn_about_durability(&parts.config);
-    let storage = storage::open(&parts.env, &parts.config, &parts.shards, &parts.partitions, &parts.fatal)?;
-    let disk = DiskWatch::start(&parts, storage.wal.clone(), Arc::clone(storage.directory.root()));
+    let Parts { env, config, shards, partitions, fatal, .. } = &parts;
+    let storage = storage::Opener { env, config, shards, partitions, fatal }.open()?;
+    let disk = DiskWatch::start(&parts, &storage.dirs);
     let Sockets { mut listeners, peers: peer_listener } = sockets;
     let phase = watch::Sender::new(Phase::Joining);
     let progress = Progress { phase: &phase, lagging: watch::Sender::new(None), disk: &disk };
@@ -407,23 +415,13 @@ async fn serve(
 ) -> Result<(), NodeError> {
     let phase = progress.phase;
     phase.send_replace(Phase::Registering);
-    let Joined { storage, events, peers, founded } = joined;
+    let Joined { mut storage, events, peers, founded } = joined;
     parts.live.join(founded.members.len(), founded.cluster.has_newer_defaults());
-    let (directory, wal, votes) = (storage.directory, storage.wal, storage.votes);
-    let disk = engine::DiskState {
-        state: storage.state,
-        directory: Arc::clone(directory.root()),
-        recovered: storage.recovered,
-        damaged: storage.damaged,
-        unusable: storage.unusable,
-        loaded_votes: storage.loaded_votes,
-        wal: wal.clone(),
-        votes: Arc::clone(&votes),
-        cluster: Arc::clone(&founded),
-    };
-    let engine = engine::start(parts, disk, peers, mailboxes)?;
+    let (locks, votes) = (std::mem::take(&mut storage.directories), Arc::clone(&storage.votes));
+    let leftovers = std::mem::take(&mut storage.logs.leftovers);
+    let engine = engine::start(parts, storage, &founded, peers, mailboxes)?;
     let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
-    let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, &wal, founded.clone()) };
+    let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, founded.clone()) };
     let services = broker_parts::services(Arc::new(broker), &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
 
@@ -451,12 +449,20 @@ async fn serve(
         let clients =
             parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);
         phase.send_replace(Phase::Serving);
-        let upkeep = parts.env.spawn(upkeep::run(parts, &engine, &services, registration, progress.lagging));
+        let upkeep = parts.env.spawn(upkeep::run(
+            parts,
+            &engine,
+            &services,
+            registration,
+            progress.lagging,
+            leftovers,
+        ));
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, stop).await;
         phase.send_replace(Phase::Stopping);
         upkeep.abort();
+        engine.dirs.is_stopping.store(true, std::sync::atomic::Ordering::Relaxed);
         services.shares.note_closing();
         if outcome.is_ok() {
             hand_over::run(parts, &engine).await;
@@ -484,8 +490,8 @@ async fn serve(
     }
     drop(services);
     id_owner.abort();
-    let outcome = outcome.and(shut_down(parts, engine, &wal, &votes).await);
-    drop(directory);
+    let outcome = outcome.and(shut_down(parts, engine, &votes).await);
+    drop(locks);
     outcome
 }
 
@@ -516,12 +522,7 @@ async fn give_up_if_stalled(
 }
 
 /// Stops the shards, the connections to other nodes and the WAL, and then marks the stop as clean.
-async fn shut_down(
-    parts: &Parts,
-    engine: Engine,
-    wal: &helix_wal::Wal,
-    votes: &Arc<VoteWriter>,
-) -> Result<(), NodeError> {
+async fn shut_down(parts: &Parts, engine: Engine, votes: &Arc<VoteWriter>) -> Result<(), NodeError> {
     parts.shards.stop().await;
     engine.reconciler.abort();
     engine.reclaimer.abort();
@@ -534,9 +535,11 @@ async fn shut_down(
     }
     engine.cluster.shutdown().await;
     let mut state = engine.suspect_log_keeper.await.map_err(|error| NodeError::Fatal(error.to_string()))?;
-    let (wal, votes) = (wal.clone(), Arc::clone(votes));
+    let (wal, votes) = (engine.dirs.primary().wal.clone(), Arc::clone(votes));
+    let others = dir_watch::close(&engine.dirs, state.directories()).await;
     let closing = move || {
         votes.close();
+        state.record_directories(&others)?;
         let closed = state.stop_cleanly(|| wal.close());
         let _only_notices_less = engine.notes.store();
         closed

@@ -19,10 +19,11 @@ use crate::durable::ballast;
 use crate::durable::inventory::SOLE_FILE;
 use crate::durable::layout::PEER_MARKS_FILE;
 use crate::env::Task;
+use crate::log_dirs::LogDirs;
 use crate::peers::PeerMarks;
 use crate::watch;
 
-const INTERVAL: Duration = Duration::from_millis(1500);
+pub(super) const INTERVAL: Duration = Duration::from_millis(1500);
 const ROUNDS_PER_BALLAST: u64 = 8;
 
 pub(super) struct Notes {
@@ -47,14 +48,13 @@ impl Notes {
     /// Stores them until the task is aborted.
     pub(super) fn start(
         parts: &Parts,
-        wal: &Wal,
-        directory: &Arc<dyn Disk>,
+        dirs: &LogDirs,
         cluster: &ClusterLink,
         is_current: &watch::Receiver<bool>,
     ) -> (Arc<Self>, Task<()>) {
         let notes = Arc::new(Self {
-            wal: wal.clone(),
-            directory: Arc::clone(directory),
+            wal: dirs.primary().wal.clone(),
+            directory: Arc::clone(&dirs.primary().root),
             cluster: cluster.clone(),
             image: Arc::clone(&parts.image),
             is_current: is_current.clone(),

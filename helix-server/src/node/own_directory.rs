@@ -6,13 +6,16 @@ use std::{fs, io};
 use thiserror::Error;
 
 use super::NodeError;
+use super::secondary_dirs;
 use super::storage::OpenStorageError;
 use crate::config::ServerConfig;
 use crate::config::kafka_volume;
+use crate::durable::directory_match::Offline;
 use crate::durable::layout::{STATE_FILE, VOTES_FILE, WAL_DIRECTORY};
 use crate::durable::start::check_owner;
 use crate::durable::state::NodeState;
 use crate::durable::state_file::StartError;
+use crate::env::Env;
 use crate::founding::{self, PeersConflict};
 
 /// Marks the image's directory as one that a configuration file has named itself. Whoever changes that line
@@ -100,6 +103,11 @@ pub(super) fn note_variables(config: &ServerConfig) -> io::Result<()> {
 /// If it belongs to another node or cluster, its state can't be used, or the data is elsewhere or missing.
 pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
     check_image(config).map_err(OpenStorageError::from)?;
+    if let Err(source) = check_log_dirs(&Env::real(), config)
+        && source.kind() == io::ErrorKind::Other
+    {
+        return Err(OpenStorageError::Io { what: super::storage::LOG_DIRS, source }.into());
+    }
     let Ok(stored) = fs::read(config.data_dir.join(STATE_FILE)) else { return Ok(()) };
     let state = own_state(&stored, config).map_err(OpenStorageError::from)?;
     check_complete(&config.data_dir)?;
@@ -108,6 +116,12 @@ pub fn check_directory(config: &ServerConfig) -> Result<(), NodeError> {
         Some(Err(conflict @ PeersConflict::WithoutPeers { .. })) => Err(conflict.into()),
         _ => Ok(()),
     }
+}
+
+/// Returns the directories that a start would leave offline. Changes nothing.
+pub(crate) fn check_log_dirs(env: &Env, config: &ServerConfig) -> io::Result<Vec<Offline>> {
+    let primary = env.platform().look_at_dir(&config.data_dir)?;
+    Ok(secondary_dirs::find(env, config, primary.as_deref())?.offline)
 }
 
 fn own_state(stored: &[u8], config: &ServerConfig) -> Result<NodeState, StartError> {

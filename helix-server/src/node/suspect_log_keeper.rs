@@ -1,18 +1,20 @@
 //! Keeps the state file up to date while the node runs: records which suspect logs were verified or given up,
 //! and that the disk has failed, and marks the disk from time to time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use helix_wal::Wal;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use tracing::{info, warn};
 
 use super::parts::Parts;
 use crate::cluster::ClusterLink;
+use crate::durable::directories::DirChange;
 use crate::durable::state_file::{StateFile, WriteStateError};
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::env::{Env, Task};
+use crate::log_dirs::{DirUpdate, LogDirs};
 use crate::ops::fatal::Fatal;
 use crate::peers::control::ControlMessage;
 
@@ -26,7 +28,7 @@ const MARK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Marks the disk and tells the other nodes, so that they recognise an older copy of it.
 pub(super) struct Marker {
-    pub(super) wal: Wal,
+    pub(super) dirs: Arc<LogDirs>,
     pub(super) cluster: ClusterLink,
     /// Whether the cluster has accepted this process. A refused copy must not catch up with its marks.
     pub(super) is_accepted: crate::watch::Receiver<bool>,
@@ -38,13 +40,14 @@ impl Marker {
         parts: &Parts,
         state: StateFile,
         updates: mpsc::UnboundedReceiver<SuspectLogUpdate>,
+        of_dirs: mpsc::UnboundedReceiver<DirUpdate>,
     ) -> Task<StateFile> {
-        parts.env.spawn(run(state, updates, self, parts.env.clone(), parts.fatal.clone()))
+        parts.env.spawn(run(state, updates, of_dirs, self, parts.env.clone(), parts.fatal.clone()))
     }
 
     /// How much has been written since the start. Without new records, a copy lacks nothing.
     fn written(&self) -> u64 {
-        self.wal.stats().frames
+        self.dirs.stats().frames
     }
 
     async fn mark(&self, state: StateFile, env: &Env) -> (StateFile, Result<(), WriteStateError>) {
@@ -65,6 +68,7 @@ impl Marker {
 /// What to record next.
 enum Next {
     Updates(usize),
+    Directories,
     DiskFailed,
     Mark,
 }
@@ -73,6 +77,7 @@ enum Next {
 async fn run(
     mut state: StateFile,
     mut updates: mpsc::UnboundedReceiver<SuspectLogUpdate>,
+    mut of_dirs: mpsc::UnboundedReceiver<DirUpdate>,
     marker: Marker,
     env: Env,
     fatal: Fatal,
@@ -80,13 +85,15 @@ async fn run(
     let mut marks = tokio::time::interval_at(Instant::now() + MARK_INTERVAL, MARK_INTERVAL);
     marks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut marked_at = 0;
-    let mut batch = Vec::new();
+    let (mut batch, mut dir_batch) = (Vec::new(), Vec::new());
     let mut failure_recorded = false;
     loop {
         let next = tokio::select! {
             biased;
             () = fatal.disk_failed(), if !failure_recorded => Next::DiskFailed,
             received = updates.recv_many(&mut batch, MAX_AT_ONCE) => Next::Updates(received),
+            // Second, so that no earlier verification follows the loss of a log.
+            1.. = of_dirs.recv_many(&mut dir_batch, MAX_AT_ONCE) => Next::Directories,
             _ = marks.tick() => Next::Mark,
         };
         let result;
@@ -102,6 +109,9 @@ async fn run(
             }
             Next::Updates(_) => {
                 (state, result) = record(state, &mut batch, &mut updates, &env).await;
+            }
+            Next::Directories => {
+                (state, result) = record_directories(state, &mut dir_batch, &updates, &env).await
             }
             Next::DiskFailed => {
                 failure_recorded = true;
@@ -144,6 +154,33 @@ async fn record(
             _ => {}
         }
         batch.clear();
+        return (state, result);
+    }
+}
+
+/// The same for directories. A failure can't wait: a crash would leave that directory trusted.
+async fn record_directories(
+    mut state: StateFile,
+    batch: &mut Vec<DirUpdate>,
+    updates: &mpsc::UnboundedReceiver<SuspectLogUpdate>,
+    env: &Env,
+) -> (StateFile, Result<(), WriteStateError>) {
+    let (changes, waiting): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+    let may_wait = !changes.iter().any(|it| matches!(it, DirChange::Failed(_)));
+    loop {
+        let changes = changes.clone();
+        let result;
+        (state, result) = change(state, env, move |state| state.record_directories(&changes)).await;
+        if result.is_ok() {
+            waiting.into_iter().for_each(|recorded| recorded());
+        } else if result.as_ref().is_err_and(WriteStateError::is_out_of_space)
+            && may_wait
+            && !updates.is_closed()
+        {
+            warn!("no space to record the directories of replicas, trying again");
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
         return (state, result);
     }
 }

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join, join5};
+use futures_util::future::{join, join3, join5};
 
 use super::catching_up::CatchingUp;
 use super::cut_links;
@@ -31,6 +31,7 @@ pub(super) fn run(
     services: &Arc<Services>,
     registration: Registration,
     lagging: watch::Sender<Option<usize>>,
+    leftovers: crate::log_dirs::Leftovers,
 ) -> impl Future<Output = ()> + Send + use<> {
     let (broker, asked) = (&services.broker, Arc::downgrade(services));
     // A node starts serving only once.
@@ -48,12 +49,14 @@ pub(super) fn run(
     let following_nodes = Steward::new(Arc::clone(broker)).run();
     let tiering = worker::run(Arc::clone(&engine.tier), parts.shards.clone(), engine.repairs.clone());
     let sweeping = sweep::run(Arc::clone(broker));
+    let of_dirs =
+        join(super::dir_moves::run(Arc::clone(broker), leftovers), super::refill::run(Arc::clone(broker)));
     let services = Arc::clone(services);
     async move {
         let own = join5(catching_up, ready.run(), returning, registration, raising);
         join5(
             join5(own, asking, join(taking_over, arbitrating), moving, following_nodes),
-            join(tiering, sweeping),
+            join3(tiering, sweeping, of_dirs),
             services.broker.trim_while_full(),
             services.schemas.note_losses(),
             dev::announce(&config, &services.broker, progress),

@@ -44,6 +44,8 @@ pub(crate) enum Condition {
     DiskFull,
     DiskUnreadable,
     DiskSlow,
+    LogDirOffline,
+    LogDirFull,
     LinkSlow,
     ClockWrong,
     RecordsDamaged,
@@ -57,11 +59,13 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
         Self::DiskSlow,
+        Self::LogDirOffline,
+        Self::LogDirFull,
         Self::LinkSlow,
         Self::ClockWrong,
         Self::RecordsDamaged,
@@ -85,6 +89,9 @@ impl Condition {
             Self::DiskFull => ("disk_full", Fitness::Full, "has a full disk"),
             Self::DiskUnreadable => ("disk_unreadable", Fitness::Unreadable, "can't read its disk"),
             Self::DiskSlow => ("disk_slow", Fitness::Slow, "has a slow disk"),
+            // These two concern only the replicas in that directory.
+            Self::LogDirOffline => ("log_dir_offline", Fitness::Fit, "has a log directory that is offline"),
+            Self::LogDirFull => ("log_dir_full", Fitness::Fit, "has a full log directory"),
             Self::LinkSlow => ("link_slow", Fitness::Slow, "has a slow network link"),
             Self::ClockWrong => {
                 ("clock_wrong", Fitness::WrongClock, "has a clock that differs from most others")
@@ -109,7 +116,8 @@ impl Condition {
             title: format!("Node {node} {state}"),
             advice: advice.into(),
             fitness,
-            is_fault: fitness.is_sick() || self == Self::RecordsDamaged,
+            is_fault: fitness.is_sick()
+                || matches!(self, Self::RecordsDamaged | Self::LogDirOffline | Self::LogDirFull),
         }
     }
 }
@@ -128,6 +136,10 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
+    pub(crate) fn is_of_log_dir(&self) -> bool {
+        self.is(Condition::LogDirOffline) || self.is(Condition::LogDirFull)
+    }
+
     pub(crate) fn is(&self, condition: Condition) -> bool {
         self.condition == condition.name()
     }

@@ -12,12 +12,22 @@ use crate::watch;
 pub struct Fatal {
     reason: Arc<watch::Sender<Option<String>>>,
     disk_failed: Arc<watch::Sender<bool>>,
+    stops_node: bool,
 }
 
 impl Fatal {
     /// Without a reported error.
     pub fn new() -> Self {
-        Self { reason: Arc::new(watch::Sender::new(None)), disk_failed: Arc::new(watch::Sender::new(false)) }
+        Self {
+            reason: Arc::new(watch::Sender::new(None)),
+            disk_failed: Arc::new(watch::Sender::new(false)),
+            stops_node: true,
+        }
+    }
+
+    /// For errors that stop only a secondary log directory.
+    pub(crate) fn of_directory() -> Self {
+        Self { stops_node: false, ..Self::new() }
     }
 
     /// Reports that a write or a sync has failed, so that the page cache may hold data that the disk lacks.
@@ -37,7 +47,9 @@ impl Fatal {
 
     /// Reports an error. The node stops because of the first one.
     pub fn report(&self, reason: String) {
-        error!(reason, "the node cannot go on");
+        if self.stops_node {
+            error!(reason, "the node cannot go on");
+        }
         self.reason.send_if_modified(|first| {
             let is_first = first.is_none();
             first.get_or_insert(reason);

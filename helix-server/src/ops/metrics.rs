@@ -7,6 +7,7 @@ mod cluster;
 #[cfg(test)]
 mod docs;
 mod histogram;
+mod log_dirs;
 mod pauses;
 mod process;
 mod racks;
@@ -33,6 +34,7 @@ pub use cluster::{
     TopicSample, Traffic,
 };
 use histogram::{AtomicHistogram, BATCHES, BYTES, LATENCY_MICROS};
+pub(crate) use log_dirs::LogDirSample;
 pub use pauses::watch_pauses;
 use process::ProcessCollector;
 pub use process::resident_bytes;
@@ -63,6 +65,7 @@ pub struct Metrics {
     node: NodeMetrics,
     wal_source: Source<WalStats>,
     history_source: Source<HistorySample>,
+    log_dir_source: Source<Vec<LogDirSample>>,
     condition_source: Source<Vec<Finding>>,
     disk_source: Source<Option<DiskSpace>>,
     node_source: Source<NodeSample>,
@@ -209,6 +212,7 @@ impl Metrics {
             node: NodeMetrics::register(&mut registry),
             wal_source: wal_source.clone(),
             history_source: Source::default(),
+            log_dir_source: Source::default(),
             condition_source: Source::default(),
             disk_source: disk_source.clone(),
             node_source: node_source.clone(),
@@ -221,6 +225,7 @@ impl Metrics {
         registry.register_collector(Box::new(ConditionCollector(metrics.condition_source.clone())));
         registry.register_collector(Box::new(HistoryCollector(metrics.history_source.clone())));
         registry.register_collector(Box::new(DiskCollector(disk_source)));
+        registry.register_collector(Box::new(log_dirs::LogDirCollector(metrics.log_dir_source.clone())));
         registry.register_collector(Box::new(NodeCollector(node_source)));
         registry.register_collector(Box::new(CertificateCollector(certificate_source)));
         Self { registry, ..metrics }
@@ -233,6 +238,10 @@ impl Metrics {
 
     pub(crate) fn watch_conditions(&self, own: impl Fn() -> Vec<Finding> + Send + Sync + 'static) {
         self.condition_source.set(Box::new(own));
+    }
+
+    pub(crate) fn watch_log_dirs(&self, sample: impl Fn() -> Vec<LogDirSample> + Send + Sync + 'static) {
+        self.log_dir_source.set(Box::new(sample));
     }
 
     pub(crate) fn watch_history(&self, sample: impl Fn() -> HistorySample + Send + Sync + 'static) {

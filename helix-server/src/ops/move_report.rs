@@ -11,6 +11,8 @@ pub(crate) const MOVES_TAG: i32 = 0x4858;
 pub(crate) const WARNINGS_TAG: i32 = 0x4859;
 /// That of DescribeConfigs in which they ask from which node a value is inherited.
 pub(crate) const ORIGIN_TAG: i32 = 0x485A;
+/// In DescribeLogDirs: a value that is equal for the directories of one file system.
+pub(crate) const DEVICE_TAG: i32 = 0x485F;
 
 /// What an AlterPartitionReassignments request of Helix's commands is for, in the field [`MOVES_TAG`].
 #[derive(Debug, Serialize, Deserialize)]

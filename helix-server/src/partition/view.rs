@@ -62,6 +62,8 @@ pub struct ReadState {
 pub struct PartitionView {
     /// The partition's Raft group.
     pub group: GroupId,
+    /// The number of its log directory. A replica that moves gets a new view.
+    dir: AtomicUsize,
     config: ArcSwap<TopicConfig>,
     high_watermark: AtomicI64,
     applied_index: AtomicU64,
@@ -134,6 +136,7 @@ impl PartitionView {
     ) -> Self {
         Self {
             group,
+            dir: AtomicUsize::new(0),
             config: ArcSwap::new(config),
             high_watermark: AtomicI64::new(high_watermark),
             applied_index: AtomicU64::new(0),
@@ -174,6 +177,10 @@ impl PartitionView {
     /// The topic's current configuration, with the broker's values as defaults.
     pub fn config(&self) -> Arc<TopicConfig> {
         self.config.load_full()
+    }
+
+    pub(crate) fn dir(&self) -> usize {
+        self.dir.load(Ordering::Acquire)
     }
 
     /// The offset after the last committed record.
@@ -426,6 +433,10 @@ impl PartitionView {
     }
 
     // Only the partition's shard calls the following methods.
+
+    pub(crate) fn set_dir(&self, number: usize) {
+        self.dir.store(number, Ordering::Release);
+    }
 
     /// Publishes a changed configuration.
     pub(crate) fn set_config(&self, config: Arc<TopicConfig>) {

@@ -40,8 +40,10 @@ impl Protocol {
     pub const DIGESTS: Self = Self(12);
     /// Adds further connections of the data and bulk lanes.
     pub const STREAMS: Self = Self(13);
+    /// Adds the questions about replicas whose log directory is offline or full.
+    pub const LOG_DIRS: Self = Self(14);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::STREAMS;
+    pub const NEWEST: Self = Self::LOG_DIRS;
 }
 
 /// The format of a hello and of its response.

@@ -31,6 +31,7 @@ use super::reader::{PeerFrameReader, ReadFrameError};
 use super::status::{LaneStatus, PeerStatus};
 use super::streams::{MAX_STREAMS, StreamChoice};
 use crate::backoff::Backoff;
+use crate::budget::Budget;
 use crate::entry::Command;
 use crate::env::PeerStream;
 use crate::ids::NodeId;
@@ -71,6 +72,8 @@ pub(super) struct Link {
     control: LaneLink,
     streams: Vec<Stream>,
     choice: StreamChoice,
+    /// Further streams connect in turn: the other node has few slots for connections without a hello.
+    connecting: Budget,
     /// Received messages that came in parts, for each stream of the other node.
     pub(super) reassembly: [Mutex<Reassembly>; MAX_STREAMS],
 }
@@ -156,6 +159,7 @@ impl Link {
             patience: Mutex::new(1),
             control: LaneLink::new(SendQueue::new(limits.control_queue_bytes)),
             streams: (0..streams).map(stream).collect(),
+            connecting: Budget::new(1),
             choice: StreamChoice::new(streams),
             reassembly: std::array::from_fn(|_| Mutex::new(Reassembly::new())),
         }
@@ -395,6 +399,7 @@ async fn keep_connected(
             if !is_wanted(&context, &link, flow) {
                 return std::future::pending().await;
             }
+            let _turn = if flow.1 > 0 { Some(link.connecting.acquire(1).await) } else { None };
             connect(&context, &link, flow).await
         };
         let attempt = tokio::select! {

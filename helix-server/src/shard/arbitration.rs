@@ -40,6 +40,12 @@ impl Shard {
             || matches!(self.arbitration.outages.get(&disk), Some((_, None)))
     }
 
+    /// Whether the log directory of the other replica holds up a pair, and that of this one doesn't.
+    pub(super) fn is_impaired(&self, group: GroupId, disk: ReplicaId) -> bool {
+        let holds_up = |disk| holds_up(self.context.cluster.health().replica_fitness(disk, group));
+        holds_up(disk) && !holds_up(self.context.me)
+    }
+
     /// A new process is trusted at once: a rolling restart waits for it.
     pub(super) fn is_unreliable(&self, disk: ReplicaId) -> bool {
         let is_recent = |&(process, end): &(Incarnation, Option<u64>)| {
@@ -86,19 +92,22 @@ impl Shard {
         let is_able = self.raft.may_ask_arbiter(group) && self.may_shrink(group);
         let status = is_able.then(|| self.raft.status(group))??;
         let (patience_ticks, last_term) =
-            (self.patience_ticks(&status)?, self.raft.term_at(group, status.last_index)?);
+            (self.patience_ticks(group, &status)?, self.raft.term_at(group, status.last_index)?);
         let is_admitted = self.context.image.load().arbiter().admits(group, self.context.me, last_term);
-        let has_disk = self.context.cluster.health().fitness(self.context.me).stores_records();
+        let has_disk = self.context.cluster.health().replica_fitness(self.context.me, group).stores_records();
         (is_admitted && has_disk).then_some((patience_ticks, last_term))
     }
 
-    fn patience_ticks(&self, status: &Status) -> Option<u64> {
+    fn patience_ticks(&self, group: GroupId, status: &Status) -> Option<u64> {
         let (members, me) = (&status.membership, self.context.me);
         let max_lag_ticks = self.context.config.get().replica_lag_time_max_ms / TICK.as_millis() as u64;
         let followers = || status.progress.iter().filter(|it| members.is_voter(it.replica));
         let is_served = status.quorum_contact && (status.leader_ready || status.role != Role::Leader);
         if followers().any(|it| u64::from(it.lagging_ticks) > max_lag_ticks)
-            || members.all_voters().into_iter().any(|it| it != me && self.has_failed(it))
+            || members
+                .all_voters()
+                .into_iter()
+                .any(|it| it != me && (self.has_failed(it) || self.is_impaired(group, it)))
         {
             Some(self.timeout_ticks())
         } else {

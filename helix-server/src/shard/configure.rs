@@ -23,6 +23,7 @@ impl Shard {
                 }
                 return;
             }
+            Some(Slot::Closed(closed)) => return closed.wanted.config.clone_from(config),
             Some(Slot::Marking(marking)) => &marking.machine,
             Some(Slot::Resetting(resetting)) => &resetting.machine,
             Some(Slot::Open(replica)) => &replica.machine,

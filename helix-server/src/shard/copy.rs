@@ -27,7 +27,11 @@ impl Shard {
     ) -> Result<Option<(Index, Term)>, AppendError> {
         // A log start alone is how a full disk gets room again.
         let class = if copy.batches.is_empty() { SpaceClass::Critical } else { SpaceClass::Normal };
-        self.context.wal.check_space(copy.batches.len() as u64, class).map_err(|_| AppendError::DiskFull)?;
+        self.context
+            .dir(group)
+            .wal
+            .check_space(copy.batches.len() as u64, class)
+            .map_err(|_| AppendError::DiskFull)?;
         let replica = self.replicas.get_mut(group).ok_or(AppendError::NotLeader)?;
         let next_offset = replica.track.next_offset();
         let entries = replica.partition().ok_or(AppendError::NotLeader)?.admit_copy(copy, next_offset)?;

@@ -14,7 +14,7 @@ use helix_raft::{
     Durability, GroupId, HardState, Incarnation, Index, Message, MultiRaft, ProposeError, ReplicaId,
     StepOutcome, Term, planted,
 };
-use helix_wal::{Payload, RecoveredGroup, SpaceClass, Wal};
+use helix_wal::{Payload, RecoveredGroup, SpaceClass};
 use tokio::sync::Notify;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -33,6 +33,7 @@ use crate::durable::votes::LoadedVotes;
 use crate::entry::Command;
 use crate::env::{Env, Event};
 use crate::ids::NodeId;
+use crate::log_dirs::{LogDir, LogDirs};
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
 use crate::partition::append_request::{AppendError, AppendRequest};
@@ -75,7 +76,7 @@ pub(crate) struct ShardContext {
     /// The durability that data entries need before they count as stored, unless their topic overrides it.
     pub(crate) required: Durability,
     pub(crate) shards: Shards,
-    pub(crate) wal: Wal,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) votes: Arc<VoteWriter>,
     pub(crate) loaded_votes: Arc<LoadedVotes>,
     pub(crate) cluster: ClusterLink,
@@ -108,6 +109,12 @@ pub(crate) struct ShardContext {
     pub(crate) fatal: Fatal,
 }
 
+impl ShardContext {
+    pub(super) fn dir(&self, group: GroupId) -> &Arc<LogDir> {
+        self.dirs.of_group(group)
+    }
+}
+
 /// The owner of a shard's groups.
 pub(crate) struct Shard {
     pub(super) context: ShardContext,
@@ -129,6 +136,8 @@ pub(crate) struct Shard {
     pub(super) permits: Vec<ReceivePermit>,
     /// Nodes that get all leaderships at the next tick.
     pub(super) uninformed: BTreeSet<NodeId>,
+    /// The tick from which a bucket may be woken again.
+    pub(super) next_wake: BTreeMap<(ReplicaId, helix_raft::Bucket), u64>,
     /// Groups whose history may have something to drop.
     pub(super) untrimmed: BTreeSet<GroupId>,
     /// Messages for replicas that this node does not have yet.
@@ -148,6 +157,12 @@ pub(crate) struct Shard {
     pub(super) keeping_turn: Arc<tokio::sync::Mutex<()>>,
     /// Term and vote of the replicas that this process has released.
     pub(super) released: HashMap<GroupId, HardState>,
+    /// Those of sound replicas that are opened again after a move between directories.
+    pub(super) reopening: HashMap<GroupId, HardState>,
+    /// Followers that get their logs again at the pace of moves.
+    pub(super) refilling: BTreeSet<(GroupId, ReplicaId)>,
+    /// As of the last update of the in-sync replicas.
+    pub(super) impaired: BTreeMap<ReplicaId, Arc<crate::cluster::health::Impaired>>,
     /// The size of `reconfiguring` last reported to the metrics.
     pub(super) reconfiguring_reported: usize,
     /// Groups with a new leader, and pairs with new voters, since the in-sync replicas were published.
@@ -156,7 +171,7 @@ pub(crate) struct Shard {
     pub(super) relaxation: Relaxation,
     /// Groups that have elected this node, and that it doesn't serve yet.
     pub(super) elected: BTreeSet<GroupId>,
-    /// The nodes whose disks are full.
+    /// The nodes with a full disk.
     pub(super) without_room: Vec<ReplicaId>,
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
@@ -188,6 +203,7 @@ impl Shard {
             without_tail: BTreeSet::new(),
             permits: Vec::new(),
             uninformed: BTreeSet::new(),
+            next_wake: BTreeMap::new(),
             untrimmed: BTreeSet::new(),
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
@@ -198,6 +214,9 @@ impl Shard {
             keeping: BTreeSet::new(),
             keeping_turn: Arc::default(),
             released: HashMap::new(),
+            reopening: HashMap::new(),
+            refilling: BTreeSet::new(),
+            impaired: BTreeMap::new(),
             newly_led: BTreeSet::new(),
             reconfiguring_reported: 0,
             relaxation: Relaxation::default(),
@@ -303,7 +322,7 @@ impl Shard {
             ShardMessage::PeerIncarnation { replica, incarnation } => {
                 self.raft.peer_incarnation(replica, incarnation);
             }
-            ShardMessage::Wake { replica, bucket } => _ = self.raft.wake(replica, bucket),
+            ShardMessage::Wake { replica, bucket } => self.on_wake(replica, bucket),
             ShardMessage::AnnounceTo(node) => _ = self.uninformed.insert(node),
             ShardMessage::DeleteRecords { group, request } => {
                 self.guarded(group, |shard| shard.on_delete_records(group, request));
@@ -344,6 +363,7 @@ impl Shard {
                 drop(reply.send(self.changing_members(joining)));
             }
             ShardMessage::Move(message) => self.on_move_message(message),
+            ShardMessage::Dir(message) => self.on_dir_message(message),
             ShardMessage::Pair(message) => self.on_pair_message(message),
             ShardMessage::Producers { group, reply } => drop(reply.send(self.producers(group))),
             ShardMessage::HandOver { done } => self.hand_over(done),
@@ -383,7 +403,7 @@ impl Shard {
     pub(super) fn step(&mut self, message: Message<Command>) {
         let (group, kind) = (message.group, message.body.name());
         tracing::trace!(%group, kind, from = %message.from, term = %message.term, "message from a peer");
-        if !self.replicas.contains(group) {
+        if self.replicas.is_yet_to_open(group) {
             return self.early.keep(self.ticks, message);
         }
         if !self.may_overwrite(group, message.term) || !self.has_room_for(&message) {
@@ -430,7 +450,7 @@ impl Shard {
                 }
             };
             let payload = Payload::from_chunks(vec![command]);
-            if shard.context.wal.check_space(payload.len() as u64, SpaceClass::Critical).is_err() {
+            if shard.context.dir(group).wal.check_space(payload.len() as u64, SpaceClass::Critical).is_err() {
                 // Dropping the reply makes the caller retry until its deadline.
                 return;
             }
@@ -479,7 +499,7 @@ impl Shard {
 
         let Some(partition) = replica.partition() else { return };
         let max_bytes = self.context.config.get().max_entry_bytes();
-        let lacks_space = |class| self.context.wal.check_space(max_bytes, class).is_err();
+        let lacks_space = |class| self.context.dir(group).wal.check_space(max_bytes, class).is_err();
         if lacks_space(SpaceClass::Normal) || others_lack_space {
             partition.refuse_uncritical(&AppendError::DiskFull, now);
             if partition.gathered() == 0 || lacks_space(SpaceClass::Critical) {
@@ -571,6 +591,9 @@ impl Shard {
 
     /// Takes a group out of service on this node. Its other replicas continue without this one.
     pub(super) fn fail_group(&mut self, group: GroupId, reason: &str) {
+        if self.context.dirs.is_offline(group) && self.replicas.contains(group) {
+            return self.take_offline(group);
+        }
         self.context.env.show(group, &Event::Failed(reason));
         error!(%group, reason, "this replica is out of service until the node restarts");
         self.remove_replica(group);

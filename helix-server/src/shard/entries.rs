@@ -42,7 +42,7 @@ pub(super) fn delete_record(group: helix_wal::GroupId) -> Record {
 }
 
 /// Deletes pieces that no snapshot names, durable or not.
-pub(super) fn delete_pieces(wal: &Wal, pieces: impl IntoIterator<Item = PieceId>) {
+pub(crate) fn delete_pieces(wal: &Wal, pieces: impl IntoIterator<Item = PieceId>) {
     wal.delete_eventually(pieces.into_iter().map(PieceId::group).map(delete_record).collect());
 }
 

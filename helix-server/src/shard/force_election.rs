@@ -70,15 +70,17 @@ impl Shard {
         let status = |(group, slot): (GroupId, &Slot)| {
             let replica = match slot {
                 Slot::Open(_) => return None,
-                Slot::AwaitsRepair(_) | Slot::Marking(_) => ReplicaState::AwaitsRepair,
+                Slot::AwaitsRepair(_) | Slot::Marking(_) | Slot::Closed(_) => ReplicaState::AwaitsRepair,
                 Slot::Resetting(_) => ReplicaState::BeginsAnew,
             };
             let voters = slot.target_replicas().len();
             let leader = self.context.leaders.get(group).and_then(|info| info.leader);
             let refused = || {
-                Forced::Refused(
-                    "this replica is out of service: try again once it is back in service".to_owned(),
-                )
+                let advice = match self.context.dirs.is_offline(group) {
+                    true => "its log directory is offline: see `helix-server cluster health`",
+                    false => "this replica is out of service: try again once it is back in service",
+                };
+                Forced::Refused(advice.to_owned())
             };
             let forced = (force && leader.is_none()).then(refused);
             Some(ReplicaStatus {

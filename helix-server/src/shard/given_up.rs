@@ -94,7 +94,14 @@ impl Shard {
         let view = self.context.partitions.get(group);
 
         GivenUpFile {
-            replica: Salvage { wal: self.context.wal.clone(), group, view, topic, partition, after: None },
+            replica: Salvage {
+                wal: self.context.dir(group).wal.clone(),
+                group,
+                view,
+                topic,
+                partition,
+                after: None,
+            },
             directory: Arc::clone(&self.context.directory),
             free_bytes: config.disk_reserve_bytes + 2 * config.wal_segment_bytes,
         }

@@ -25,7 +25,7 @@ impl Shard {
     pub(super) fn continue_hand_over(&mut self) {
         let (health, me) = (self.context.cluster.health().view(), self.context.me);
         if self.handing_over.is_some() {
-            let left = self.transfer_all(usize::MAX, |_, status| last_successor(&health, status));
+            let left = self.transfer_all(usize::MAX, |group, status| last_successor(&health, group, status));
             if left == 0
                 && !self.awaits_shrinking()
                 && let Some(done) = self.handing_over.take()
@@ -35,10 +35,11 @@ impl Shard {
             }
         } else if self.ticks.is_multiple_of(TICKS_PER_ROUND) {
             let demoted = health.demoted();
-            if demoted.contains(&me) {
-                let own = health.of(me).fitness;
+            if demoted.contains(&me) || health.has_full_replicas(me) {
                 self.transfer_all(MAX_TRANSFERS_PER_ROUND, |group, status| {
-                    fitter_successor(&health, own, group, status)
+                    let own = health.of_replica(me, group).fitness;
+                    (demoted.contains(&me) || own == Fitness::Full)
+                        .then(|| fitter_successor(&health, own, group, status))?
                 });
             }
             if health.stores.hands_over {
@@ -49,12 +50,8 @@ impl Shard {
             }
             self.raft.set_demoted(demoted);
         }
-        self.without_room = health
-            .nodes
-            .iter()
-            .filter(|(_, it)| it.fitness == Fitness::Full)
-            .map(|(disk, _)| *disk)
-            .collect();
+        self.without_room =
+            health.nodes.keys().copied().filter(|disk| health.has_full_replicas(*disk)).collect();
     }
 
     /// Returns the number of groups that have a successor.
@@ -115,8 +112,8 @@ fn followers(status: &Status) -> impl Iterator<Item = &ReplicaProgress> {
 }
 
 /// Any leader is better than none.
-fn last_successor(health: &HealthView, status: &Status) -> Option<ReplicaId> {
-    let fitness = |it: &ReplicaProgress| health.of(it.replica).fitness;
+pub(super) fn last_successor(health: &HealthView, group: GroupId, status: &Status) -> Option<ReplicaId> {
+    let fitness = |it: &ReplicaProgress| health.of_replica(it.replica, group).fitness;
     let able = followers(status).filter(|it| it.replicating && fitness(it) != Fitness::Stalled);
     able.max_by_key(|it| (it.lagging_ticks <= MAX_LAG_TICKS, std::cmp::Reverse(fitness(it)), it.matched))
         .map(|it| it.replica)
@@ -125,7 +122,7 @@ fn last_successor(health: &HealthView, status: &Status) -> Option<ReplicaId> {
 /// A replica that has caught up, and would serve better than this one.
 fn fitter_successor(health: &HealthView, own: Fitness, group: GroupId, status: &Status) -> Option<ReplicaId> {
     let is_fitter = |it: &&ReplicaProgress| {
-        let other = health.of(it.replica);
+        let other = health.of_replica(it.replica, group);
         other.can_take_over && other.fitness < own
     };
     let fitter = || followers(status).filter(is_fitter);
@@ -140,7 +137,7 @@ fn fitter_successor(health: &HealthView, own: Fitness, group: GroupId, status: &
 
 fn successor_with_store(health: &HealthView, group: GroupId, status: &Status) -> Option<ReplicaId> {
     let is_able = |it: &&ReplicaProgress| {
-        let other = health.of(it.replica);
+        let other = health.of_replica(it.replica, group);
         other.can_take_over
             && other.fitness <= Fitness::Recovered
             && health.stores.report_of(it.replica).is_some_and(|it| it.is_sound)
@@ -156,7 +153,7 @@ fn best<'a>(
 ) -> Option<&'a ReplicaProgress> {
     all.filter(|it| it.replicating && it.lagging_ticks <= MAX_LAG_TICKS).min_by_key(|it| {
         (
-            health.of(it.replica).fitness,
+            health.of_replica(it.replica, group).fitness,
             health.stores.is_worse(it.replica),
             (group.0 ^ it.replica.0).wrapping_mul(0x9E37_79B9_7F4A_7C15),
         )

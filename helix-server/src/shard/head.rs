@@ -24,7 +24,7 @@ use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
 pub(super) type NamedPieces = HashMap<GroupId, BTreeSet<PieceId>>;
 
 /// The pieces that the snapshots of recovered groups name.
-pub(super) fn named_pieces(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedPieces {
+pub(crate) fn named_pieces(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedPieces {
     let heads = recovered
         .iter()
         .filter_map(|(group, found)| Some((*group, stored_head(found).filter(Head::exists)?)));
@@ -71,8 +71,9 @@ impl Shard {
     pub(super) fn check_head(&self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
         let head = view.head();
-        let missing =
-            Vec::from_iter(head.pieces.iter().filter(|piece| !is_complete(&self.context.wal, piece)));
+        let missing = Vec::from_iter(
+            head.pieces.iter().filter(|piece| !is_complete(&self.context.dir(group).wal, piece)),
+        );
         // A fill may have given up pieces on purpose.
         if missing.iter().any(|piece| **piece != Piece::lost(piece.end)) {
             self.context.env.show(group, &Event::HeadIncomplete);
@@ -150,7 +151,7 @@ impl Shard {
         // Retention may have passed some of them, too.
         let is_named = |id: &PieceId| self.named_pieces.get(&group).is_some_and(|named| named.contains(id));
         delete_pieces(
-            &self.context.wal,
+            self.context.dirs.wal(&view),
             change.pieces.iter().map(|piece| piece.id).filter(|id| !is_named(id)),
         );
         is_taken
@@ -190,7 +191,9 @@ impl Shard {
     /// A snapshot without these pieces is durable.
     pub(super) fn delete_obsolete(&mut self, group: GroupId, pieces: &[PieceId]) {
         if let Some(named) = self.named_pieces.get_mut(&group) {
-            delete_pieces(&self.context.wal, pieces.iter().copied().filter(|piece| named.remove(piece)));
+            // A deleted group has no directory any more.
+            let pieces = Vec::from_iter(pieces.iter().copied().filter(|piece| named.remove(piece)));
+            self.context.dirs.online().for_each(|dir| delete_pieces(&dir.wal, pieces.iter().copied()));
             if named.is_empty() {
                 self.named_pieces.remove(&group);
             }

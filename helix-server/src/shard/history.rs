@@ -95,7 +95,7 @@ impl Shard {
         let records = vec![snapshot_record(group, &snapshot), checkpoint_record(group, replica, &checkpoint)];
         tracing::info!(%index, "trimming the log of the metadata");
         let shards = self.context.shards.clone();
-        self.context.wal.append(records, Durability::Synced, move |result| match result {
+        self.context.dir(group).append(records, Durability::Synced, move |result| match result {
             Ok(()) => shards
                 .send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete: Vec::new() }),
             Err(error) => tracing::warn!(%error, "the log of the metadata was not trimmed"),

@@ -146,6 +146,14 @@ impl Shard {
         self.context.leaders.learn(updates);
     }
 
+    /// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can bear.
+    pub(super) fn on_wake(&mut self, replica: ReplicaId, bucket: helix_raft::Bucket) {
+        let next = self.next_wake.entry((replica, bucket)).or_default();
+        if *next <= self.ticks {
+            *next = self.ticks + self.raft.wake(replica, bucket) as u64;
+        }
+    }
+
     /// Announces all groups that this node leads to the nodes that may have missed some.
     pub(super) fn announce_again(&mut self) {
         let nodes = std::mem::take(&mut self.uninformed);
@@ -156,7 +164,10 @@ impl Shard {
             let info = self.context.leaders.get(group)?;
             (info.leader == Some(self.context.me)).then_some((group, info))
         };
-        let led = Vec::from_iter(self.replicas.led().into_iter().filter_map(info_of));
+        // They may have missed a resignation too.
+        let vacant =
+            self.context.leaders.with_leader(None).into_iter().filter(|it| self.replicas.contains(it.0));
+        let led = Vec::from_iter(self.replicas.led().into_iter().filter_map(info_of).chain(vacant));
         for message in leaders::messages(&led) {
             nodes.iter().for_each(|node| self.context.cluster.send_control(*node, &message));
         }
@@ -180,6 +191,7 @@ impl Shard {
             .filter(|p| p.heard && !p.recovering && u128::from(p.lagging_ticks) <= limit)
             .filter(|p| p.caught_up.unwrap_or_else(|| was_in_sync(p.replica)))
             .filter(|p| status.membership.is_voter(p.replica))
+            .filter(|p| !self.context.cluster.health().is_offline(p.replica, group))
             .map(|p| p.replica);
         std::iter::once(self.context.me).chain(followers).collect()
     }

@@ -18,7 +18,7 @@ impl Shard {
     pub(super) fn move_log_start(&self, group: GroupId, replica: &Replica, log_start: i64) {
         let (generation, applied, next_offset) =
             (replica.generation, replica.applied(), replica.track.committed_offset());
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
+        let (wal, shards) = (self.context.dir(group).wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         self.context.fills.retry(group);
         self.context.env.spawn_blocking(move || {
@@ -108,7 +108,7 @@ impl Shard {
         }
         let shards = self.context.shards.clone();
         let durability = if has_pieces { Durability::Synced } else { Durability::PageCache };
-        self.context.wal.append(records, durability, move |result| match result {
+        self.context.dir(group).append(records, durability, move |result| match result {
             Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete }),
             Err(error) => {
                 warn!(%group, %error, "the new start of a log was not recorded");

@@ -154,6 +154,8 @@ pub(crate) enum ShardMessage {
     Move(MoveMessage),
     /// Concerns partitions that may continue on one of two replicas.
     Pair(PairMessage),
+    /// Concerns the log directories of replicas.
+    Dir(DirMessage),
     /// List the producers that a partition remembers.
     Producers { group: GroupId, reply: oneshot::Sender<Option<Vec<ProducerBatch>>> },
     /// Transfer all leaderships to other nodes. `done` is signalled once this node leads nothing that another
@@ -192,6 +194,35 @@ pub(crate) enum PairMessage {
     ListRequests(oneshot::Sender<Vec<VoteRequest>>),
     /// The image has the answers.
     Voted,
+}
+
+/// Directories are named by their numbers.
+#[derive(Debug)]
+pub(crate) enum DirMessage {
+    /// A directory has gone offline.
+    Failed,
+    /// The state file has this directory for the group.
+    Recorded(GroupId, usize),
+    /// An offline replica may start empty in this directory.
+    Refill(GroupId, usize),
+    /// Whether the leader of this epoch can do without the log of a follower.
+    Consent { group: GroupId, epoch: i32, follower: ReplicaId, reply: oneshot::Sender<bool> },
+    /// Close this replica for the end of its move, if all its pieces have `copies`.
+    Close {
+        view: Arc<PartitionView>,
+        copies: BTreeMap<PieceId, PieceId>,
+        reply: oneshot::Sender<ClosedReplica>,
+    },
+    /// Open it again in this directory, which has its whole log and this state, synced.
+    Reopen(GroupId, usize, Vec<helix_wal::Record>, oneshot::Sender<()>),
+}
+
+#[derive(Debug)]
+pub(crate) struct ClosedReplica {
+    /// Its snapshot, if it has one, and its checkpoint: for the source, and for the target.
+    pub(crate) states: [Vec<helix_wal::Record>; 2],
+    /// Those of the source.
+    pub(crate) pieces: BTreeSet<PieceId>,
 }
 
 /// What a shard is told about the head of a group.
@@ -419,6 +450,16 @@ impl Shards {
 
     pub(crate) fn tell_all(&self, message: impl Fn() -> MoveMessage) {
         (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Move(message())));
+    }
+
+    pub(crate) fn directory_failed(&self) {
+        (0..self.count()).for_each(|shard| self.send_to(shard, ShardMessage::Dir(DirMessage::Failed)));
+    }
+
+    pub(crate) async fn consent_to_refill(&self, group: GroupId, epoch: i32, follower: ReplicaId) -> bool {
+        let (reply, answer) = oneshot::channel();
+        self.send(group, ShardMessage::Dir(DirMessage::Consent { group, epoch, follower, reply }));
+        answer.await.unwrap_or(false)
     }
 
     pub(crate) fn tell_pairs(&self, message: impl Fn() -> PairMessage) {

@@ -1,5 +1,6 @@
 //! Periodic work of a shard: checkpoints, retention and the expiry of idle producers; and stopping the shard.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use helix_raft::{GroupId, Index, Term, planted};
@@ -9,7 +10,8 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::controller::commands::METADATA_GROUP;
-use crate::entry::{Command, ToWal};
+use crate::durable::directories::DirChange;
+use crate::entry::{Command, ToRaft, ToWal};
 use crate::env::Event;
 use crate::ids::Offset;
 use crate::partition::head::Head;
@@ -46,6 +48,7 @@ impl Shard {
         self.announce_again();
         if self.ticks.is_multiple_of(STATUS_TICKS) {
             let idle = self.replicas.next_in_turn(IDLE_PER_STATUS);
+            self.follow_impaired();
             self.publish_status(idle);
             self.publish_digests();
             self.write_refused_starts();
@@ -107,19 +110,18 @@ impl Shard {
     }
 
     fn write_checkpoints(&self, records: Vec<Record>) {
-        if records.is_empty() {
-            return;
+        let mut by_dir = BTreeMap::<_, Vec<_>>::new();
+        for record in records {
+            by_dir.entry(self.context.dir(record.group.to_raft()).number).or_default().push(record);
         }
-        let fatal = self.context.fatal.clone();
-        self.context.wal.append(records, Durability::PageCache, move |result| {
-            if let Err(error) = result {
-                // A missing checkpoint only makes the next start slower. A failed WAL is fatal.
-                warn!(%error, "checkpoints were not written");
-                if matches!(error, AppendError::Failed(_)) {
-                    fatal.report(format!("the WAL cannot be written: {error}"));
+        for (dir, records) in by_dir {
+            // A missing checkpoint only makes the next start slower. A WAL that has failed reports that itself.
+            self.context.dirs.all()[dir].append(records, Durability::PageCache, |result| {
+                if let Err(error) = result {
+                    warn!(%error, "checkpoints were not written");
                 }
-            }
-        });
+            });
+        }
     }
 
     /// Replaces a damaged snapshot or checkpoint, while the state is still in memory.
@@ -156,7 +158,7 @@ impl Shard {
             let _sent = done.send(());
             return;
         }
-        self.context.wal.append(records, Durability::Synced, move |result| match result {
+        self.context.dirs.primary().append(records, Durability::Synced, move |result| match result {
             // The caller is gone if the node is stopping.
             Ok(()) => _ = done.send(()),
             Err(error) => warn!(%error, "deletions wait for a checkpoint of the metadata"),
@@ -168,6 +170,7 @@ impl Shard {
         self.context.env.show(group, &Event::Deleted);
         self.remove_replica(group);
         self.released.remove(&group);
+        self.reopening.remove(&group);
         self.recovered.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
@@ -175,13 +178,24 @@ impl Shard {
         // A crash must not bring the group back without its pieces or its vote.
         let durability =
             if planted("vote-removed-first") { Durability::PageCache } else { Durability::Synced };
-        self.context.wal.append(vec![delete_record(group.to_wal())], durability, move |result| {
+        // An offline directory deletes its copy when it is back.
+        let dirs = Arc::clone(&self.context.dirs);
+        let own = Some(self.context.dir(group))
+            .filter(|it| !it.is_offline())
+            .unwrap_or(self.context.dirs.primary());
+        for other in dirs.online().filter(|it| it.number != own.number) {
+            other.wal.delete_eventually(vec![delete_record(group.to_wal())]);
+        }
+        own.append(vec![delete_record(group.to_wal())], durability, move |result| {
             // The WAL refuses a second deletion: a crash after the first has left the vote.
             if let Some(error) = result.err().filter(|it| !matches!(it, AppendError::Invalid { .. })) {
                 return warn!(%group, %error, "the deletion was not recorded; the next start repeats it");
             }
             if !obsolete.is_empty() {
                 shards.send(group, ShardMessage::Head(group, HeadMessage::GroupDeleted { obsolete }));
+            }
+            if !dirs.is_single() {
+                dirs.change(DirChange::Deleted(group), || {});
             }
             votes.remove(group, move |result| {
                 if let Err(error) = result {
@@ -239,12 +253,12 @@ impl Shard {
 
     /// Reading segment footers is IO, so it runs on a blocking thread.
     fn find_log_starts(&self, partitions: Vec<Limited>) {
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
+        let (dirs, shards) = (Arc::clone(&self.context.dirs), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         let configs = Vec::from_iter(partitions.iter().map(|(view, _)| view.config()));
         self.context.env.spawn_blocking(move || {
             for ((view, limits), config) in partitions.into_iter().zip(configs) {
-                match limits::log_start(&wal, &view, limits) {
+                match limits::log_start(dirs.wal(&view), &view, limits) {
                     // The limits may have been raised while the earlier partitions were read.
                     Ok(Some(log_start)) if view.config() == config => shards.retire(view.group, log_start),
                     Ok(_) => {}
@@ -335,9 +349,12 @@ impl Shard {
         for (_, replica) in self.replicas.iter_mut() {
             replica.stop_serving(replica.applied_term);
         }
-        self.context.wal.sync(move |result| {
-            if let Err(error) = result {
-                warn!(%error, "the WAL could not be synced while stopping");
+        let syncs = Vec::from_iter(self.context.dirs.online().map(|dir| dir.sync()));
+        self.context.env.spawn(async move {
+            for sync in syncs {
+                if let Err(error) = sync.await {
+                    warn!(%error, "a WAL could not be synced while stopping");
+                }
             }
             // The node may have given up waiting.
             let _sent = done.send(());

@@ -247,7 +247,7 @@ impl Shard {
         if is_recent && committed.membership == status.membership {
             return Stage::Arrived(Position::new(committed.index, status.term));
         }
-        if self.has_space()
+        if self.has_space(group)
             && let Err(refused) = self.raft.restate_membership(group)
         {
             debug!(%group, %refused, "cannot end a move now");
@@ -262,8 +262,8 @@ impl Shard {
             || (planted("left-target-is-filled") && is_left())
     }
 
-    fn has_space(&self) -> bool {
-        self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
+    fn has_space(&self, group: GroupId) -> bool {
+        self.context.dir(group).wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
     }
 
     /// Copies that wait at damage must not take the turns of all others.
@@ -274,11 +274,11 @@ impl Shard {
 
     fn bytes_of(&self, group: GroupId) -> u64 {
         let view = self.context.partitions.get(group);
-        view.and_then(|view| stored_bytes(&self.context.wal, &view)).unwrap_or(0)
+        view.and_then(|view| stored_bytes(&self.context.dir(group).wal, &view)).unwrap_or(0)
     }
 
     fn change_members(&mut self, group: GroupId, target: &Membership) -> bool {
-        if !self.has_space() {
+        if !self.has_space(group) {
             return false;
         }
         let (voters, learners) = (&target.voters, &target.learners);

@@ -122,6 +122,7 @@ impl Shard {
         if self.replicas.contains(group) {
             return self.reopen_after_release(wanted);
         }
+        let Some(wanted) = self.find_directory(wanted) else { return };
         if let Err(reason) = self.open_partition(wanted, AtDamage::Wait) {
             return self.fail_group(group, &reason);
         }
@@ -135,7 +136,9 @@ impl Shard {
             wanted.clone();
         let recovered = self.recovered.remove(&group);
         let released = self.released.remove(&group);
-        if released.is_some() || self.context.unusable.contains(&group) {
+        if released.is_some()
+            || (self.context.unusable.contains(&group) && !self.reopening.contains_key(&group))
+        {
             let partition = self.partition_from(group, config, PartitionCheckpoint::default());
             let machine = Machine::Partition(Box::new(partition.with_numbering(numbering)));
             return match released {
@@ -248,9 +251,10 @@ impl Shard {
         let membership =
             resume.membership.clone().unwrap_or_else(|| members.initial_membership(self.context.me));
         let mut options = GroupOptions::new(membership, self.required_of(group));
-        options.hard_state = hard_state(&self.context, group)?;
+        options.hard_state = self.hard_state(group)?;
         options.recovering = (!members.is_new || planted("young-is-suspect"))
             && self.context.recovering.contains(group)
+            && !self.reopening.contains_key(&group)
             && !planted("recovering-votes");
         if options.recovering {
             warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
@@ -329,11 +333,16 @@ impl Shard {
         Ok(after.damaged)
     }
 
+    pub(super) fn hard_state(&self, group: GroupId) -> Result<HardState, String> {
+        self.reopening.get(&group).map_or_else(|| loaded_state(&self.context, group), |it| Ok(*it))
+    }
+
     /// Puts a replica in service.
     pub(super) fn add(&mut self, group: GroupId, replica: Marking) -> Result<(), String> {
         let Marking { mut options, track, machine, target_replicas } = replica;
         options.floor = self.floor_of(group);
         self.generations += 1;
+        self.reopening.remove(&group);
         let replica = Replica {
             generation: self.generations,
             hard_state: options.hard_state,
@@ -342,6 +351,7 @@ impl Shard {
             starts_after: options.start_index,
             start_offset: self
                 .context
+                .dir(group)
                 .wal
                 .bounds(group.to_wal())
                 .map(|log| log.start_offset)
@@ -368,6 +378,7 @@ impl Shard {
         self.context.env.show(group, &opened);
         self.raft.add_group(group, options).map_err(|error| error.to_string())?;
         if let Machine::Partition(partition) = &replica.machine {
+            partition.view().set_dir(self.context.dir(group).number);
             self.context.partitions.insert(Arc::clone(partition.view()));
         }
         self.replicas.insert(group, Slot::Open(Box::new(replica)));
@@ -395,7 +406,7 @@ impl Shard {
         let mut from = applied.next();
         while from <= last {
             let limit = ReadLimit { max_bytes: SCAN_BYTES, max_records: MAX_RECORDS_PER_READ };
-            let entries = match read_entries(&self.context.wal, group, from, last, limit) {
+            let entries = match read_entries(&self.context.dir(group).wal, group, from, last, limit) {
                 Ok(entries) => entries,
                 Err(Unreadable::Damaged(index)) => {
                     after.damaged = Some(index);
@@ -413,7 +424,7 @@ impl Shard {
     }
 
     fn term_at(&self, group: GroupId, index: Index) -> Result<Term, Unreadable> {
-        let found = self.context.wal.term_at(group.to_wal(), index.to_wal());
+        let found = self.context.dir(group).wal.term_at(group.to_wal(), index.to_wal());
         match found.map_err(|error| Unreadable::from_read(&error, index))? {
             Some(term) => Ok(Term(term.0)),
             None => Err(Unreadable::Other(format!("entry {index} is missing in the WAL"))),
@@ -450,7 +461,7 @@ impl Shard {
     }
 }
 
-pub(super) fn hard_state(context: &ShardContext, group: GroupId) -> Result<HardState, String> {
+fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, String> {
     match context.loaded_votes.of(group) {
         StoredVote::Promised(state) => Ok(state),
         StoredVote::Nothing => Ok(HardState::default()),

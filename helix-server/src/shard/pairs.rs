@@ -86,17 +86,15 @@ impl Shard {
     /// Whether a lone leader would soon have to drop this learner again.
     pub(super) fn is_kept_out(&self, group: GroupId, status: &Status, learner: ReplicaId) -> bool {
         status.membership.lone_voter().is_some_and(|lone| lone != learner)
-            && (self.is_stopping(learner) || self.is_unreliable(learner))
+            && (self.is_stopping(learner) || self.is_unreliable(learner) || self.is_impaired(group, learner))
             && self.may_shrink(group)
     }
 
     /// Whether this stopping node still has a vote that another replica is about to take.
     pub(super) fn awaits_shrinking(&self) -> bool {
         let health = self.context.cluster.health().view();
-        let is_able = |other| {
-            !self.is_stopping(other) && health.nodes.get(&other).is_some_and(|it| it.fitness.stores_records())
-        };
-        let waits = |status: Status| {
+        let waits = |(group, status): (GroupId, Status)| {
+            let is_able = |other| !self.is_stopping(other) && health.stores_records(other, group);
             [&status.membership, &status.committed_membership.membership]
                 .into_iter()
                 .any(|members| partner(members, self.context.me).is_some_and(is_able))
@@ -105,7 +103,7 @@ impl Shard {
             .enabled
             .keys()
             .filter(|it| self.may_shrink(**it))
-            .filter_map(|it| self.raft.status(*it))
+            .filter_map(|it| Some((*it, self.raft.status(*it)?)))
             .any(waits)
     }
 }

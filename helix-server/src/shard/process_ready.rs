@@ -2,6 +2,7 @@
 //! committed entries to the state machines. This is the only place where consensus, storage and the state
 //! machines meet.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -18,6 +19,7 @@ use crate::durable::suspect::SuspectLogUpdate;
 use crate::entry::{self, Command, EntryTag, OffsetTrack, ToRaft, ToWal};
 use crate::env::Event;
 use crate::env::relay::Gathering;
+use crate::log_dirs::LogDir;
 use crate::ops::fatal::Fatal;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::Head;
@@ -35,13 +37,14 @@ const COMMITTED_READ_BYTES: u64 = 4 << 20;
 /// What one call of `process_ready` writes to the WAL.
 #[derive(Default)]
 struct WalWrites {
-    /// Runs of records that need the same durability, in order.
+    /// Runs of records that need the same durability, in the order of each directory.
     runs: Vec<Run>,
     /// Positions up to which groups need their entries synced, including those of this round.
-    syncs: Vec<(GroupId, Index, Term)>,
+    syncs: BTreeMap<usize, Vec<(GroupId, Index, Term)>>,
 }
 
 struct Run {
+    dir: usize,
     durability: Durability,
     /// A large record, alone: the WAL writes it in pieces, and other records need not wait for it.
     is_large: bool,
@@ -52,16 +55,19 @@ struct Run {
 impl WalWrites {
     fn add(
         &mut self,
+        dir: usize,
         record: Record,
         (group, index, term): (GroupId, Index, Term),
         durability: Durability,
         is_large: bool,
     ) {
         let fits = |run: &Run| run.durability == durability && !run.is_large && !is_large;
-        if !self.runs.last().is_some_and(fits) {
-            self.runs.push(Run { durability, is_large, records: Vec::new(), positions: Vec::new() });
-        }
-        let run = self.runs.last_mut().expect("a run was just pushed if there was none");
+        let last = self.runs.iter().rposition(|run| run.dir == dir);
+        let at = last.filter(|at| fits(&self.runs[*at])).unwrap_or_else(|| {
+            self.runs.push(Run { dir, durability, is_large, records: Vec::new(), positions: Vec::new() });
+            self.runs.len() - 1
+        });
+        let run = &mut self.runs[at];
         run.records.push(record);
         match run.positions.last_mut().filter(|(last, ..)| *last == group) {
             Some(position) => *position = (group, index, term),
@@ -119,7 +125,11 @@ impl Shard {
             self.append(group, &ready.append, ready.append_required, writes);
         }
         if let Some(position) = ready.sync {
-            writes.syncs.push((group, position.index, position.term));
+            writes.syncs.entry(self.context.dir(group).number).or_default().push((
+                group,
+                position.index,
+                position.term,
+            ));
         }
         for message in ready.messages {
             self.context.cluster.send_raft(message);
@@ -200,21 +210,21 @@ impl Shard {
                 self.context.env.show(group, &Event::Appended(part));
             }
         };
-        let mut shown = 0;
+        let (dir, mut shown) = (self.context.dir(group), 0);
         for (at, entry) in entries.iter().enumerate() {
             let base_offset = match replica.track.append(entry) {
                 Ok(base_offset) => base_offset,
                 Err(error) => panic!("an appended entry does not fit the log: {error}"),
             };
             let record = entry::to_record(group, entry, base_offset);
-            let is_large = self.context.wal.is_large(&record);
+            let is_large = dir.wal.is_large(&record);
             if is_large {
                 // It is stored apart from the others.
                 show(&entries[shown..at]);
                 show(&entries[at..=at]);
                 shown = at + 1;
             }
-            writes.add(record, (group, entry.index, entry.term), durability, is_large);
+            writes.add(dir.number, record, (group, entry.index, entry.term), durability, is_large);
         }
         show(&entries[shown..]);
         let end = replica.track.next_offset().0 as i64;
@@ -224,12 +234,15 @@ impl Shard {
     }
 
     fn write(&mut self, writes: WalWrites) {
-        // Permits of messages without entries are released as well. With several runs, the first one holds
-        // the permits, not the last, so that a slow sync does not stop the peers.
-        let mut permits = Some(std::mem::take(&mut self.permits));
-        for run in writes.runs {
-            let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
-            let permits = permits.take();
+        // Permits of messages without entries are released as well. The first run of each directory holds the
+        // permits, not the last, so that a slow sync does not stop the peers.
+        let permits = (!self.permits.is_empty()).then(|| Arc::new(std::mem::take(&mut self.permits)));
+        let (mut runs, mut last_dir) = (writes.runs, None);
+        runs.sort_by_key(|run| run.dir);
+        for run in runs {
+            let (shards, fatal) =
+                (self.context.shards.clone(), self.context.dirs.all()[run.dir].fatal.clone());
+            let permits = (last_dir.replace(run.dir) != Some(run.dir)).then(|| permits.clone());
             let (positions, durability) = (run.positions, run.durability);
             let wal_durability = to_wal(durability);
             let shard_of = positions[0].0;
@@ -243,7 +256,7 @@ impl Shard {
                     .shards
                     .send(shard_of, ShardMessage::Stored { positions: positions.clone(), durability });
             }
-            self.context.wal.append(run.records, wal_durability, move |result| {
+            self.context.dirs.all()[run.dir].append(run.records, wal_durability, move |result| {
                 drop(permits);
                 match result {
                     Ok(()) => shards.send_during(
@@ -255,7 +268,9 @@ impl Shard {
                 }
             });
         }
-        self.sync(writes.syncs);
+        for (dir, positions) in writes.syncs {
+            self.sync(&self.context.dirs.all()[dir], positions);
+        }
     }
 
     fn awaits_follower(&mut self, group: GroupId, index: Index) -> bool {
@@ -263,10 +278,10 @@ impl Shard {
     }
 
     /// Syncs everything handed to the WAL so far, with one sync for all groups that need it.
-    fn sync(&self, positions: Vec<(GroupId, Index, Term)>) {
+    fn sync(&self, dir: &LogDir, positions: Vec<(GroupId, Index, Term)>) {
         let Some(&(shard_of, ..)) = positions.first() else { return };
-        let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
-        self.context.wal.sync(move |result| match result {
+        let (shards, fatal) = (self.context.shards.clone(), dir.fatal.clone());
+        dir.append(Vec::new(), helix_wal::Durability::Synced, move |result| match result {
             Ok(()) => {
                 shards.send(shard_of, ShardMessage::Stored { positions, durability: Durability::Synced });
             }
@@ -335,11 +350,11 @@ impl Shard {
     /// applied when they arrive. A damaged entry waits for its repair; any other error takes the group out of
     /// service, because it could never continue.
     fn read_committed(&self, group: GroupId, range: CommittedRange) {
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
+        let (wal, shards) = (self.context.dir(group).wal.clone(), self.context.shards.clone());
         let Some(generation) = self.replicas.get(group).map(|replica| replica.generation) else { return };
         let CommittedRange { from, through } = range;
         let limit = ReadLimit { max_bytes: COMMITTED_READ_BYTES, max_records: MAX_RECORDS_PER_READ };
-        self.context.env.spawn_blocking(move || {
+        self.context.dir(group).env.spawn_blocking(move || {
             let entries = read_entries(&wal, group, from, through, limit);
             shards.send(group, ShardMessage::CommittedRead { group, generation, range, entries });
         });
@@ -393,13 +408,15 @@ impl Shard {
     }
 
     fn read_for_follower(&mut self, group: GroupId, request: ReadRequest) {
-        let (wal, shards) = (self.context.wal.clone(), self.context.shards.clone());
+        let (wal, shards) = (self.context.dir(group).wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
         let ReadRequest { to, from, through, max_bytes } = request;
-        let is_throttled = self.context.image.load().moves().of(group).is_some_and(|one| one.adds(to))
+        let is_moving = self.context.image.load().moves().of(group).is_some_and(|one| one.adds(to))
             && self.raft.status(group).is_some_and(|status| !status.membership.is_voter(to));
+        let is_throttled = is_moving || self.is_refill_paced(group, to);
         if self.is_left_behind(group, to)
-            || is_throttled && (!self.may_copy(group, to) || !self.throttled.insert((group, to)))
+            || (is_moving && !self.may_copy(group, to))
+            || (is_throttled && !self.throttled.insert((group, to)))
         {
             // The disk may be full or no target any more, or an earlier read waits for the throttle. Without
             // entries, the core asks again later.
@@ -410,7 +427,7 @@ impl Shard {
             if is_throttled { max_bytes.min(self.context.throttle.read_bytes()) } else { max_bytes };
         let limit = ReadLimit { max_bytes: max_bytes as u64, max_records: MAX_RECORDS_PER_READ };
         let (env, throttle) = (self.context.env.clone(), Arc::clone(&self.context.throttle));
-        self.context.env.spawn_blocking(move || {
+        self.context.dir(group).env.spawn_blocking(move || {
             // Without entries the core repeats the request later, or sends a snapshot. Entries damaged here
             // are repaired meanwhile from a follower that has them. If none has, no other leader could do
             // better.
@@ -442,7 +459,7 @@ impl Shard {
         let snapshot = match &replica.machine {
             // Clients may read everything from the start of the log, so a new replica needs all of it too.
             Machine::Partition(_) => {
-                let Some(bounds) = self.context.wal.bounds(group.to_wal()) else { return };
+                let Some(bounds) = self.context.dir(group).wal.bounds(group.to_wal()) else { return };
                 let (index, term) = (bounds.start_index.to_raft(), bounds.start_term.to_raft());
                 self.snapshot_at(group, index, term, bounds.start_offset)
             }
@@ -468,11 +485,17 @@ impl Shard {
         self.context
             .env
             .show(group, &Event::InstallingSnapshot { index: snapshot.index, term: snapshot.term });
-        let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
-        self.context.wal.append(vec![record], helix_wal::Durability::Synced, move |result| match result {
-            Ok(()) => shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete }),
-            Err(error) => fatal.report(format!("a snapshot could not be stored: {error}")),
-        });
+        let (shards, fatal) = (self.context.shards.clone(), self.context.dir(group).fatal.clone());
+        self.context.dir(group).append(
+            vec![record],
+            helix_wal::Durability::Synced,
+            move |result| match result {
+                Ok(()) => {
+                    shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete })
+                }
+                Err(error) => fatal.report(format!("a snapshot could not be stored: {error}")),
+            },
+        );
     }
 
     /// The snapshot is on disk: installs it in the state machine and the core.

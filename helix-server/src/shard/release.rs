@@ -20,7 +20,9 @@ impl Shard {
         let mut released = Vec::new();
         for &(group, floor) in floors {
             let may_release = self.raft.may_release(group, floor) && self.may_overwrite(group, floor.term);
-            if may_release && self.context.wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok() {
+            if may_release
+                && self.context.dir(group).wal.check_space(ENTRY_BYTES, SpaceClass::Critical).is_ok()
+            {
                 self.guarded(group, |shard| shard.begin_release(group));
                 released.push(group);
             }
@@ -43,7 +45,9 @@ impl Shard {
     /// A partition moves back while its log is still being deleted.
     pub(super) fn reopen_after_release(&mut self, wanted: WantedPartition) {
         let group = wanted.group;
-        if let Some(Slot::Resetting(resetting)) = self.replicas.slot_mut(group)
+        if let Some(Slot::Closed(closed)) = self.replicas.slot_mut(group) {
+            closed.wanted = wanted;
+        } else if let Some(Slot::Resetting(resetting)) = self.replicas.slot_mut(group)
             && resetting.after == AfterReset::Close
         {
             (resetting.after, resetting.target_replicas) = (AfterReset::Open, wanted.replicas);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use helix_raft::{Entry, GroupId, Index};
 use helix_wal::disk::is_out_of_files;
-use helix_wal::{DamagedRange, ReadError, ReadLimit, Record, RepairError, Wal};
+use helix_wal::{DamagedRange, ReadError, ReadLimit, Record, RepairError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -23,6 +23,7 @@ use crate::cluster::leaders::LeaderTable;
 use crate::entry::{self, Command, ToRaft, ToWal};
 use crate::env::Env;
 use crate::ids::NodeId;
+use crate::log_dirs::LogDirs;
 use crate::ops::metrics::Metrics;
 use crate::partition::reader::head::HEAD_INDEX;
 use crate::partition::view::PartitionView;
@@ -46,7 +47,7 @@ const RESPONSE_RECORDS: usize = 1024;
 /// What repairs need from the rest of the node.
 pub(crate) struct RepairParts {
     pub(crate) env: Env,
-    pub(crate) wal: Wal,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) cluster: ClusterLink,
     pub(crate) leaders: Arc<LeaderTable>,
     pub(crate) shards: Shards,
@@ -138,8 +139,13 @@ impl Repairs {
         }
         let repairs = self.clone();
         self.inner.parts.env.spawn_blocking(move || {
-            let found =
-                repairs.inner.parts.wal.index_at_offset(group.to_wal(), helix_wal::Offset(offset as u64));
+            let found = repairs
+                .inner
+                .parts
+                .dirs
+                .of_group(group)
+                .wal
+                .index_at_offset(group.to_wal(), helix_wal::Offset(offset as u64));
             found.into_iter().flatten().for_each(|index| repairs.report(group, index.to_raft()));
         });
     }
@@ -250,6 +256,9 @@ impl Repairs {
     /// Repairs all damaged entries from `index` on. Unreadable ones are `copied` only once: a disk that can't
     /// read the copy would fill up.
     async fn repair(&self, group: GroupId, index: Index, copied: &mut BTreeSet<(GroupId, Index)>) -> Outcome {
+        if self.inner.parts.dirs.is_offline(group) {
+            return Outcome::Readable;
+        }
         let damaged = match self.find_damage(group, index).await {
             Some(Err(error)) if error.is_unreadable() => {
                 self.copy_unreadable(group, index, copied).await;
@@ -266,7 +275,8 @@ impl Repairs {
         };
         for range in damaged {
             if !self.repair_range(group, range).await {
-                let (wal, next) = (self.inner.parts.wal.clone(), range.last.to_raft().next().to_wal());
+                let (wal, next) =
+                    (self.inner.parts.dirs.of_group(group).wal.clone(), range.last.to_raft().next().to_wal());
                 let end = self
                     .blocking(move || wal.base_offset_at(range.group, next).ok().flatten())
                     .await
@@ -279,7 +289,7 @@ impl Repairs {
     }
 
     async fn copy_unreadable(&self, group: GroupId, from: Index, copied: &mut BTreeSet<(GroupId, Index)>) {
-        let wal = self.inner.parts.wal.clone();
+        let wal = self.inner.parts.dirs.of_group(group).wal.clone();
         let Some(Ok(ranges)) =
             self.blocking(move || wal.find_unreadable(group.to_wal(), from.to_wal())).await
         else {
@@ -296,10 +306,9 @@ impl Repairs {
     /// Finds the damaged ranges of a log. While too many files are open, it waits, because a failed read then
     /// does not mean damage.
     async fn find_damage(&self, group: GroupId, from: Index) -> Option<Result<Vec<DamagedRange>, ReadError>> {
-        let (group, from) = (group.to_wal(), from.to_wal());
         loop {
-            let wal = self.inner.parts.wal.clone();
-            match self.blocking(move || wal.find_damage(group, from)).await? {
+            let wal = self.inner.parts.dirs.of_group(group).wal.clone();
+            match self.blocking(move || wal.find_damage(group.to_wal(), from.to_wal())).await? {
                 Err(ReadError::Io(error)) if is_out_of_files(&error) => {
                     tokio::time::sleep(SHORT_PAUSE).await;
                 }
@@ -342,7 +351,7 @@ impl Repairs {
             );
             let through =
                 records.last().map(|record| record.index.to_raft()).filter(|through| *through <= last)?;
-            let (wal, offered) = (self.inner.parts.wal.clone(), records.clone());
+            let (wal, offered) = (self.inner.parts.dirs.of_group(group).wal.clone(), records.clone());
             match self.blocking(move || wal.repair(&offered)).await? {
                 Ok(_) => return Some(through),
                 // The later entries may prove the earlier ones.
@@ -362,9 +371,10 @@ impl Repairs {
         self.inner.calls.call(node, until, send).await
     }
 
-    /// Runs `work` on a blocking thread. Returns `None` if the node stops meanwhile.
+    /// Runs `work` on a blocking thread. Returns `None` if the node stops or a directory fails meanwhile.
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-        self.inner.parts.env.spawn_blocking(work).await.ok()
+        let RepairParts { env, dirs, .. } = &self.inner.parts;
+        dirs.unless_failed(env.spawn_blocking(work)).await?.ok()
     }
 }
 
@@ -377,14 +387,15 @@ fn read_available(
     last: Index,
 ) -> Vec<(helix_wal::Offset, Entry<Command>)> {
     let limit = ReadLimit { max_bytes: RESPONSE_BYTES, max_records: RESPONSE_RECORDS };
-    let stored = match repairs.inner.parts.wal.read(group.to_wal(), first.to_wal(), limit) {
-        Ok(stored) => stored,
-        Err(error) => {
-            debug!(%group, %first, %error, "cannot read the entries that another node requests");
-            repairs.report_failed_read(&error);
-            return Vec::new();
-        }
-    };
+    let stored =
+        match repairs.inner.parts.dirs.of_group(group).wal.read(group.to_wal(), first.to_wal(), limit) {
+            Ok(stored) => stored,
+            Err(error) => {
+                debug!(%group, %first, %error, "cannot read the entries that another node requests");
+                repairs.report_failed_read(&error);
+                return Vec::new();
+            }
+        };
     stored
         .iter()
         .take_while(|stored| stored.record.index.0 <= last.0)

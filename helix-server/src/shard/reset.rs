@@ -11,6 +11,7 @@ use helix_raft::{GroupId, GroupOptions, Index, Membership, Position, ReplicaId, 
 use helix_wal::Offset;
 use tracing::{error, warn};
 
+use crate::durable::directories::DirChange;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::entry::OffsetTrack;
 use crate::env::Event;
@@ -21,7 +22,6 @@ use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::snapshot_record;
 use crate::shard::mailbox::{MoveMessage, ShardMessage};
-use crate::shard::open::hard_state;
 use crate::shard::replica::{Machine, Replica};
 use crate::shard::slots::{AfterReset, Marking, Resetting, Slot};
 
@@ -68,7 +68,7 @@ impl Shard {
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
         let may_be_lone = self.may_be_lone(group, &target_replicas);
-        let hard_state = hard_state(&self.context, group)?;
+        let hard_state = self.hard_state(group)?;
         self.begin_reset(
             group,
             Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
@@ -87,7 +87,7 @@ impl Shard {
         self.keep(group, file, MoveMessage::KeptBeforeReset(group));
     }
 
-    fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {
+    pub(super) fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {
         self.context.metrics.replica_reset();
         self.replicas.insert(group, Slot::Resetting(Box::new(resetting)));
     }
@@ -140,10 +140,10 @@ impl Shard {
         let snapshot = checkpoint.into_snapshot(Index::ZERO, Term::ZERO, Offset(0));
         let (votes, hard_state) = (Arc::clone(&self.context.votes), resetting.hard_state);
         let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
-        let record = snapshot_record(group, &snapshot);
-        self.context.wal.append(vec![record], helix_wal::Durability::Synced, move |written| {
+        let (record, of_dir) = (snapshot_record(group, &snapshot), self.context.dir(group).fatal.clone());
+        self.context.dir(group).append(vec![record], helix_wal::Durability::Synced, move |written| {
             if let Err(error) = written {
-                return fatal.report(format!("a group's log could not be deleted: {error}"));
+                return of_dir.report(format!("a group's log could not be deleted: {error}"));
             }
             // The last term and vote may not be on disk yet. The group must not continue before they are.
             votes.persist(group, hard_state, move |stored| match stored {
@@ -155,8 +155,12 @@ impl Shard {
 
     /// The log has been deleted: adds the replica again, empty, unless it is released.
     pub(super) fn on_log_deleted(&mut self, group: GroupId) {
-        if !matches!(self.replicas.slot_mut(group), Some(Slot::Resetting(_))) {
-            return;
+        match self.replicas.slot_mut(group) {
+            Some(Slot::Resetting(it)) if it.after == AfterReset::Refill => {
+                return self.record_directory(group, DirChange::Emptied, self.context.dir(group));
+            }
+            Some(Slot::Resetting(_)) => {}
+            _ => return,
         }
         let Some(Slot::Resetting(resetting)) = self.replicas.remove(group) else { return };
         self.context.env.show(group, &Event::LogDiscarded);

@@ -7,6 +7,7 @@ use helix_wal::SpaceClass;
 use super::core::Shard;
 use crate::controller::commands::METADATA_GROUP;
 use crate::entry::Command;
+use crate::ops::conditions::Fitness;
 
 /// Deletions and the markers of transactions are smaller.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
@@ -18,17 +19,22 @@ impl Shard {
             return false;
         };
         let (health, members) = (self.context.cluster.health().view(), &status.membership);
-        let stores =
-            |voter: &&ReplicaId| health.nodes.get(voter).is_some_and(|it| it.fitness.stores_records());
+        let stores = |voter: &&ReplicaId| health.stores_records(**voter, group);
         [&members.voters, &members.outgoing].into_iter().any(|voters| {
-            voters.iter().any(|voter| self.without_room.contains(voter))
+            voters.iter().any(|voter| self.is_full(group, *voter))
                 && 2 * voters.iter().filter(stores).count() <= voters.len()
         })
     }
 
     /// Whether a follower would drop the entries that it lacks.
     pub(super) fn is_left_behind(&self, group: GroupId, follower: ReplicaId) -> bool {
-        self.without_room.contains(&follower) && group != METADATA_GROUP && !self.needs_full_disk(group)
+        self.context.cluster.health().is_offline(follower, group)
+            || (self.is_full(group, follower) && group != METADATA_GROUP && !self.needs_full_disk(group))
+    }
+
+    fn is_full(&self, group: GroupId, disk: ReplicaId) -> bool {
+        self.without_room.contains(&disk)
+            && self.context.cluster.health().replica_fitness(disk, group) == Fitness::Full
     }
 
     /// Half of the reserve is for what leaders send before they know. After that a follower falls behind,
@@ -36,7 +42,8 @@ impl Shard {
     pub(super) fn has_room_for(&self, message: &Message<Command>) -> bool {
         let MessageBody::Append(append) = &message.body else { return true };
         let reserve_bytes = self.context.config.started().broker.disk_reserve_bytes;
-        let has = |bytes| self.context.wal.check_space(bytes, SpaceClass::Critical).is_ok();
+        let has =
+            |bytes| self.context.dir(message.group).wal.check_space(bytes, SpaceClass::Critical).is_ok();
         if has(reserve_bytes / 2) || !append.entries.iter().any(has_records) {
             return true;
         }

@@ -19,8 +19,27 @@ pub(super) enum Slot {
     Marking(Box<Marking>),
     /// The replica's log is being deleted.
     Resetting(Box<Resetting>),
+    /// The replica waits for a log directory.
+    Closed(Box<Closed>),
     /// The replica is in service.
     Open(Box<Replica>),
+}
+
+pub(super) struct Closed {
+    pub(super) wanted: WantedPartition,
+    /// Its current term and vote, if this process has had it open.
+    pub(super) hard_state: Option<HardState>,
+    pub(super) reason: ClosedFor,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClosedFor {
+    /// The state file is recording its directory.
+    Assignment,
+    /// Its directory is offline or lost.
+    Failure,
+    /// The end of its log is being copied to another directory.
+    Move,
 }
 
 /// A replica that cannot open because of a damaged entry.
@@ -52,6 +71,8 @@ pub(super) struct Resetting {
 pub(super) enum AfterReset {
     /// It stays a member, and its vote counts once a leader has verified its log.
     Recover,
+    /// The same in another directory, which the state file has yet to record.
+    Refill,
     /// Its partition has moved away.
     Close,
     /// Its partition has moved away, and is moving back.
@@ -97,6 +118,7 @@ impl Slot {
             },
             Self::Marking(marking) => &marking.target_replicas,
             Self::Resetting(resetting) => &resetting.target_replicas,
+            Self::Closed(closed) => &closed.wanted.replicas,
             Self::Open(replica) => &replica.target_replicas,
         }
     }
@@ -109,6 +131,7 @@ impl Slot {
             },
             Self::Marking(marking) => &mut marking.target_replicas,
             Self::Resetting(resetting) => &mut resetting.target_replicas,
+            Self::Closed(closed) => &mut closed.wanted.replicas,
             Self::Open(replica) => &mut replica.target_replicas,
         } = replicas;
     }
@@ -130,6 +153,27 @@ impl Slots {
     /// Whether this node has a replica of a group, in service or not.
     pub(super) fn contains(&self, group: GroupId) -> bool {
         self.by_group.contains_key(&group)
+    }
+
+    pub(super) fn is_yet_to_open(&self, group: GroupId) -> bool {
+        self.by_group
+            .get(&group)
+            .is_none_or(|slot| matches!(slot, Slot::Closed(it) if it.reason != ClosedFor::Failure))
+    }
+
+    pub(super) fn close(
+        &mut self,
+        wanted: WantedPartition,
+        hard_state: Option<HardState>,
+        reason: ClosedFor,
+    ) {
+        self.insert(wanted.group, Slot::Closed(Box::new(Closed { wanted, hard_state, reason })));
+    }
+
+    /// Removes a replica if it is closed for this reason.
+    pub(super) fn take_closed(&mut self, group: GroupId, reason: ClosedFor) -> Option<Closed> {
+        self.by_group.get(&group).filter(|slot| matches!(slot, Slot::Closed(it) if it.reason == reason))?;
+        if let Some(Slot::Closed(closed)) = self.remove(group) { Some(*closed) } else { None }
     }
 
     pub(super) fn insert(&mut self, group: GroupId, slot: Slot) {

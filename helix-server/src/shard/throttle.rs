@@ -41,7 +41,7 @@ pub(crate) struct Throttle {
 
 /// The bytes that have passed too early, and when that was computed. Callers take turns.
 #[derive(Debug)]
-struct Bucket(tokio::sync::Mutex<(f64, Instant)>);
+pub(crate) struct Bucket(tokio::sync::Mutex<(f64, Instant)>);
 
 /// The permission to pass some bytes. Others wait until it is dropped.
 pub(crate) struct Turn<'a>(tokio::sync::MutexGuard<'a, (f64, Instant)>);
@@ -60,11 +60,11 @@ struct Speed {
 }
 
 impl Bucket {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(tokio::sync::Mutex::new((0.0, Instant::now())))
     }
 
-    async fn pass(&self, bytes: usize, rate: impl Fn() -> Option<u64>) {
+    pub(crate) async fn pass(&self, bytes: usize, rate: impl Fn() -> Option<u64>) {
         if let Some(turn) = self.turn(rate).await {
             turn.charge(bytes);
         }

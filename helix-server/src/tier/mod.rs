@@ -20,12 +20,10 @@ mod upload;
 pub(crate) mod worker;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use self::probe::Probe;
 use arc_swap::ArcSwap;
-use helix_wal::Wal;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -38,6 +36,7 @@ use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
 use crate::env::Env;
 use crate::levels::Level;
+use crate::log_dirs::LogDirs;
 use crate::partition::reader::trimmed_end;
 use crate::partition::table::PartitionTable;
 use crate::partition::view::PartitionView;
@@ -56,12 +55,12 @@ pub(crate) struct Tier {
     pub(crate) image: Arc<ArcSwap<ClusterImage>>,
     pub(crate) hosted: Arc<HostedIndex>,
     pub(crate) partitions: Arc<PartitionTable>,
-    pub(crate) wal: Wal,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) remote: Arc<Remote>,
     pub(crate) reader: Reader,
     pub(crate) cluster: ClusterLink,
     pub(crate) probe: Mutex<Probe>,
-    pub(crate) disk_percent: AtomicU64,
+
     pub(crate) sweep_error: Mutex<Option<String>>,
 }
 
@@ -72,12 +71,6 @@ impl std::fmt::Debug for Tier {
 }
 
 impl Tier {
-    pub(crate) async fn sync_log(&self) -> Result<(), String> {
-        let (done, synced) = tokio::sync::oneshot::channel();
-        self.wal.sync(move |result| drop(done.send(result)));
-        synced.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
-    }
-
     pub(crate) fn has_level(&self) -> bool {
         self.image.load().levels().helix() >= Level::TIERING
     }
@@ -94,12 +87,8 @@ impl Tier {
         RETRY_ROUNDS * self.round()
     }
 
-    fn is_disk_crowded(&self) -> bool {
-        self.disk_percent.load(Ordering::Relaxed) >= CROWDED_PERCENT
-    }
-
     fn is_disk_full(&self) -> bool {
-        self.disk_percent.load(Ordering::Relaxed) >= FULL_PERCENT
+        self.dirs.online().any(|dir| dir.used_percent() >= FULL_PERCENT)
     }
 
     /// Whether most nodes have this node's store, and no other cluster has taken it over.
@@ -132,7 +121,7 @@ impl Tier {
 
     /// Whether only the store has this offset.
     pub(crate) fn is_remote(&self, view: &PartitionView, offset: i64) -> bool {
-        (view.log_start()..trimmed_end(&self.wal, view)).contains(&offset)
+        (view.log_start()..trimmed_end(self.dirs.wal(view), view)).contains(&offset)
     }
 
     /// Waits until those of these offsets that only the store has can be read.

@@ -1,10 +1,10 @@
 //! A tiered replica, as its uploads and trims see it.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use helix_wal::{ReadError, Wal};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -21,9 +21,17 @@ use crate::shard::mailbox::{ShardMessage, TierMessage};
 use crate::shard::repair::Repairs;
 
 /// A thread keeps the memory of the last segment that it has built, and the node's pool can have 512 of them.
-static LOG_READERS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
-    Builder::new_current_thread().max_blocking_threads(threads()).thread_name("helix-upload").build()
-});
+/// Each log directory has its own, which it may block for good.
+fn log_readers(dir: usize) -> Option<Handle> {
+    static POOLS: parking_lot::Mutex<Vec<std::io::Result<Runtime>>> = parking_lot::Mutex::new(Vec::new());
+    let mut pools = POOLS.lock();
+    while pools.len() <= dir {
+        pools.push(
+            Builder::new_current_thread().max_blocking_threads(threads()).thread_name("helix-upload").build(),
+        );
+    }
+    Some(pools[dir].as_ref().ok()?.handle().clone())
+}
 
 /// What all tiered replicas of a node share.
 pub(super) struct Shared {
@@ -83,10 +91,14 @@ impl Replica {
         &self,
         read: impl FnOnce(&Wal, &PartitionView) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, String> {
-        let (wal, view, _thread) =
-            (self.tier.wal.clone(), Arc::clone(&self.view), self.shared.threads.acquire(1).await);
+        let (wal, view, _thread) = (
+            self.tier.dirs.wal(&self.view).clone(),
+            Arc::clone(&self.view),
+            self.shared.threads.acquire(1).await,
+        );
         let reading = {
-            let _entered = (!self.tier.env.is_simulated()).then(|| LOG_READERS.as_ref().map(Runtime::enter));
+            let pool = (!self.tier.env.is_simulated()).then(|| log_readers(view.dir())).flatten();
+            let _entered = pool.as_ref().map(Handle::enter);
             self.tier.env.spawn_blocking(move || read(&wal, &view))
         };
         let result = reading.await.map_err(|error| error.to_string())?;
@@ -111,13 +123,18 @@ impl Replica {
         }
     }
 
+    pub(super) fn is_disk_crowded(&self) -> bool {
+        self.tier.dirs.of(&self.view).used_percent() >= super::CROWDED_PERCENT
+    }
+
     /// A follower's disk may be smaller, and has other topics too.
     fn has_full_disk(&self) -> bool {
         let (stores, image) = (&self.tier.health().stores, self.tier.image.load());
         let partition = image.topic(self.topic_id).and_then(|it| it.partitions.get(self.number));
         let mut followers =
             partition.iter().flat_map(|it| &it.replicas).filter_map(|it| stores.report_of(it.replica));
-        self.tier.is_disk_full() || (!stores.own.is_sound && followers.any(|it| it.is_disk_full))
+        self.tier.dirs.of(&self.view).used_percent() >= super::FULL_PERCENT
+            || (!stores.own.is_sound && followers.any(|it| it.is_disk_full))
     }
 
     /// Records that wait for the end of their transaction don't count: they must not keep it from ending.
@@ -125,7 +142,7 @@ impl Replica {
         let Self { tier, view, config, .. } = self;
         let cannot_trim = view.tier_status().trim_error.is_some();
         if cannot_trim || !tier.may_write() {
-            return local_start(&tier.wal, view) < view.stable_end();
+            return local_start(tier.dirs.wal(view), view) < view.stable_end();
         }
         let is_stopped = config.is_paused || view.tier_status().upload_error.is_some();
         self.tiered_end() < view.stable_end()

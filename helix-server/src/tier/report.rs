@@ -30,7 +30,7 @@ impl Tier {
     }
 
     fn error(&self, view: &PartitionView) -> Option<String> {
-        let trimmed = trimmed_end(&self.wal, view);
+        let trimmed = trimmed_end(self.dirs.wal(view), view);
         // A follower may still be applying the entry that closes a hole.
         let has_hole = view.leadership().serving && !view.segments().bridges(view.log_start(), trimmed);
         match self.remote.exists() {
@@ -52,7 +52,7 @@ impl Tier {
                     let remote_bytes = view.segments().bytes_up_to(i64::MAX);
                     let paused = config.filter(|it| it.is_paused).map(|_| "remote.log.copy.disable is true");
                     let (local_start, idle) = (
-                        local_start(&self.wal, &view),
+                        local_start(self.dirs.wal(&view), &view),
                         self.why_idle(config, &view).or(paused).map(str::to_owned),
                     );
                     reports.push((

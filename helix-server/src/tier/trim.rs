@@ -32,7 +32,7 @@ impl Trimmer<'_> {
                 sleep(replica.shared.round).await;
             }
             let mut outcome = Ok(());
-            if Instant::now() >= due || replica.tier.is_disk_crowded() {
+            if Instant::now() >= due || replica.is_disk_crowded() {
                 due = Instant::now() + replica.tier.config.get().trim_interval();
                 outcome = Box::pin(self.trim_expired(is_in_doubt)).await;
             }
@@ -58,7 +58,7 @@ impl Trimmer<'_> {
         loop {
             // Only while the store gives no answer does an earlier one count.
             let has_error = self.replica.view.tier_status().trim_error.is_some();
-            if self.replica.tier.is_disk_crowded() && has_error {
+            if self.replica.is_disk_crowded() && has_error {
                 let _is_reported_by_retention = self.trim(self.found_end()).await;
             }
             sleep(self.replica.shared.round).await;
@@ -70,7 +70,7 @@ impl Trimmer<'_> {
     }
 
     fn local_start(&self) -> i64 {
-        local_start(&self.replica.tier.wal, &self.replica.view)
+        local_start(self.replica.tier.dirs.wal(&self.replica.view), &self.replica.view)
     }
 
     /// The first segment that is still on the disk, and ends above `offset`.
@@ -82,7 +82,7 @@ impl Trimmer<'_> {
     async fn trim_expired(&self, is_in_doubt: bool) -> Result<(), String> {
         let Replica { config, tier, .. } = self.replica;
         let by_size = match config.local_bytes.filter(|_| self.next_after(0).is_some()) {
-            _ if self.replica.tier.is_disk_crowded() => i64::MAX,
+            _ if self.replica.is_disk_crowded() => i64::MAX,
             Some(bytes) => self.replica.first_of_newest(bytes).await?,
             None => -1,
         };
@@ -113,7 +113,7 @@ impl Trimmer<'_> {
     /// A leader keeps what could not be attached yet, while it has room.
     fn described_end(&self) -> i64 {
         let Replica { tier, view, .. } = self.replica;
-        let waits = view.leadership().serving && tier.describes() && !tier.is_disk_crowded();
+        let waits = view.leadership().serving && tier.describes() && !self.replica.is_disk_crowded();
         if waits { view.tier_status().described.end } else { i64::MAX }
     }
 
@@ -170,7 +170,7 @@ impl Trimmer<'_> {
             return Err(HOLE.to_owned());
         }
         // The entries that list the segments must be as durable as the snapshot.
-        tier.sync_log().await?;
+        tier.dirs.of(view).sync().await.map_err(|error| error.to_string())?;
         if self.replica.has_current_settings() {
             self.replica.tell_shard(TierMessage::Trim { end });
         }

@@ -86,7 +86,7 @@ impl Uploader<'_> {
         if age_ms >= config.segment_ms {
             return Ok(true);
         }
-        let is_small = age_ms >= SMALL_AFTER_MS || self.replica.tier.is_disk_crowded();
+        let is_small = age_ms >= SMALL_AFTER_MS || self.replica.is_disk_crowded();
         let state = (view.committed_bytes(), config.segment_bytes / if is_small { 8 } else { 1 });
         let is_due = self.too_little != Some(state) && self.replica.first_of_newest(state.1).await? >= start;
         self.too_little = (!is_due).then_some(state);

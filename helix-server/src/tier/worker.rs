@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures_util::future::{join3, join5};
 use helix_raft::GroupId;
@@ -55,12 +54,9 @@ pub(crate) async fn run(tier: Arc<Tier>, shards: Shards, repairs: Repairs) {
 async fn follow(shared: &Arc<Shared>) {
     let (tier, mut running) = (&shared.tier, BTreeMap::new());
     for round in (0..2 * RETRY_ROUNDS).cycle() {
-        let wal = tier.wal.clone();
-        if let Ok(Ok(space)) = tier.env.spawn_blocking(move || wal.disk_space()).await {
-            let used = u128::from(space.total_bytes.saturating_sub(space.free_bytes));
-            tier.disk_percent
-                .store((100 * used / u128::from(space.total_bytes.max(1))) as u64, Ordering::Relaxed);
-        }
+        let (dirs, config) = (Arc::clone(&tier.dirs), tier.config.get());
+        let measuring = tier.env.spawn_blocking(move || dirs.measure_all(&config));
+        tier.dirs.unless_failed(measuring).await;
         running = follow_topics(shared, running);
         if round == 0 {
             tier.partitions.all().iter().for_each(|view| tier.reader.retry_failed(view));

@@ -13,7 +13,7 @@ use crate::clients::offsets::Offsets;
 use crate::clients::outputs::{Outputs, TOPICS};
 use crate::clients::producer::Lane;
 use crate::clients::reader::{self, Reader};
-use crate::clients::{access, admin, mirror, mover, newcomers, schemas, shares, transactor};
+use crate::clients::{access, admin, dir_mover, mirror, mover, newcomers, schemas, shares, transactor};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, TOPIC};
 
 /// The first lane number of topics that are created and deleted meanwhile.
@@ -120,6 +120,9 @@ impl Clients {
         }
         if let Some(pause_ms) = plan.moves_pause_ms {
             tasks.spawn(mover::run(nodes(), pause_ms, stop()));
+        }
+        if !plan.fleet.dirs.is_empty() {
+            tasks.spawn(dir_mover::run(nodes(), plan.machines(), stop()));
         }
         if plan.topics_come_and_go {
             tasks.spawn(admin::create_and_delete(nodes(), ledger(), TEMPORARY_LANES, stop()));

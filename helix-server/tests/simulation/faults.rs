@@ -1,5 +1,7 @@
 //! Injects faults into a simulation, and ends them.
 
+mod dirs;
+
 use std::time::Duration;
 
 use helix_server::levels::Level;
@@ -28,6 +30,8 @@ enum Later {
     HealNetwork,
     SlowDisk(Place),
     RepairDisk(Place),
+    EndHang(Place),
+    RepairDirs(Place),
     CancelDrain(Place),
 }
 
@@ -180,7 +184,11 @@ impl Faults {
                 break;
             }
         }
-        self.inject(world);
+        if !world.plan.fleet.dirs.is_empty() && self.random.random_bool(0.4) {
+            self.disturb_dir(world);
+        } else {
+            self.inject(world);
+        }
     }
 
     /// Ends all faults. None follow.
@@ -192,6 +200,7 @@ impl Faults {
         for place in 0..world.machines.len() {
             let machine = &mut world.machines[place];
             machine.resume();
+            machine.repair_dirs();
             machine.set_sickness(None);
             machine.set_slow_disk(0);
             machine.set_disk_bytes(u64::MAX);
@@ -269,6 +278,11 @@ impl Faults {
                 Later::HealNetwork => world.network.heal(),
                 Later::SlowDisk(place) => world.machines[place].set_slow_disk(0),
                 Later::RepairDisk(place) => world.machines[place].repair_disks(),
+                Later::EndHang(place) => world.machines[place].end_hang(),
+                Later::RepairDirs(place) => {
+                    world.machines[place].repair_dirs();
+                    self.in_ms(500, Later::Start(place));
+                }
                 Later::CancelDrain(place) => _ = tokio::spawn(mover::drain(world.nodes.clone(), place, true)),
             }
         }

@@ -5,6 +5,13 @@ use rand::{Rng, SeedableRng};
 
 use crate::network::Place;
 
+/// All of these seeds have several log directories. Of the others, except the first hundred, a sixth has.
+pub(crate) const DIR_SEEDS: std::ops::Range<u64> = 2_000_000_000..3_000_000_000;
+
+pub(crate) fn dir_path(number: usize) -> String {
+    format!("/simulated/{number}")
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Fleet {
     /// A letter for each machine; empty without racks.
@@ -22,20 +29,32 @@ pub(crate) struct Fleet {
     pub(crate) scrubs: bool,
     /// The first machine has enough shards for two passes at once.
     pub(crate) has_large_machine: bool,
+    /// The log directories of each machine; empty if none will ever have several.
+    pub(crate) dirs: Vec<usize>,
+    pub(crate) lost_dirs: Vec<u64>,
+    /// A hung directory gets the default time, and not the least.
+    pub(crate) waits_for_dirs: bool,
 }
 
 impl Fleet {
     pub(crate) fn new(seed: u64, has_deaths: bool, mixes_releases: bool) -> Self {
         let mut random = SmallRng::seed_from_u64(seed.rotate_left(32) ^ 1);
+        let has_dirs = !mixes_releases && (DIR_SEEDS.contains(&seed) || (seed >= 100 && seed % 23 < 5));
         Self {
             racks: ["", "", "abcab", "aaabc", "abcac"][random.random_range(0..5)],
-            heal_after_ms: (has_deaths || random.random_bool(0.4)).then(|| random.random_range(0..2000)),
+            heal_after_ms: (has_deaths || (has_dirs && seed % 5 < 3) || random.random_bool(0.4))
+                .then(|| random.random_range(0..2000)),
             first_death: has_deaths.then_some((seed % 3) as Place),
             has_careless_spares: !mixes_releases && random.random(),
             small_disk_bytes: random.random_bool(0.2).then(|| random.random_range(3 << 20..10 << 20)),
             has_stranger: random.random_bool(0.2),
             scrubs: random.random_bool(0.3),
             has_large_machine: random.random_bool(0.3),
+            dirs: (0..if has_dirs { 5 } else { 0 })
+                .map(|_| [1, 2, 2, 3, 3][random.random_range(0..5)])
+                .collect(),
+            lost_dirs: Vec::new(),
+            waits_for_dirs: false,
         }
     }
 
@@ -52,8 +71,20 @@ impl Fleet {
             (self.scrubs, "helix.wal.scrub.interval.ms=0"),
             (self.has_large_machine && place == 0, "helix.shards=3"),
         ];
+        let dirs = self.dirs.get(place).map(|&count| {
+            [
+                format!("log.dirs={}", Vec::from_iter((0..count).map(dir_path)).join(",")),
+                format!(
+                    "helix.log.dirs.lost={}",
+                    Vec::from_iter(self.lost_dirs.iter().map(|id| format!("{id:x}"))).join(",")
+                ),
+                format!("helix.peer.connections={count}"),
+                format!("log.dir.failure.timeout.ms={}", if self.waits_for_dirs { 30_000 } else { 0 }),
+            ]
+        });
         careless
             .chain(rack)
+            .chain(dirs.into_iter().flatten())
             .chain(healing)
             .chain(more.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()))
             .collect()

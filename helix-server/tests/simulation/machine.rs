@@ -1,6 +1,8 @@
 //! One machine of a simulation and the node on it: disks, clock, entropy, the endpoint for clients, and the
 //! start and end of the process.
 
+pub(crate) mod dirs;
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -72,21 +74,32 @@ struct Hardware {
 struct Volume {
     root: FaultyDisk,
     wal: FaultyDisk,
+    /// The secondary directories, which are lost and return with it.
+    dirs: Vec<dirs::Dir>,
 }
 
 impl Volume {
     fn blank(random: &mut SmallRng) -> Self {
         let root = FaultyDisk::new(random.random());
-        Self { wal: root.beside(random.random()), root }
+        Self { wal: root.beside(random.random()), root, dirs: Vec::new() }
     }
 
-    fn crash(&self, crash: Crash) {
+    fn crash(&mut self, crash: Crash) {
+        self.dirs.iter_mut().for_each(|dir| dir.crash(crash));
         self.root.crash(crash);
         self.wal.crash(crash);
     }
 }
 
 impl Hardware {
+    /// The directory and the log at a path, and how often they alone were mounted.
+    fn at(&self, path: &Path) -> (FaultyDisk, FaultyDisk, u64) {
+        let Some(index) = dirs::index_of(path) else { return (self.root(), self.wal(), 0) };
+        let all = &mut self.volume.lock().dirs;
+        all.resize_with(all.len().max(index + 1), || dirs::Dir::new(Volume::blank(&mut self.random.lock())));
+        (all[index].mounted.root.clone(), all[index].mounted.wal.clone(), all[index].mounts)
+    }
+
     fn root(&self) -> FaultyDisk {
         self.volume.lock().root.clone()
     }
@@ -121,13 +134,18 @@ impl Platform for Hardware {
 
     fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError> {
         let failed = |source| OpenDataDirError::Io { action: "lock", path: path.to_owned(), source };
-        let lock = self.root().lock("lock").map_err(failed)?;
-        let instance = self.mounts.load(Ordering::Relaxed);
+        let (root, wal, mounts) = self.at(path);
+        let lock = root.lock("lock").map_err(failed)?;
+        let instance = self.mounts.load(Ordering::Relaxed) + mounts;
         let file_system = FileSystem {
             page_cache_outlives_process: true,
             mounted: Some(MountedFileSystem { instance, errors: 0 }),
         };
-        DataDir::on_disks(path, Arc::new(self.root()), Arc::new(self.wal()), file_system, lock)
+        DataDir::on_disks(path, Arc::new(root), Arc::new(wal), file_system, lock)
+    }
+
+    fn look_at_dir(&self, path: &Path) -> io::Result<Option<Arc<dyn Disk>>> {
+        Ok(Some(Arc::new(self.at(path).0)))
     }
 
     fn listen_for_peers(&self, _address: &HostPort) -> io::Result<Box<dyn PeerListener>> {
@@ -220,6 +238,8 @@ pub(crate) struct Machine {
     bad_disk: bool,
     disk_bytes: u64,
     syncs_failed: bool,
+    /// A secondary directory may be offline.
+    pub(crate) has_bad_dir: bool,
     /// The last process was of an earlier release, whatever has been installed since.
     pub(crate) started_old_release: bool,
     /// It is no part of the cluster, and its disk is blank.
@@ -268,6 +288,7 @@ impl Machine {
             bad_disk: false,
             disk_bytes: u64::MAX,
             syncs_failed: false,
+            has_bad_dir: false,
             started_old_release: false,
             is_spare: false,
             may_leave: false,
@@ -367,7 +388,7 @@ impl Machine {
 
     /// Whether the next start may distrust the log because syncs have failed.
     pub(crate) fn distrusts_disk(&self) -> bool {
-        self.syncs_failed || self.state().is_some_and(|state| state.disk_failed)
+        self.has_bad_dir || self.syncs_failed || self.state().is_some_and(|state| state.disk_failed)
     }
 
     /// Stops the disks during one of the next operations on the log, or on the other files, until the process
@@ -394,7 +415,8 @@ impl Machine {
     /// Flips bits in an old segment or, if everything is synced at once, in an old part of a newer one.
     /// Returns whether there was one.
     pub(crate) fn damage_log(&self, random: &mut SmallRng, synced: bool) -> bool {
-        let wal = self.hardware.wal();
+        let (_, wal, _) =
+            self.hardware.at(crate::fleet::dir_path(self.steps() as usize % self.dir_count()).as_ref());
         let Ok(mut names) = wal.list() else { return false };
         // A prepared segment begins with zeros.
         let begun =
@@ -467,6 +489,7 @@ impl Machine {
 
     /// Repairs the disks, except a stopped one.
     pub(crate) fn repair_disks(&self) {
+        self.hardware.volume.lock().dirs.iter().for_each(|dir| dir.mounted.wal.set_capacity_bytes(u64::MAX));
         for disk in self.disks() {
             disk.fail_syncs(false);
             disk.set_capacity_bytes(self.disk_bytes);
@@ -504,7 +527,7 @@ impl Machine {
 
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn restore_disks(&mut self, [wal, root]: [FaultyDisk; 2]) {
-        self.mount(Volume { root, wal });
+        self.mount(Volume { root, wal, dirs: Vec::new() });
         self.kill_process();
     }
 
@@ -565,6 +588,10 @@ impl Machine {
             return;
         }
         self.starts += 1;
+        self.hardware.volume.lock().dirs.iter_mut().for_each(dirs::Dir::keep_copy);
+        if self.has_bad_dir {
+            self.witness.let_fail(self.place());
+        }
         self.started_old_release = self.is_old_release();
         self.witness.set_old_release(self.place(), self.started_old_release);
         self.syncs_failed = self.hardware.wal().fails_syncs();
@@ -636,6 +663,7 @@ impl Machine {
 
     /// Returns the disk that was mounted.
     fn mount(&mut self, volume: Volume) -> Volume {
+        self.repair_dirs();
         self.kill_process();
         self.repair_disks();
         // The steps of a schedule never decrease.
@@ -661,9 +689,12 @@ impl Machine {
             running.process.kill();
         }
         self.hardware.broker.send_replace(None);
+        if self.has_bad_dir {
+            self.witness.dir_failed(self.place());
+        }
         self.witness.crashed(self.place(), crash);
         self.hardware.volume.lock().crash(crash);
-        self.away.iter().for_each(|volume| volume.crash(crash));
+        self.away.iter_mut().for_each(|volume| volume.crash(crash));
     }
 
     /// Checks whether the process has ended by itself.

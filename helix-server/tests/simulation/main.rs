@@ -50,8 +50,11 @@ fn explore(seeds: Range<u64>) -> explore::Summary {
 fn schedules_break_no_promise() {
     let seeds = variable::<String>("HELIX_SEEDS").map(|text| explore::parse_seeds(&text));
     let is_standard = seeds.is_none() && variable::<u64>("HELIX_STEPS").is_none();
-    let summary =
+    let mut summary =
         explore(seeds.map_or(SEEDS, |seeds| seeds.unwrap_or_else(|error| panic!("HELIX_SEEDS: {error}"))));
+    if is_standard {
+        summary.seen.add(&explore(fleet::DIR_SEEDS.start..fleet::DIR_SEEDS.start + 16).seen);
+    }
     let missing = summary.seen.missing();
     assert!(
         !is_standard || missing.is_empty(),

@@ -8,7 +8,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::clients::producer::Habits;
 use crate::faults::{self, FAULTS, Fault};
-use crate::fleet::Fleet;
+use crate::fleet::{DIR_SEEDS, Fleet};
 use crate::network::{LinkConditions, Place};
 use crate::process::Sickness;
 use crate::sizes::Sizes;
@@ -187,7 +187,8 @@ impl Plan {
         let has_few = focus.needs_few_replicas() || (focus != Fault::Damage && random.random_bool(0.25));
         let releases = (focus == Fault::Release || random.random_bool(0.2)).then(|| releases(random, nodes));
         let is_of_pairs = PAIR_SEEDS.contains(&seed);
-        let (is_long, releases) = (has_few || is_of_pairs, releases.filter(|_| !is_of_pairs));
+        let (is_long, releases) =
+            (has_few || is_of_pairs, releases.filter(|_| !is_of_pairs && !DIR_SEEDS.contains(&seed)));
         let shrinking =
             if is_long && releases.is_none() { Shrinking::new(seed, focus) } else { Shrinking::None };
         let has_few = is_long && shrinking != Shrinking::Main;
@@ -236,7 +237,8 @@ impl Plan {
             releases,
             compaction: Compaction::new(random),
             // More partitions use up more steps, and healing takes seconds.
-            steps: steps * if focus == Fault::Death { 4 } else { 1 + u64::from(is_long) },
+            steps: steps
+                * if focus == Fault::Death { 4 } else { 1 + u64::from(is_long || DIR_SEEDS.contains(&seed)) },
             random: random.clone(),
         }
     }

@@ -54,6 +54,7 @@ pub(crate) struct Delays {
     /// Every read takes this much longer.
     pub(crate) slow_read_ms: AtomicU64,
     pub(crate) steps: AtomicU64,
+    pub(crate) hung_dir: Mutex<Option<std::path::PathBuf>>,
     pub(crate) sickness: Mutex<Option<Sickness>>,
 }
 
@@ -151,6 +152,10 @@ impl Stepper for Process {
             Some(Sickness::SlowDisk) => waited < Duration::from_millis(800),
             _ => false,
         }
+    }
+
+    fn holds_up_dir(&self, path: &std::path::Path) -> bool {
+        self.delays.hung_dir.lock().as_deref() == Some(path)
     }
 
     fn poll_running(&self, context: &mut Context<'_>) -> Poll<()> {

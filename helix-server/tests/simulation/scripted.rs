@@ -6,6 +6,7 @@ mod compaction_space;
 mod coordinators;
 mod costs;
 mod disks;
+mod log_dirs;
 mod missing_data;
 mod moves;
 mod pairs;

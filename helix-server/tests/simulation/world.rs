@@ -18,6 +18,7 @@ use crate::clients::{access, admin, keyed, outputs, producer};
 use crate::crowd::Clients;
 use crate::faults::Faults;
 use crate::machine::Machine;
+use crate::machine::dirs::DirFault;
 use crate::network::{LinkConditions, Network, Place};
 use crate::plan::{GROUPS_PARTITIONS, Plan, SMALL_PARTITIONS, SMALL_TOPICS, Shrinking, TOPIC};
 use crate::sickness::Visitors;
@@ -41,6 +42,8 @@ pub(crate) struct World {
     /// New nodes would need TLS.
     is_closed: bool,
     stranger: Option<Machine>,
+    /// With the directories that were added and lost since.
+    pub(crate) plan: Plan,
 }
 
 /// The result of a schedule.
@@ -84,7 +87,17 @@ impl World {
         if let Some(seed) = plan.extras.store.filter(|seed| seed % 13 == 5) {
             machines[seed as usize % machines.len()].set_store(&store.unmounted());
         }
-        Self { machines, network, store, witness, nodes, peers, is_closed: plan.extras.acls, stranger: None }
+        Self {
+            machines,
+            network,
+            store,
+            witness,
+            nodes,
+            peers,
+            is_closed: plan.extras.acls,
+            stranger: None,
+            plan: plan.clone(),
+        }
     }
 
     /// A further node founds a cluster by mistake, and then gets the addresses of this one.
@@ -104,6 +117,21 @@ impl World {
         machine.only_join(&self.peers);
         machine.start();
         self.stranger = Some(machine);
+    }
+
+    pub(crate) fn harm_dir(&mut self, place: Place, number: usize, fault: DirFault) {
+        tracing::info!(?fault, node = place + 1, number, "injecting a fault of a directory");
+        let id = self.machines[place].harm_dir(number, fault);
+        if fault == DirFault::Lost {
+            self.plan.fleet.lost_dirs.push(id);
+            self.machines[place].take_properties(config(place, &self.plan));
+        }
+    }
+
+    /// For its next process.
+    pub(crate) fn add_dir(&mut self, place: Place) {
+        self.plan.fleet.dirs[place] += 1;
+        self.machines[place].take_properties(config(place, &self.plan));
     }
 
     pub(crate) fn steps(&self) -> u64 {

@@ -6,6 +6,9 @@ use helix_server::api::table::{SERVED, check, with_valid_texts};
 use helix_server::wire::frame::head_version;
 use helix_server::wire::guard::GuardLimits;
 use helix_server::wire::share_request::ShareRequest;
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
@@ -98,6 +101,7 @@ pub(crate) fn sample(key: ApiKey, version: i16) -> Bytes {
         ApiKey::AlterConfigs => encoded(&alter_configs(version), version),
         ApiKey::IncrementalAlterConfigs => encoded(&incremental_alter_configs(version), version),
         ApiKey::ListConfigResources => encoded(&list_config_resources(version), version),
+        ApiKey::AlterReplicaLogDirs => encoded(&alter_replica_log_dirs(version), version),
         ApiKey::DescribeLogDirs => encoded(&describe_log_dirs(version), version),
         ApiKey::ElectLeaders => encoded(&elect_leaders(version), version),
         ApiKey::DescribeQuorum => encoded(&describe_quorum(), version),
@@ -410,6 +414,19 @@ fn list_config_resources(version: i16) -> ListConfigResourcesRequest {
     tags!(request, true)
 }
 
+fn alter_replica_log_dirs(version: i16) -> AlterReplicaLogDirsRequest {
+    let flexible = version >= 2;
+    let topic = tags!(
+        AlterReplicaLogDirTopic::default().with_name(name("topic")).with_partitions(vec![0, 1]),
+        flexible
+    );
+    let dir = tags!(
+        AlterReplicaLogDir::default().with_path("/disk".into()).with_topics(vec![topic.clone(), topic]),
+        flexible
+    );
+    tags!(AlterReplicaLogDirsRequest::default().with_dirs(vec![dir.clone(), dir]), flexible)
+}
+
 fn describe_log_dirs(version: i16) -> DescribeLogDirsRequest {
     let flexible = version >= 2;
     let topic = tags!(
@@ -545,6 +562,7 @@ pub(crate) fn decode(key: ApiKey, version: i16, mut body: Bytes) -> Option<usize
         ApiKey::AlterConfigs => run::<AlterConfigsRequest>(bytes, version),
         ApiKey::IncrementalAlterConfigs => run::<IncrementalAlterConfigsRequest>(bytes, version),
         ApiKey::ListConfigResources => run::<ListConfigResourcesRequest>(bytes, version),
+        ApiKey::AlterReplicaLogDirs => run::<AlterReplicaLogDirsRequest>(bytes, version),
         ApiKey::DescribeLogDirs => run::<DescribeLogDirsRequest>(bytes, version),
         ApiKey::ElectLeaders => run::<ElectLeadersRequest>(bytes, version),
         ApiKey::DescribeQuorum => run::<DescribeQuorumRequest>(bytes, version),

@@ -187,6 +187,7 @@ impl Writer {
                     self.accept(unit);
                 }
                 WriterCommand::Mark => self.mark(),
+                WriterCommand::PadTo(lsn) => self.pad_to(lsn),
                 WriterCommand::RollBelow(id) => self.roll_below(id),
                 WriterCommand::Close => {
                     self.write_all();
@@ -211,6 +212,19 @@ impl Writer {
             self.resume();
         }
         self.flush();
+    }
+
+    fn pad_to(&mut self, lsn: Lsn) {
+        if self.next_lsn <= lsn {
+            self.write_all();
+        }
+        while self.next_lsn <= lsn && self.shared.failure().is_none() {
+            let header = FrameHeader::mark(self.next_lsn, self.shared.synced_lsn());
+            if self.make_room(&header).is_err() {
+                return;
+            }
+            self.push(header, Payload::empty(), false);
+        }
     }
 
     fn roll_below(&mut self, id: SegmentId) {

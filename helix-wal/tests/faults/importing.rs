@@ -136,3 +136,15 @@ fn a_temporary_file_notices_damage_and_goes_with_its_owner() {
     drop(scratch);
     assert_eq!(names(&disk, ".tmp"), [""; 0]);
 }
+
+#[test]
+fn a_young_log_takes_an_import_with_more_entries_than_it_has() {
+    let disk = FaultyDisk::new(1);
+    let wal = written(&disk);
+    assert!(import(&wal, GroupId(IMPORTED.0 + 1), 40).is_err());
+    wal.prepare_import(40);
+    import(&wal, IMPORTED, 40).unwrap();
+    drop(wal);
+    disk.crash(Crash::Machine);
+    assert!(has_pages(&open(&disk, false).0, IMPORTED, 40));
+}

@@ -8,6 +8,11 @@
 {{ if .Values.tls.peerSecret }}{{ .Values.tls.peerSecurity }}{{ else }}plain{{ end }}
 {{- end }}
 
+{{/* A node's volumes, each mounted at /NAME. Values reused from an earlier chart lack the number. */}}
+{{- define "helix.dataVolumes" -}}
+data{{ range untilStep 1 (.Values.storage.volumes | default 1 | int) 1 }} data{{ add1 . }}{{ end }}
+{{- end }}
+
 {{- define "helix.chartProperties" -}}
 {{- $name := include "helix.name" . }}
 {{- $service := include "helix.service" . }}
@@ -41,6 +46,9 @@ helix.users.file: /etc/helix/logins/users
 authorizer.class.name: StandardAuthorizer
 super.users: User:{{ .Values.logins.admin }}
 {{- end }}
+{{- end }}
+{{- with include "helix.dataVolumes" $ | splitList " " | rest }}
+log.dirs: /data,/{{ join ",/" . }}
 {{- end }}
 {{- if .Values.registry.enabled }}
 helix.registry.listen: 0.0.0.0:8081

@@ -28,7 +28,9 @@
       (printf "If a drained pod can't start at all: kubectl annotate -n %s pod NAME drained=true" $namespace))) }}
   {{- end }}
 {{- else }}
-  {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name $nodes) }}
-    {{- fail (printf "The volume %s is of a larger cluster: raise nodes, or delete it if its node was drained." .metadata.name) }}
+  {{- range include "helix.dataVolumes" $ | splitList " " }}
+    {{- with lookup "v1" "PersistentVolumeClaim" $namespace (printf "%s-%s-%d" . $name $nodes) }}
+      {{- fail (printf "The volume %s is of a larger cluster: raise nodes, or delete it if its node was drained." .metadata.name) }}
+    {{- end }}
   {{- end }}
 {{- end }}

@@ -56,13 +56,15 @@
       {{- fail (printf "%s would override the chart's own settings: remove it from extraEnv." .name) }}
     {{- end }}
   {{- end }}
+  {{- $dataVolumes := include "helix.dataVolumes" $ | splitList " " }}
   {{- range .extraVolumeMounts }}
-    {{- if regexMatch "^/data(/|$)" (clean (print "/" .mountPath)) }}
-      {{- fail (printf "A volume at %s could hide records: mount it outside /data." .mountPath) }}
+    {{- $top := index (print "/" .mountPath | clean | splitList "/") 1 }}
+    {{- if has $top $dataVolumes }}
+      {{- fail (printf "A volume at %s could hide records: mount it outside /%s." .mountPath $top) }}
     {{- end }}
   {{- end }}
   {{- range .extraVolumes }}
-    {{- if has .name (list "data" "config" "cluster" "tls" "peer" "logins" "external") }}
+    {{- if has .name (concat $dataVolumes (list "config" "cluster" "tls" "peer" "logins" "external")) }}
       {{- fail (printf "The chart has a volume named %s: rename yours in extraVolumes." .name) }}
     {{- end }}
   {{- end }}

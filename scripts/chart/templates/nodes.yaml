@@ -4,6 +4,7 @@
 {{- $secrets := dict "tls" .Values.tls.secret "peer" .Values.tls.peerSecret "logins" .Values.logins.secret }}
 {{- if .Values.external.enabled }}{{ $_ := set $secrets "external" .Values.external.tlsSecret }}{{ end }}
 {{- $files := dict "server.properties" (include "helix.serverProperties" .) "client.properties" (include "helix.clientProperties" .) }}
+{{- $dataVolumes := include "helix.dataVolumes" $ | splitList " " }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -127,7 +128,9 @@ spec:
                 command: [timeout, "240", sh, -c, "until {{ $health }}/can-stop; do sleep 1; done"]
           resources: {{ toJson .Values.resources }}
           volumeMounts:
-            - {name: data, mountPath: /data}
+            {{- range $dataVolumes }}
+            - {name: {{ . }}, mountPath: /{{ . }}}
+            {{- end }}
             - {name: config, mountPath: /etc/helix/config}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
             - {name: cluster, mountPath: /etc/helix/cluster}
@@ -146,15 +149,17 @@ spec:
         {{- end }}
         {{- end }}
   volumeClaimTemplates:
+    {{- range $dataVolumes }}
     - metadata:
-        name: data
+        name: {{ . }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with $.Values.storage.className }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ .Values.storage.size }}}
+          requests: {storage: {{ $.Values.storage.size }}}
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

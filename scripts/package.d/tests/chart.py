@@ -18,7 +18,7 @@ EVERYTHING = (
     "backup.args={--every=5s},monitoring.podMonitor=true,monitoring.rules=true,monitoring.secret=scraper,"
     "external.tlsSecret=outside,priorityClassName=high,extraEnv[0].name=NOTE,extraEnv[0].value=/notes/text,"
     "extraVolumes[0].name=notes,extraVolumes[0].configMap.name=notes,"
-    "extraVolumeMounts[0].name=notes,extraVolumeMounts[0].mountPath=/notes"
+    "extraVolumeMounts[0].name=notes,extraVolumeMounts[0].mountPath=/notes,storage.volumes=2"
 )
 KCAT = (
     f"kcat -b {HOST}:30094,{HOST}:30095 -X security.protocol=SASL_SSL -X ssl.ca.location=outside/ca.crt "
@@ -132,6 +132,9 @@ def values():
         f"{SECURED},extraEnv[0].name=HELIX_USERS_FILE": "remove it from extraEnv",
         "extraVolumes[0].name=data": "rename yours",
         "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/data/wal": "outside /data",
+        "storage.volumes=0": "/storage/volumes",
+        "storage.volumes=2,extraVolumes[0].name=data2": "rename yours",
+        "storage.volumes=2,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/data2": "outside /data2",
     }.items():
         assert advice in refusal(f"helm template {CHART} --set {invalid}"), invalid
 
@@ -184,7 +187,7 @@ def dropped_values():
 def earlier_values():
     """--reuse-values also reuses the defaults of the earlier chart, which lack newer keys."""
     defaults = shutil.copytree(ROOT / "scripts/chart", WORK / "earlier") / "values.yaml"
-    newer = r"fullnameOverride|acceptDataRisk|tlsSecret|alsoPlaintext|priorityClassName|extra\w+"
+    newer = r"fullnameOverride|acceptDataRisk|tlsSecret|alsoPlaintext|priorityClassName|volumes|extra\w+"
     defaults.write_text(re.sub(rf"(?m)^ *({newer}):.*", "", defaults.read_text()))
     run("helm install -n idle earlier ./earlier --set image.repository=helix")
     run(f"helm upgrade -n idle earlier '{ROOT}/scripts/chart' --reuse-values")
@@ -257,6 +260,7 @@ def shrink():
     notes = until("Helm agrees", lambda: run(command))
     await_nodes("helix", 3)
     run(re.search("kubectl delete pvc .*", notes)[0])
+    assert "data2-helix-4" in notes
 
 
 def secured_cluster():
@@ -284,7 +288,8 @@ def secured_cluster():
     load.verify()
     (backup,) = (it.container.address for name, it in PODS.items() if "backup" in name)
     until("the topic is saved", lambda: '{topic="numbers"}' in run(f"curl -fsS {backup}:9645/metrics"))
-    assert "would lose helix.users.file" in refusal(f"helm upgrade helix {CHART}")
+    assert "storage.volumes=2" in refusal(upgrade("helix", "storage.volumes=1"))
+    assert "would lose helix.users.file" in refusal(f"helm upgrade helix {CHART} --set storage.volumes=2")
     assert "lessSecureRevision=5" in refusal(upgrade("helix", "logins.acls=false,lessSecureRevision=4"))
     run(upgrade("helix", "logins.acls=false,lessSecureRevision=5") + " --dry-run=server")
 
@@ -298,6 +303,21 @@ def single_node():
     await_nodes("single", 3)
     assert in_pod("single-2", "consume greetings") == "hello\n"
     assert "fullnameOverride=single" in refusal(f"helm upgrade single-release {CHART}")
+
+
+def more_volumes():
+    """Follows the manual, with the cluster that has grown from a single node."""
+    command = upgrade("single", "storage.volumes=2")
+    assert "Several disks" in refusal(command)
+    run("kubectl delete statefulset single --cascade=orphan")
+    run(command)
+    for pod in ("single-0", "single-1", "single-2"):
+        run(f"kubectl delete pod {pod}")
+        until(f"{pod} is ready", lambda pod=pod: run(f"kubectl wait --for=condition=Ready pod/{pod}"))
+        metrics = run(f"curl -fsS {PODS[pod].container.address}:9644/metrics")
+        assert 'helix_log_dir_offline{path="/data2"} 0' in metrics
+    await_nodes("single", 3)
+    assert in_pod("single-2", "consume greetings") == "hello\n"
 
 
 def securing():
@@ -345,5 +365,6 @@ if __name__ == "__main__":
     dependency()
     secured_cluster()
     single_node()
+    more_volumes()
     securing()
     slips()

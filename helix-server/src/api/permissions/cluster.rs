@@ -16,9 +16,10 @@ use kafka_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
-    DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeClusterRequest,
+    AlterPartitionReassignmentsResponse, AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, CreateAclsRequest,
+    CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeClusterRequest,
     DescribeClusterResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeQuorumRequest,
     DescribeQuorumResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     ElectLeadersRequest, ElectLeadersResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
@@ -112,6 +113,16 @@ impl Restricted for AlterClientQuotasRequest {
                     .with_error_message(message())
             });
             AlterClientQuotasResponse::default().with_entries(entries.collect())
+        })
+    }
+}
+
+impl Restricted for AlterReplicaLogDirsRequest {
+    type Response = AlterReplicaLogDirsResponse;
+
+    fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
+        Checked::refused_unless(rights.cluster(Operation::Alter), || {
+            super::super::alter_replica_log_dirs::respond(self, |_, _, _| Err(ClusterAuthorizationFailed))
         })
     }
 }

@@ -11,6 +11,7 @@ use crate::config::tiering::STORE;
 use crate::mirror::listing::Listing;
 use crate::mirror::lookups::{Lookup, Reports};
 use crate::mirror::site::Site;
+use crate::ops::move_report::DEVICE_TAG;
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::store::Store;
 
@@ -93,13 +94,21 @@ async fn node_without_store(site: &mut Site, listing: &Listing) -> Result<Option
 }
 
 async fn rooms(site: &mut Site, listing: &Listing) -> Result<Vec<u64>, String> {
-    let requests = listing
-        .nodes
-        .keys()
-        .map(|node| (*node, DescribeLogDirsRequest::default().with_topics(Some(Vec::new()))));
+    let requests = listing.nodes.keys().map(|node| {
+        (
+            *node,
+            DescribeLogDirsRequest::default()
+                .with_topics(Some(Vec::new()))
+                .with_unknown_tagged_field(DEVICE_TAG, Default::default()),
+        )
+    });
     let mut rooms = Vec::new();
     for (node, response) in site.each(requests.collect_map(), 4..=4).await {
-        let free = response.ok().and_then(|it| u64::try_from(it.results.first()?.usable_bytes).ok());
+        let dirs = response.iter().flat_map(|it| &it.results);
+        let disks = dirs.filter_map(|it| {
+            Some((it.unknown_tagged_fields.get(&DEVICE_TAG), u64::try_from(it.usable_bytes).ok()?))
+        });
+        let free = disks.collect_map().into_values().reduce(u64::saturating_add);
         let unknown = || {
             format!(
                 "the free space of node {node} is unknown: check the node and your rights, or add --skip-space-check"

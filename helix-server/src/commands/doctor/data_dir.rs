@@ -10,8 +10,11 @@ use rustix::fs::{Access, access, statvfs};
 use super::finding::Finding;
 use crate::commands::time;
 use crate::config::BrokerConfig;
+use crate::config::ServerConfig;
 use crate::durable::file_system::{FileSystem, is_in_memory};
 use crate::durable::layout::STATE_FILE;
+use crate::env::Env;
+use crate::node;
 
 const DIRECTORY: &str = "data directory";
 /// The start of 2026. Clocks that were never set are years behind.
@@ -21,14 +24,34 @@ const TOLERANCE_MS: i64 = 60_000;
 
 /// Checks a data directory, or the place where it will be created.
 pub(super) fn check(directory: &Path, broker: &BrokerConfig) -> Vec<Finding> {
+    check_disk(directory, broker)
+        .into_iter()
+        .chain([clock(time::now_ms(), last_start_ms(directory))])
+        .collect()
+}
+
+/// Checks the other entries of `log.dirs`. They have no state file that tells a time.
+pub(super) fn check_secondary(config: &ServerConfig) -> Vec<Finding> {
+    let offline = node::check_log_dirs(&Env::real(), config).unwrap_or_default();
+    let is_online = |path: &&PathBuf| {
+        offline.iter().all(|it| std::path::absolute(path).is_ok_and(|path| path != it.path))
+    };
+    let online = config
+        .broker
+        .secondary_dirs()
+        .iter()
+        .filter(is_online)
+        .flat_map(|path| check_disk(path, &config.broker));
+    let advice = |id| format!("mount it; or replace its disk, and set helix.log.dirs.lost={id}");
+    online
+        .chain(offline.iter().map(|it| Finding::problem(DIRECTORY, it.to_string(), advice(it.id))))
+        .collect()
+}
+
+fn check_disk(directory: &Path, broker: &BrokerConfig) -> [Finding; 3] {
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let existing = absolute.ancestors().find(|path| path.exists()).map(PathBuf::from).unwrap_or_default();
-    vec![
-        rights(&absolute, &existing),
-        space(&existing, broker),
-        file_system(&existing),
-        clock(time::now_ms(), last_start_ms(directory)),
-    ]
+    [rights(&absolute, &existing), space(&existing, broker), file_system(&existing)]
 }
 
 fn rights(directory: &Path, existing: &Path) -> Finding {

@@ -60,6 +60,7 @@ fn findings(config: &ServerConfig) -> Vec<Finding> {
     findings.push(machine::open_files(config.broker.max_connections as u64));
     findings.push(machine::memory(config));
     findings.extend(data_dir::check(&config.data_dir, &config.broker));
+    findings.extend(data_dir::check_secondary(config));
     let running = data_dir::running_node(&config.data_dir, Path::new("/proc"));
     findings.extend(ports::check(config, running, Path::new("/proc")));
     findings

@@ -63,9 +63,18 @@ pub(in crate::commands) async fn sizes(
         let response = cluster.node(node, &request, 1..=4).await?;
         check(&format!("the disks of node {node}"), response.error_code, None)?;
         for disk in &response.results {
-            check(&format!("{} of node {node}", disk.log_dir.as_str()), disk.error_code, None)?;
+            if disk.error_code != 0 {
+                warn(&format!(
+                    "the sizes leave out {:?} of node {node}, which is offline",
+                    disk.log_dir.as_str()
+                ));
+            }
             for topic in &disk.topics {
-                let replicas = topic.partitions.iter().map(|it| (it.partition_index, it.partition_size));
+                let replicas = topic
+                    .partitions
+                    .iter()
+                    .filter(|it| !it.is_future_key)
+                    .map(|it| (it.partition_index, it.partition_size));
                 sizes.entry(topic.name.as_str().to_owned()).or_default().extend(replicas);
             }
         }

@@ -148,7 +148,13 @@ export interface Topic extends TopicRow {
   alarms: Alarm[];
 }
 export type DiskUse = Record<`${"total" | "topics" | "deleted" | "spare" | "other" | "free"}_bytes`, number>;
+export interface LogDirRow {
+  node: number;
+  path: string;
+  disk: { total_bytes: number; free_bytes: number } | null;
+}
 export interface Disks {
+  log_dirs: LogDirRow[];
   nodes: Record<string, DiskUse | null>;
   topics: List<TopicRow>;
 }

@@ -1,6 +1,6 @@
 // What fills the disks: by node, and by topic.
 
-/** @import { DiskUse, TopicRow } from "./answers.js" */
+/** @import { DiskUse, LogDirRow, TopicRow } from "./answers.js" */
 /** @import { Page } from "./page.js" */
 /** @import { Column } from "./tables.js" */
 
@@ -70,6 +70,25 @@ const COLUMNS = [
   { title: "Written", kind: "number", cell: (row) => traffic(row.rates?.bytes_in) },
 ];
 
+/** @type {Column<LogDirRow>[]} */
+const DIR_COLUMNS = [
+  { title: "Directory", kind: "head", cell: (row) => row.path },
+  { title: "Node", kind: "number", cell: (row) => String(row.node) },
+  {
+    title: "Free disk space",
+    cell: ({ disk }) =>
+      disk ? `${bytes(disk.free_bytes)} of ${bytes(disk.total_bytes)}` : marked("warning", "Offline"),
+  },
+];
+
+/** @param {LogDirRow[]} rows */
+function directories(rows) {
+  if (rows.length === 0) return [];
+  const options = { key: (/** @type {LogDirRow} */ row) => `${row.node} ${row.path}`, empty: "" };
+  const all = table("Log directories", DIR_COLUMNS, rows, options);
+  return [h("h2", null, "Log directories"), h("div", { class: "card" }, all)];
+}
+
 const EXPLANATION =
   "Deleted data shares its files with live messages, and is freed once a quarter of the log is deleted. " +
   "It includes a little for indexes. Spare files are prepared for new messages. " +
@@ -81,7 +100,7 @@ const EXPLANATION =
  */
 export function disks(main, page) {
   let number = 0;
-  const [nodes, largest] = [h("div", { class: "graphs" }), card("topics")];
+  const [nodes, dirs, largest] = [h("div", { class: "graphs" }), h("div", null), card("topics")];
   const refresh = page.watch(
     SECONDS,
     "disks",
@@ -93,10 +112,11 @@ export function disks(main, page) {
         refresh();
       };
       show(nodes, Object.entries(now.nodes).map(node));
+      show(dirs, directories(now.log_dirs));
       const options = { key: (/** @type {TopicRow} */ row) => row.name, empty: "There are no topics." };
       show(largest, table("Largest topics", COLUMNS, now.topics.rows, options), pager(now.topics, turn));
     },
   );
   const explanation = h("p", { class: "soft" }, EXPLANATION);
-  replace(main, h("h1", null, "Disks"), nodes, explanation, h("h2", null, "Largest topics"), largest);
+  replace(main, h("h1", null, "Disks"), nodes, explanation, dirs, h("h2", null, "Largest topics"), largest);
 }

@@ -20,7 +20,7 @@ pub(super) async fn read(
     reads_committed: bool,
 ) -> Result<(Slice, Vec<Batch>), String> {
     let Queue { broker, view, .. } = queue;
-    let is_trimmed = || from < trimmed_end(broker.wal(), view);
+    let is_trimmed = || from < trimmed_end(broker.wal(view), view);
     let local =
         if is_trimmed() { Ok(None) } else { read_local(queue, from, max_bytes, reads_committed).await };
     let (slice, aborted) = if is_trimmed() || (local.is_err() && view.segments().at(from).is_some()) {

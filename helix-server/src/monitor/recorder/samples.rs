@@ -32,7 +32,11 @@ pub(super) async fn record(services: &Arc<Services>) {
     let broker = &services.broker;
     let (surveyor, mut stalls, mut before) = (Surveyor::with_uncommitted(), Stalls::default(), None);
     let (mut at_ms, mut reported) = (broker.env().unix_ms(), Vec::new());
-    while let Some(survey) = surveyor.survey(Arc::clone(services)).await {
+    loop {
+        let Some(survey) = surveyor.survey(Arc::clone(services)).await else {
+            sleep(COPY_DELAY).await;
+            continue;
+        };
         let now = Counters::of(broker, &survey);
         if let Some(before) = before.as_ref().filter(|_| is_on_time(at_ms, broker.env().unix_ms())) {
             let topic_rates = now.rates_since(before);
@@ -45,7 +49,7 @@ pub(super) async fn record(services: &Arc<Services>) {
                 lag: lag(broker, &survey),
                 under_replicated: survey.under_replicated,
                 without_leader: survey.without_leader,
-                log_bytes: broker.wal().stats().disk_bytes,
+                log_bytes: broker.dirs().stats().disk_bytes,
             };
 
             let mut journal = services.journal.lock();

@@ -77,7 +77,7 @@ impl Surveyor {
         Self { has_uncommitted: true, ..Self::new() }
     }
 
-    /// Collects everything that this node reports; `None` if the node is stopping.
+    /// Collects everything that this node reports; `None` if the node is stopping, or a disk fails meanwhile.
     pub(crate) async fn survey(&self, services: Arc<Services>) -> Option<ClusterSample> {
         let turn = self.turn.acquire(1).await;
         let deadline = Instant::now() + RESPONSE_TIMEOUT;
@@ -95,17 +95,21 @@ impl Surveyor {
         let unread = self.unread_elsewhere(&broker, &groups, &remote_high_watermarks);
         let remote_written_ms = lag::written_at(&broker, unread).await;
         let memory = Arc::clone(&self.memory);
-        let env = broker.env().clone();
+        let (env, dirs) = (broker.env().clone(), Arc::clone(broker.dirs()));
         let collect = move || {
-            // The thread continues even if the caller is gone, so it holds the turn.
-            let _turn = turn;
             let before = std::mem::take(&mut *memory.lock());
             let survey = Survey::new(&broker, before, remote_high_watermarks, empty_ends);
             let (sample, now) = Survey { remote_written_ms, ..survey }.collect(groups);
             *memory.lock() = now;
             sample
         };
-        let mut sample = env.spawn_blocking(collect).await.ok()?;
+        // The thread continues even if the caller is gone, so a task holds the turn.
+        let collecting = env.spawn_blocking(collect);
+        let collected = env.spawn(async move {
+            let _turn = turn;
+            dirs.unless_failed(collecting).await
+        });
+        let mut sample = collected.await.ok()??.ok()?;
         sample.transactional_ids = counts.iter().map(|(ids, _)| *ids as u64).sum();
         sample.open_transactional_ids = counts.iter().map(|(_, open)| *open as u64).sum();
         sample.transactions.blocking.truncate(MAX_NAMED_TRANSACTIONS);
@@ -241,7 +245,7 @@ impl<'a> Survey<'a> {
                 );
                 self.now.counted.insert(partition.group, counts);
             }
-            if let Some(report) = dirt::report(self.broker.wal(), &view, self.image.levels().helix()) {
+            if let Some(report) = dirt::report(self.broker.wal(&view), &view, self.image.levels().helix()) {
                 let delay_ms =
                     report.due_since_ms.map_or(0, |since_ms| self.broker.env().unix_ms() - since_ms);
                 sample.compaction_delay_seconds =
@@ -336,7 +340,7 @@ impl<'a> Survey<'a> {
         let at = (view.group, offset.max(view.log_start()));
         let written_ms = match self.before.written_ms.get(&at) {
             Some(known) => *known,
-            None => by_time::written_ms(self.broker.wal(), view, at.1)?,
+            None => by_time::written_ms(self.broker.wal(view), view, at.1)?,
         };
         self.now.written_ms.insert(at, written_ms);
         Some(written_ms)

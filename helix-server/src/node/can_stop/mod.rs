@@ -61,7 +61,13 @@ impl CanStop {
             return answer;
         };
         let health = broker.health().view();
-        if health.own.stalled_for_ms >= USELESS_AFTER_MS {
+        // A secondary directory goes offline first, and the others are still needed then.
+        let more = if broker.dirs().is_single() {
+            0
+        } else {
+            broker.config().dir_failure_timeout(false).as_millis() as u64
+        };
+        if health.own.stalled_for_ms >= USELESS_AFTER_MS + more {
             answer.warnings.append(&mut answer.reasons);
         }
         answer.warnings.extend(health.findings.iter().filter(|it| it.is_fault).map(ToString::to_string));

@@ -41,9 +41,12 @@ pub(super) fn of_disk(node: NodeId, report: &DiskReport) -> impl Iterator<Item =
         condition.found(node, format!("At present {trouble}."))
     });
     let lost = report.given_up_file.as_ref().map(|file| {
-let advice = format!("See {file} in its data directory. Pass what you miss to `helix-server produce --input json`, then delete the file.");
-Condition::RecordsLost.found(node, advice)
-});
+        let advice = format!(
+            "See {file} in its data directory. Pass what you miss to `helix-server produce --input json`, \
+             then delete the file."
+        );
+        Condition::RecordsLost.found(node, advice)
+    });
     trouble.into_iter().chain(lost)
 }
 

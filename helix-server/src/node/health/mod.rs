@@ -1,6 +1,7 @@
 //! Finds the conditions of this node, learns those of the others, and publishes both as a [`HealthView`].
 //! Nothing here waits for the disk or a shard.
 
+mod dirs;
 mod findings;
 mod reports;
 mod store;
@@ -77,6 +78,7 @@ struct Checker {
     symptoms: Symptoms,
     probation: Probation,
     store: StoreCheck,
+    dirs: dirs::DirCheck,
     /// The last condition that has cost the node its leaderships.
     cause: String,
     sent_bytes: u64,
@@ -93,6 +95,7 @@ impl Checker {
             (self.store.compare(broker, received), self.findings(broker, disk, &fresh));
         findings.extend(self.store.finding(broker, &stores));
         let own = HealthReport {
+            impaired: Arc::new(dirs::impaired(broker, &findings)),
             findings,
             store: Some(stores.own.clone()),
             can_take_over: is_serving && self.symptoms.is_prompt(),
@@ -122,7 +125,7 @@ impl Checker {
         let before = std::mem::replace(&mut self.sent_bytes, broker.parts.cluster.sent_bytes());
         self.symptoms
             .add_link(broker.health().take_replication_wait_ms(), self.sent_bytes.saturating_sub(before));
-        self.symptoms.add_disk(broker.env().disk_meter().sample());
+        self.symptoms.add_disk(self.dirs.sample(broker));
         let healthy = others.iter().filter(|it| it.can_take_over && fitness_of(&it.findings) == Fitness::Fit);
         let healthy = Vec::from_iter(healthy.map(|it| (it.disk_latency_ms, it.link_latency_ms)));
         self.symptoms.compare_traffic(&Vec::from_iter(others.iter().map(|it| it.traffic)));
@@ -133,6 +136,7 @@ impl Checker {
         let node = broker.node();
         let mut found = findings::of_symptoms(node, &self.symptoms);
         found.extend(findings::of_disk(node, disk));
+        found.extend(dirs::findings(broker, disk));
         found.extend(broker.env().clock().fault().map(|fault| findings::of_clock(node, fault)));
         found.extend(findings::of_damage(broker));
         let fitness = fitness_of(&found);
@@ -186,6 +190,8 @@ fn add_node(
         stalled_for: (report.stalled_for_ms > 0).then(|| Duration::from_millis(report.stalled_for_ms)),
     };
     view.nodes.insert(disk, health);
+    view.impaired
+        .extend((*report.impaired != Default::default()).then(|| (disk, Arc::clone(&report.impaired))));
 }
 
 fn log_changes(before: &[Finding], now: &[Finding]) {

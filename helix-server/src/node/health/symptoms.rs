@@ -100,8 +100,8 @@ pub(super) struct Symptoms {
 
 impl Symptoms {
     pub(super) fn add_disk(&mut self, sample: DiskSample) {
-        let DiskSample { read_wait, write_wait, other_wait, since_sync, .. } = sample;
-        let storing_wait = write_wait.max(other_wait.min(since_sync));
+        let DiskSample { read_wait, other_wait, .. } = sample;
+        let storing_wait = sample.storing_wait();
         let wait = read_wait.max(storing_wait);
         let longest = wait.max(other_wait);
         self.stalled_for =

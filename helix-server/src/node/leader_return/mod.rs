@@ -93,7 +93,7 @@ impl LeaderReturn {
                 let is_fit = preferred != self.me
                     && partition.has_replica(self.me)
                     && liveness.is_alive(preferred)
-                    && self.broker.health().fitness(preferred) == Fitness::Fit
+                    && self.broker.health().replica_fitness(preferred, partition.group) == Fitness::Fit
                     && !self.broker.lacks_store(preferred, topic, partition.group)
                     && leaders.keeps_up(partition.group, preferred, self.me);
                 is_fit.then_some((partition.group, preferred))

@@ -252,6 +252,11 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
         &[
             ("helix_disk_free_bytes", ""),
             ("helix_disk_total_bytes", "See `HelixDiskNearlyFull`."),
+            ("helix_log_dir_offline", "See [when a disk fails](disks.md#when-a-disk-fails)."),
+            ("helix_log_dir_free_bytes", "Shows which disk fills up."),
+            ("helix_log_dir_total_bytes", "For dashboards."),
+            ("helix_log_dir_used_bytes", "For dashboards."),
+            ("helix_log_dir_written_bytes_total", "If the rates differ much, move busy replicas."),
             ("helix_wal_disk_bytes", "Compare with \"Sizing and limits\"."),
             ("helix_wal_segments", "If it keeps growing, check the topics' retention."),
             ("helix_wal_segments_retired_total", "Should rise after large deletions."),
@@ -324,6 +329,13 @@ fn exported() -> String {
     metrics.racks().fetched(None, None, 1);
     metrics.delivery_limit_reached("group", "topic");
     metrics.watch_wal(WalStats::default);
+    metrics.watch_log_dirs(|| {
+        vec![LogDirSample {
+            path: "/".into(),
+            space: Some(Default::default()),
+            log: Some(WalStats::default()),
+        }]
+    });
     metrics.watch_history(Default::default);
     metrics.watch_conditions(Vec::new);
     metrics.watch_disk(|| Some(DiskSpace::default()));

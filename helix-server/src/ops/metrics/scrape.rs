@@ -54,7 +54,7 @@ impl<T> Source<T> {
         let _ = self.0.set(read);
     }
 
-    fn read(&self) -> Option<T> {
+    pub(super) fn read(&self) -> Option<T> {
         self.0.get().map(|read| read())
     }
 }
@@ -91,7 +91,7 @@ pub(super) struct CertificateCollector(pub(super) Source<Vec<CertificateInUse>>)
 pub(super) struct DiskCollector(pub(super) Source<Option<DiskSpace>>);
 
 /// The library's gauges are signed.
-fn gauge(value: u64) -> ConstGauge<i64> {
+pub(super) fn gauge(value: u64) -> ConstGauge<i64> {
     ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
@@ -199,8 +199,8 @@ impl Collector for DiskCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(space) = self.0.read().flatten() else { return Ok(()) };
         let gauges = [
-            ("disk_free", "Free space on the file system of the log", space.free_bytes),
-            ("disk_total", "Size of the file system of the log", space.total_bytes),
+            ("disk_free", "Free space on the fullest file system of the log", space.free_bytes),
+            ("disk_total", "Size of the fullest file system of the log", space.total_bytes),
         ];
         for (name, help, value) in gauges {
             let descriptor = encoder.encode_descriptor(name, help, Some(&Unit::Bytes), MetricType::Gauge)?;

@@ -31,7 +31,8 @@ impl Shard {
         if !config.is_compacted() || is_all_allowed || min_lag_ms == 0 || end <= view.head().end {
             return self.allow_up_to(group, end);
         }
-        let (ages, shards) = (self.context.fills.parts().ages.clone(), self.context.shards.clone());
+        let (ages, shards) =
+            (self.context.fills.parts().ages[view.dir()].clone(), self.context.shards.clone());
         self.context.env.spawn_blocking(move || match ages.first_protected(&view) {
             Ok(young) => {
                 view.compaction_status().checked_lag_ms = if young >= end { min_lag_ms } else { 0 };

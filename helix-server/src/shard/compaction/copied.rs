@@ -79,8 +79,14 @@ pub(super) struct Copied {
 }
 
 impl Copied {
-    pub(super) fn after(parts: &CompactionParts, own: &Head, from: i64, goal: &Goal) -> Self {
-        let (progress, writer) = (own.progress.below(from), PieceWriter::new(parts));
+    pub(super) fn after(
+        parts: &CompactionParts,
+        view: &PartitionView,
+        own: &Head,
+        from: i64,
+        goal: &Goal,
+    ) -> Self {
+        let (progress, writer) = (own.progress.below(from), PieceWriter::new(parts, view));
         Self {
             from,
             next: from.max(goal.start),

@@ -311,14 +311,14 @@ impl Fills {
             Need::Log => (own_goal(view.stable_end()), HeadCause::Repair, false),
             Need::Install(message, goal) => (goal, HeadCause::Install(message), false),
         };
-        let (wal, checked) = (parts.wal.clone(), (Arc::clone(&view), Arc::clone(&head), goal.clone()));
+        let (wal, checked) = (parts.wal(&view).clone(), (Arc::clone(&view), Arc::clone(&head), goal.clone()));
         let kept =
             parts.step(checked, move |(view, head, goal)| kept_end(&wal, view, head, goal, is_checked));
         let (_, from) = kept.await?;
         if from.max(goal.start) >= goal.end && matches!(cause, HeadCause::Repair) {
             return Ok(());
         }
-        let mut copied = Copied::after(parts, &head, from, &goal);
+        let mut copied = Copied::after(parts, &view, &head, from, &goal);
         if matches!(cause, HeadCause::Repair) && planted("page-of-anybody") {
             copied.takes_any_part = true;
         }
@@ -377,7 +377,7 @@ impl Fills {
                 copied = copied.with(parts, part, goal.end).await?;
             } else if restarts < MAX_RESTARTS {
                 restarts += 1;
-                copied = Copied::after(parts, &Head::default(), 0, goal);
+                copied = Copied::after(parts, &own.view, &Head::default(), 0, goal);
             } else {
                 return Err(CompactionError::Overtaken);
             }
@@ -437,7 +437,9 @@ impl Own {
 
     /// Gives up the pieces that have been copied again, if producers would be refused otherwise.
     async fn make_room(&mut self, parts: &CompactionParts, copied: &Copied) -> Result<(), CompactionError> {
-        if !self.may_go || parts.wal.check_space(2 * parts.sizes.piece_bytes, SpaceClass::Normal).is_ok() {
+        if !self.may_go
+            || parts.wal(&self.view).check_space(2 * parts.sizes.piece_bytes, SpaceClass::Normal).is_ok()
+        {
             return Ok(());
         }
         let head = self.view.head();
@@ -449,7 +451,7 @@ impl Own {
         let change = HeadChange { version, from, to, pieces: vec![Piece::lost(to)], progress };
         parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
         self.version += 1;
-        parts.wait_for_space().await;
+        parts.wait_for_space(&self.view).await;
         Ok(())
     }
 }

@@ -69,7 +69,8 @@ impl Fills {
 impl Mending<'_> {
     async fn rewrite(&mut self, offsets: Range<i64>) -> Result<(), CompactionError> {
         let (parts, group) = (self.fills.parts(), self.view.group);
-        let mut copied = Copied::after(parts, &self.head, offsets.start, &Goal::own(&self.view, offsets.end));
+        let mut copied =
+            Copied::after(parts, &self.view, &self.head, offsets.start, &Goal::own(&self.view, offsets.end));
         (copied.progress.gone, copied.progress.through) =
             (self.head.progress.gone, self.head.progress.through);
         self.damaged.clear();
@@ -79,7 +80,7 @@ impl Mending<'_> {
         }
         let change = copied.finish(parts, self.head.version, offsets.end).await?;
         parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
-        let wal = parts.wal.clone();
+        let wal = parts.wal(&self.view).clone();
         parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
         self.fills.retry(group);
         for (offsets, _) in self.damaged.iter().filter(|(_, node)| node.is_none()) {
@@ -94,7 +95,9 @@ impl Mending<'_> {
         let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
 
         let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
-            Err(ReadError::Damaged { .. }) => Ok(Err(damage_end(&parts.wal, &view, &head, wanted.from)?)),
+            Err(ReadError::Damaged { .. }) => {
+                Ok(Err(damage_end(parts.wal(&view), &view, &head, wanted.from)?))
+            }
             read => Ok(Ok(read?.ok_or(CompactionError::Overtaken)?)),
         });
         match read.await?.1 {

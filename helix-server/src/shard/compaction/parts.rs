@@ -10,8 +10,10 @@ use super::error::CompactionError;
 use crate::config::compaction::HeadSizes;
 use crate::config::live::LiveConfig;
 use crate::env::Env;
+use crate::log_dirs::LogDirs;
 use crate::partition::reader::limits;
 use crate::partition::table::PartitionTable;
+use crate::partition::view::PartitionView;
 use crate::shard::Shards;
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, NewHead};
@@ -42,15 +44,20 @@ pub(super) trait Steps: Send + 'static {
 #[derive(Clone)]
 pub(crate) struct CompactionParts {
     pub(crate) env: Env,
-    pub(crate) wal: Wal,
+    pub(crate) dirs: Arc<LogDirs>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) shards: Shards,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) sizes: HeadSizes,
-    pub(crate) ages: Ages,
+    /// For each directory.
+    pub(crate) ages: Arc<[Ages]>,
 }
 
 impl CompactionParts {
+    pub(super) fn wal(&self, view: &PartitionView) -> &Wal {
+        self.dirs.wal(view)
+    }
+
     /// How many passes may run side by side. They share the memory for keys.
     pub(super) fn max_passes(&self) -> usize {
         self.shards.count().div_ceil(2).min(MAX_PASSES)
@@ -63,12 +70,12 @@ impl CompactionParts {
         step: impl FnOnce(&mut S) -> Result<T, CompactionError> + Send + 'static,
     ) -> Result<(S, T), CompactionError> {
         let stepped = self.env.spawn_blocking(move || step(&mut state).map(|result| (state, result)));
-        stepped.await.map_err(|_| CompactionError::Overtaken)?
+        self.dirs.unless_failed(stepped).await.and_then(Result::ok).ok_or(CompactionError::Overtaken)?
     }
 
-    pub(super) async fn wait_for_space(&self) {
+    pub(super) async fn wait_for_space(&self, view: &PartitionView) {
         for _ in 0..SPACE_CHECKS {
-            if self.wal.check_space(2 * self.sizes.piece_bytes, SpaceClass::Critical).is_ok() {
+            if self.wal(view).check_space(2 * self.sizes.piece_bytes, SpaceClass::Critical).is_ok() {
                 return;
             }
             tokio::time::sleep(SPACE_PAUSE).await;
@@ -77,10 +84,11 @@ impl CompactionParts {
 
     /// Has the shard change a head. If it refuses, the new pieces are deleted.
     pub(super) async fn hand_over(&self, new: NewHead) -> Result<(), CompactionError> {
-        let (wal, group, to) = (self.wal.clone(), new.view.group, new.change.to);
+        let (wal, group, to) = (self.wal(&new.view).clone(), new.view.group, new.change.to);
         let first_kept = if !matches!(new.cause, HeadCause::Install(_)) && to > new.view.head().end {
             let found = self.step((), move |()| Ok(limits::first_kept(&wal, group, to)?)).await;
-            let delete = |_: &_| delete_pieces(&self.wal, new.change.pieces.iter().map(|piece| piece.id));
+            let delete =
+                |_: &_| delete_pieces(self.wal(&new.view), new.change.pieces.iter().map(|piece| piece.id));
             found.inspect_err(delete)?.1
         } else {
             None

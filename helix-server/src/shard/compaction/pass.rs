@@ -36,7 +36,7 @@ pub(super) async fn run(
         let (next, Swept { range, pieces, is_last }) = until_result(parts, sweep, is_urgent).await?;
         sweep = next;
         if plan.is_withdrawn() {
-            delete_pieces(&parts.wal, pieces.iter().map(|piece| piece.id));
+            delete_pieces(parts.wal(&plan.view), pieces.iter().map(|piece| piece.id));
             return Err(CompactionError::Overtaken);
         }
         if loses_tombstones {
@@ -52,7 +52,7 @@ pub(super) async fn run(
         if is_last {
             break;
         }
-        parts.wait_for_space().await;
+        parts.wait_for_space(&plan.view).await;
     }
     let mut status = plan.view.compaction_status();
     status.kept = sweep.kept().map(|batch| (batch.clone(), first_tombstone));

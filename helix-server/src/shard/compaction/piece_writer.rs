@@ -12,6 +12,7 @@ use crate::env::Env;
 use crate::partition::batch::thin::outside_transaction;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
 use crate::partition::head::{Piece, PieceId};
+use crate::partition::view::PartitionView;
 use crate::shard::entries::delete_pieces;
 
 /// Dropping it deletes the pieces that were not taken.
@@ -28,9 +29,13 @@ pub(super) struct PieceWriter {
 }
 
 impl PieceWriter {
-    pub(super) fn new(parts: &CompactionParts) -> Self {
+    pub(super) fn new(parts: &CompactionParts, view: &PartitionView) -> Self {
+        // Nothing else may have been written there.
+        if !parts.dirs.of(view).is_primary() {
+            parts.wal(view).prepare_import(parts.sizes.piece_bytes.div_ceil(parts.sizes.page_bytes as u64));
+        }
         Self {
-            wal: parts.wal.clone(),
+            wal: parts.wal(view).clone(),
             env: parts.env.clone(),
             sizes: parts.sizes,
             page: Vec::new(),

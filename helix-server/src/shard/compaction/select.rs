@@ -79,15 +79,15 @@ impl Selection {
         let mut counts = vec![Count::default(); plan.head.pieces.len() + 1];
         counts[plan.head.piece_at(plan.start)].records = plan.purges.into();
         Self {
-            wal: parts.wal.clone(),
+            wal: parts.wal(&plan.view).clone(),
             step_bytes: parts.sizes.step_bytes(),
             hasher: SipHasher13::new_with_keys(parts.env.random_u64(), parts.env.random_u64()),
             shares: 0..shares,
             position: plan.start,
-            keys: Sorter::new(&parts.wal, capacity).sparing(),
+            keys: Sorter::new(parts.wal(&plan.view), capacity).sparing(),
             newest: None,
             kept: None,
-            survivors: Sorter::new(&parts.wal, capacity),
+            survivors: Sorter::new(parts.wal(&plan.view), capacity),
             counts,
             first_tombstone: None,
             gone: 0,

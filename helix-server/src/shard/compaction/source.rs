@@ -32,13 +32,13 @@ pub(super) fn read_part(
     let stamp = view.head().progress.stamp;
     let wanted = Wanted { group, offset: from, end, max_bytes: parts.sizes.step_bytes() };
     let Stored::Records(slice) =
-        records::read(&parts.wal, &helix_wal::ReadPlan::default(), &view, wanted, true)?
+        records::read(parts.wal(&view), &helix_wal::ReadPlan::default(), &view, wanted, true)?
     else {
         return Ok(None);
     };
-    let Some((slice, _)) = aborted::among(&parts.wal, &view, slice, from)? else { return Ok(None) };
+    let Some((slice, _)) = aborted::among(parts.wal(&view), &view, slice, from)? else { return Ok(None) };
     let has_records = slice.bytes > 0;
-    let Some(batches) = without_aborted(&parts.wal, &view, slice, end) else { return Ok(None) };
+    let Some(batches) = without_aborted(parts.wal(&view), &view, slice, end) else { return Ok(None) };
     let head = view.head();
     let is_unchanged = head.progress.stamp == stamp
         && has_all()

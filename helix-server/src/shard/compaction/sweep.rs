@@ -66,12 +66,13 @@ pub(super) struct Sweep {
 impl Sweep {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, survivors: Survivors) -> Self {
         Self {
-            wal: parts.wal.clone(),
+            wal: parts.wal(&plan.view).clone(),
+            writer: PieceWriter::new(parts, &plan.view),
             plan,
             piece_bytes: parts.sizes.piece_bytes,
             step_bytes: parts.sizes.step_bytes(),
             survivors,
-            writer: PieceWriter::new(parts),
+
             range: 0..0,
             is_in_piece: false,
             moved_bytes: 0,

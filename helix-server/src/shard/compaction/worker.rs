@@ -83,7 +83,7 @@ impl Worker {
         let (mut held, mut asked_at) = (BTreeMap::new(), None::<Instant>);
         let mut running = FuturesUnordered::new();
         for (number, earlier) in due.into_iter().enumerate() {
-            while !self.has_room_beside(running.len())
+            while !self.has_room_beside(&earlier.view, running.len())
                 && let Some(ended) = running.next().await
             {
                 self.finish(ended);
@@ -94,7 +94,8 @@ impl Worker {
                 asked_at = Some(Instant::now());
             }
             if let Some(plan) = self.due(vec![earlier.view], held.get(&groups[number]).copied()).await.pop() {
-                running.push(compact(self.parts.clone(), plan, self.is_disk_short()));
+                let is_urgent = is_disk_short(&self.parts, &plan.view);
+                running.push(compact(self.parts.clone(), plan, is_urgent));
             }
         }
         while let Some(ended) = running.next().await {
@@ -103,11 +104,11 @@ impl Worker {
     }
 
     /// Each pass would take the whole of a limited rate, or of the last free space.
-    fn has_room_beside(&self, passes: usize) -> bool {
+    fn has_room_beside(&self, view: &PartitionView, passes: usize) -> bool {
         let needed_bytes = (passes as u64 + 1) * SHORT_PIECES * self.parts.sizes.piece_bytes;
         passes < self.parts.max_passes()
             && self.parts.config.get().cleaner_rate == ByteRate::UNLIMITED
-            && self.parts.wal.check_space(needed_bytes, SpaceClass::Normal).is_ok()
+            && self.parts.wal(view).check_space(needed_bytes, SpaceClass::Normal).is_ok()
     }
 
     fn note_copied(&self, view: &PartitionView) {
@@ -124,14 +125,13 @@ impl Worker {
         self.holds.update(groups, &unread, Instant::now())
     }
 
-    fn is_disk_short(&self) -> bool {
-        self.parts.wal.check_space(SHORT_PIECES * self.parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
-    }
-
     async fn due(&self, mut views: Vec<Arc<PartitionView>>, first_unread: Option<i64>) -> Vec<PassPlan> {
         let has_failed = |group| self.failures.get(&group).is_some_and(|(due, ..)| Instant::now() < *due);
         views.retain(|view| {
-            view.compactable().is_some() && !has_failed(view.group) && !self.fills.is_wanted(view.group)
+            view.compactable().is_some()
+                && !has_failed(view.group)
+                && !self.fills.is_wanted(view.group)
+                && !self.parts.dirs.is_copying(view.group)
         });
         // A pass stores its time, and tombstones expire by that.
         let time = self.parts.env.clock().now();
@@ -142,14 +142,14 @@ impl Worker {
         let now = Circumstances {
             now_ms: time.expiry_ms,
             least_log_bytes: self.parts.config.get().compaction_least_bytes,
-            is_disk_short: self.is_disk_short(),
+            is_disk_short: false,
             is_source: false,
             first_unread,
         };
         let (parts, fills, repairs) = (self.parts.clone(), self.fills.clone(), self.repairs.clone());
         let plan = move |view: Arc<PartitionView>| {
-            let plan =
-                due::plan(&parts, &view, Circumstances { is_source: fills.is_source(view.group), ..now });
+            let (is_source, is_disk_short) = (fills.is_source(view.group), is_disk_short(&parts, &view));
+            let plan = due::plan(&parts, &view, Circumstances { is_source, is_disk_short, ..now });
             let activity = match &plan {
                 Ok(None) if first_unread.is_some() => Activity::Unread,
                 Ok(None) => Activity::Idle,
@@ -161,11 +161,8 @@ impl Worker {
             view.compaction_status().begin(activity, now.now_ms);
             plan.inspect_err(|error| repairs.report_failed_read(error)).ok().flatten()
         };
-        self.parts
-            .env
-            .spawn_blocking(move || views.into_iter().filter_map(plan).collect())
-            .await
-            .unwrap_or_default()
+        let planned = self.parts.env.spawn_blocking(move || views.into_iter().filter_map(plan).collect());
+        self.parts.dirs.unless_failed(planned).await.and_then(Result::ok).unwrap_or_default()
     }
 
     fn finish(&mut self, Ended { view, end, is_overdue, begun, outcome }: Ended) {
@@ -217,4 +214,8 @@ async fn compact(parts: CompactionParts, plan: PassPlan, is_urgent: bool) -> End
 
 fn state_of(view: &PartitionView) -> (u64, i64) {
     (view.head().version, view.log_start())
+}
+
+fn is_disk_short(parts: &CompactionParts, view: &PartitionView) -> bool {
+    parts.wal(view).check_space(SHORT_PIECES * parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
 }

@@ -1,5 +1,7 @@
-//! Schemas of requests that describe partitions, disks and the quorum, and of ElectLeaders.
+//! Schemas of requests that describe partitions, disks and the quorum, and that move leaders and logs.
 
+use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_protocol::messages::alter_replica_log_dirs_response::AlterReplicaLogDirPartitionResult;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_producers_response::PartitionResponse;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
@@ -20,6 +22,21 @@ pub(crate) const DESCRIBE_LOG_DIRS: Schema = Schema::new(
 
 const LOG_DIR_TOPIC: Schema =
     Schema::new("DescribableLogDirTopic", &[text("topic"), array::<i32>("partitions", &Kind::Fixed(4))]);
+
+pub(crate) const ALTER_REPLICA_LOG_DIRS: Schema = Schema::new(
+    "AlterReplicaLogDirsRequest",
+    &[array::<AlterReplicaLogDir>("dirs", &Kind::Struct(&ALTERED_DIR))],
+);
+
+const ALTERED_DIR: Schema = Schema::new(
+    "AlterReplicaLogDir",
+    &[text("path"), array::<AlterReplicaLogDirTopic>("topics", &Kind::Struct(&ALTERED_DIR_TOPIC))],
+);
+
+const ALTERED_DIR_TOPIC: Schema = Schema::new(
+    "AlterReplicaLogDirTopic",
+    &[text("name"), answered_array::<i32, AlterReplicaLogDirPartitionResult>("partitions", &Kind::Fixed(4))],
+);
 
 pub(crate) const ELECT_LEADERS: Schema = Schema::new(
     "ElectLeadersRequest",

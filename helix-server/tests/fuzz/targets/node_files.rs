@@ -61,7 +61,7 @@ fn run(input: &[u8]) {
     within(max_allocated(rest), || helix_server::read_health_report(rest));
     match kind % KINDS {
         STATE => state(rest),
-        STATE_BODY => state(&state_file(rest)),
+        STATE_BODY => (1..=2).for_each(|version| state(&state_file(version, rest))),
         VOTES => votes(rest),
         MEMBERSHIP => membership(rest),
         CHECKPOINT => drop(within(max_allocated(rest), || PartitionCheckpoint::decode(rest, 0))),
@@ -72,7 +72,7 @@ fn run(input: &[u8]) {
     }
 }
 
-/// The inventory, and the marks of other nodes.
+/// The inventory, the ids of log directories, and all marks.
 fn notes(body: &[u8]) {
     let (disk, body) = (FaultyDisk::new(0), &body[..body.len() / 8 * 8]);
     let head = [crc32fast::hash(body).into(), body.len() as u64 / 8].map(u64::to_le_bytes);
@@ -107,8 +107,8 @@ fn state(bytes: &[u8]) {
 }
 
 /// A state file with this body.
-fn state_file(body: &[u8]) -> Vec<u8> {
-    let words = [1_u32.to_le_bytes(), u32::try_from(body.len()).unwrap().to_le_bytes()].concat();
+fn state_file(version: u32, body: &[u8]) -> Vec<u8> {
+    let words = [version.to_le_bytes(), u32::try_from(body.len()).unwrap().to_le_bytes()].concat();
     let checksum = crc32fast::hash(&[&words, body].concat());
     [&STATE_MAGIC[..], &words, &checksum.to_le_bytes(), body].concat()
 }

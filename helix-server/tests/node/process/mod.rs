@@ -2,5 +2,6 @@
 
 mod connections;
 mod dev;
+mod log_dirs;
 mod log_levels;
 mod program;

@@ -12,6 +12,7 @@
 pub(crate) mod asked;
 mod brief;
 mod committed;
+mod dirs;
 mod holdings;
 mod pairs;
 mod recovering;
@@ -140,6 +141,7 @@ struct Inner {
     /// Nodes that run an earlier release.
     old_releases: BTreeSet<Place>,
     failed: BTreeSet<Place>,
+    with_failed_dirs: BTreeSet<Place>,
     seen: Seen,
 }
 
@@ -161,6 +163,8 @@ struct Replica {
     has_returned: bool,
     /// It is closed, and its partition has moved away. Its log may be gone.
     has_left: bool,
+    /// A log directory of its node has failed since it was opened.
+    may_lack_cache: bool,
 }
 
 /// Whether a node has ended because the cluster uses formats of a later release.
@@ -195,6 +199,7 @@ impl Witness {
             payloads: BTreeMap::new(),
             may_fail: BTreeSet::new(),
             failed: BTreeSet::new(),
+            with_failed_dirs: BTreeSet::new(),
             seen: Seen::default(),
         };
         Arc::new(Self { asked: asked::Asked::default(), inner: Mutex::new(inner) })
@@ -331,7 +336,7 @@ impl Witness {
         let inner = self.inner.lock();
         inner.replicas.iter().any(|((at, group), replica)| {
             *at == place
-                && replica.crash == Some(Crash::Machine)
+                && (replica.crash == Some(Crash::Machine) || replica.may_lack_cache)
                 && !replica.has_left
                 && !inner.deleted.contains(group)
         })
@@ -406,6 +411,7 @@ impl Inner {
             Event::Opened { last, applied, recovering, promised, me, incarnation, .. } => {
                 self.holdings.runs(place, me, incarnation);
                 self.check(self.judge_mark(place, group, last, recovering));
+                self.allow_for_dirs(place, group, last.0, recovering);
                 self.on_opened(place, group, last, applied, recovering);
                 if self.keeps_deleted_votes || !self.deleted.contains(&group) {
                     self.check(self.votes.find(place, group, promised));
@@ -564,6 +570,7 @@ impl Inner {
             takes_over: false,
             has_returned: false,
             has_left: false,
+            may_lack_cache: false,
         };
         let replica = self.replicas.entry((place, group)).or_insert_with(fresh);
         replica.applied = applied;
@@ -841,7 +848,9 @@ impl Inner {
         // Nothing may be lost then.
         let is_exchanging =
             (self.voters(group) <= 2 || self.promises.may_shrink) && self.changed_pairs.contains(&group);
-        if !self.promises.may_lose && !is_alone && !was_alone && !is_exchanging {
+        // The same holds if directories of several nodes have failed, but everything was synced.
+        let is_distrusted = self.promises.synced && !self.with_failed_dirs.is_empty();
+        if !self.promises.may_lose && !is_alone && !was_alone && !is_exchanging && !is_distrusted {
             let text = format!("node {}, group {group}: an unclean recovery where none is needed", place + 1);
             return self.report_violation(text);
         }

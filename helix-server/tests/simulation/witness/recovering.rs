@@ -20,7 +20,9 @@ impl Inner {
         let must_mark = !recovering && self.lasting.contains(&group);
         let wrong = match self.replicas.get(&(place, group)) {
             Some(before) if before.has_left => return Ok(()),
-            None if recovering && is_young => "is recovering, but younger than its process",
+            None if recovering && is_young && !self.with_failed_dirs.contains(&place) => {
+                "is recovering, but younger than its process"
+            }
             Some(before) if recovering && group == METADATA_GROUP && !before.damaged => {
                 "is recovering, but always synced"
             }

@@ -132,6 +132,16 @@ impl Shadow {
         self.doubtful = true;
     }
 
+    /// What was not synced may be gone.
+    pub(crate) const fn doubt_cache(&mut self) {
+        self.cached = 0;
+    }
+
+    pub(crate) fn sync_all(&mut self) {
+        self.cached = 0;
+        self.unsynced.drain(..).for_each(|write| self.synced.take(&write));
+    }
+
     /// The term of the last entry that was written.
     pub(crate) fn last_term(&self) -> Term {
         self.newest.end().1

@@ -54,6 +54,7 @@ pub(super) const APIS: &[Api] = &[
     api(ApiKey::DescribeTopicPartitions, partitions::describe_topic_partitions),
     api(ApiKey::ElectLeaders, partitions::elect_leaders),
     api(ApiKey::DescribeLogDirs, partitions::describe_log_dirs),
+    api(ApiKey::AlterReplicaLogDirs, partitions::alter_replica_log_dirs),
     api(ApiKey::CreateTopics, topics::create_topics),
     api(ApiKey::DeleteTopics, topics::delete_topics),
     api(ApiKey::CreatePartitions, topics::create_partitions),

@@ -1,5 +1,8 @@
-//! DescribeTopicPartitions, ElectLeaders, DescribeLogDirs, DescribeProducers, DeleteRecords.
+//! DescribeTopicPartitions, ElectLeaders, the APIs of log directories, DescribeProducers, DeleteRecords.
 
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_producers_request::TopicRequest as ProducersOf;
@@ -117,6 +120,23 @@ pub(super) fn elect_leaders(version: i16, _: &Timestamps) -> Vec<Case> {
         ]);
     }
     cases
+}
+
+/// The two brokers have different paths, so only refusals can be compared.
+pub(super) fn alter_replica_log_dirs(version: i16, _: &Timestamps) -> Vec<Case> {
+    let to = |what: &str, path: &'static str, name: &str, partitions: &[i32]| {
+        let moved =
+            AlterReplicaLogDirTopic::default().with_name(topic(name)).with_partitions(partitions.to_vec());
+        let dir = AlterReplicaLogDir::default().with_path(path.into()).with_topics(vec![moved]);
+        call(what, version, AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]))
+    };
+    vec![
+        to("unknown directory", "/nowhere", "orders", &[0]),
+        to("empty path", "", "orders", &[0]),
+        to("unknown topic", "/nowhere", "nowhere", &[0]),
+        to("the same partition twice", "/nowhere", "orders", &[0, 0]),
+        to("no partitions", "/nowhere", "orders", &[]),
+    ]
 }
 
 pub(super) fn describe_log_dirs(version: i16, _: &Timestamps) -> Vec<Case> {

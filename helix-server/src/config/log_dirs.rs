@@ -1,0 +1,44 @@
+//! The settings of a node with several log directories.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::moves::limit;
+use super::properties::BrokerConfig;
+
+/// Waiting readers must have noticed the stall by then.
+const LEAST_FAILURE_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The entries of a list with commas.
+pub(super) fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
+impl BrokerConfig {
+    /// The entries of `log.dirs` except the data directory.
+    pub(crate) fn secondary_dirs(&self) -> &[PathBuf] {
+        &self.node_options().secondary_dirs
+    }
+
+    pub(crate) fn is_cordoned(&self, path: &Path) -> bool {
+        let is_same = |it: &str| std::path::absolute(it).is_ok_and(|it| it == path);
+        entries(&self.node_options().cordoned_dirs).any(|it| it == "*" || is_same(it))
+    }
+
+    pub(crate) fn lost_dirs(&self) -> &[u32] {
+        &self.node_options().lost_dirs
+    }
+
+    /// A stop that waited for a hung directory would be unclean for all.
+    pub(crate) fn dir_failure_timeout(&self, is_stopping: bool) -> Duration {
+        if is_stopping {
+            return LEAST_FAILURE_TIMEOUT;
+        }
+        Duration::from_millis(self.dir_failure_timeout_ms().max(0).unsigned_abs()).max(LEAST_FAILURE_TIMEOUT)
+    }
+
+    /// The bytes per second for moves between directories.
+    pub(crate) fn dir_move_rate(&self) -> Option<u64> {
+        limit(self.node_options().dir_move_rate.unwrap_or(self.move_rate))
+    }
+}

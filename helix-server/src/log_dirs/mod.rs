@@ -1,0 +1,218 @@
+//! The log directories of a running node, and the replicas in each. Every directory has a complete WAL; the
+//! *primary* also has the node's state, its votes and the metadata.
+
+mod dir;
+mod placement;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use helix_raft::GroupId;
+use helix_wal::{AppendError, Durability, Record, Wal, WalStats};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{mpsc, oneshot};
+
+pub(crate) use self::dir::LogDir;
+use crate::durable::directories::{DirChange, DirId, Directories};
+use crate::durable::directory_match::Offline;
+use crate::entry::ToWal;
+use crate::partition::head::PieceId;
+use crate::partition::view::PartitionView;
+use crate::watch;
+
+/// A change for the state file, and what follows once it is durable.
+pub(crate) type DirUpdate = (DirChange, Box<dyn FnOnce() + Send>);
+
+/// Copies that don't count, by group and directory, with their pieces.
+pub(crate) type Leftovers = BTreeMap<(GroupId, usize), BTreeSet<PieceId>>;
+
+/// Where the log of a replica is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Location {
+    Online(usize),
+    Offline(DirId),
+    /// In a directory that was given up.
+    Lost,
+    /// It has none yet.
+    Nowhere,
+}
+
+pub(crate) struct LogDirs {
+    open: Vec<Arc<LogDir>>,
+    /// Those that the node has started without.
+    absent: Vec<Offline>,
+    /// A node with one directory assigns nothing.
+    is_single: bool,
+    /// The state file, with the updates that are on their way to it.
+    known: RwLock<Directories>,
+    updates: mpsc::UnboundedSender<DirUpdate>,
+    /// Counts the directories that have gone offline.
+    failures: watch::Sender<usize>,
+    counts: Mutex<placement::Counts>,
+    /// The replicas that are being copied to another directory. They get no new passes of compaction.
+    pub(crate) copying: Mutex<BTreeSet<GroupId>>,
+    pub(crate) is_stopping: AtomicBool,
+}
+
+impl LogDirs {
+    pub(crate) fn new(
+        open: Vec<LogDir>,
+        absent: Vec<Offline>,
+        stored: Directories,
+    ) -> (Arc<Self>, mpsc::UnboundedReceiver<DirUpdate>) {
+        let (updates, received) = mpsc::unbounded_channel();
+        let dirs = Self {
+            open: open.into_iter().map(Arc::new).collect(),
+            absent,
+            is_single: stored.is_single(),
+            known: RwLock::new(stored),
+            updates,
+            failures: watch::Sender::new(0),
+            counts: Mutex::default(),
+            copying: Mutex::default(),
+            is_stopping: false.into(),
+        };
+        (Arc::new(dirs), received)
+    }
+
+    pub(crate) const fn is_single(&self) -> bool {
+        self.is_single
+    }
+
+    /// With those that have gone offline since the start. The primary comes first.
+    pub(crate) fn all(&self) -> &[Arc<LogDir>] {
+        &self.open
+    }
+
+    pub(crate) fn primary(&self) -> &Arc<LogDir> {
+        &self.open[0]
+    }
+
+    pub(crate) fn online(&self) -> impl Iterator<Item = &Arc<LogDir>> + Clone {
+        self.open.iter().filter(|dir| !dir.is_offline())
+    }
+
+    pub(crate) fn offline(&self) -> Vec<Offline> {
+        let failed = self.open[1..].iter().filter_map(|dir| {
+            dir.fatal.reason().map(|reason| Offline { id: dir.id, path: dir.path.clone(), reason })
+        });
+        self.absent.iter().cloned().chain(failed).collect()
+    }
+
+    pub(crate) fn of(&self, view: &PartitionView) -> &Arc<LogDir> {
+        &self.open[view.dir()]
+    }
+
+    pub(crate) fn wal(&self, view: &PartitionView) -> &Wal {
+        &self.of(view).wal
+    }
+
+    fn assigned(&self, group: GroupId) -> Option<DirId> {
+        if self.is_single { Some(DirId::PRIMARY) } else { self.known.read().assigned.get(&group).copied() }
+    }
+
+    pub(crate) fn with_id(&self, id: DirId) -> Option<&Arc<LogDir>> {
+        self.open.iter().find(|dir| dir.id == id)
+    }
+
+    /// For a replica that has been opened. Others get the primary.
+    pub(crate) fn of_group(&self, group: GroupId) -> &Arc<LogDir> {
+        self.assigned(group).and_then(|id| self.with_id(id)).unwrap_or(self.primary())
+    }
+
+    pub(crate) fn locate(&self, group: GroupId) -> Location {
+        let is_older = || self.primary().wal.bounds(group.to_wal()).map(|_| DirId::PRIMARY);
+        let Some(id) = self.assigned(group).or_else(is_older) else { return Location::Nowhere };
+        match self.with_id(id) {
+            Some(dir) if !dir.is_offline() => Location::Online(dir.number),
+            None if self.absent.iter().all(|it| it.id != id) => Location::Lost,
+            _ => Location::Offline(id),
+        }
+    }
+
+    pub(crate) fn is_offline(&self, group: GroupId) -> bool {
+        matches!(self.locate(group), Location::Offline(_) | Location::Lost)
+    }
+
+    /// The replicas that are to move, with their targets.
+    pub(crate) fn futures(&self) -> BTreeMap<GroupId, DirId> {
+        self.known.read().futures.clone()
+    }
+
+    pub(crate) fn future_of(&self, group: GroupId) -> Option<DirId> {
+        self.known.read().futures.get(&group).copied()
+    }
+
+    pub(crate) fn is_copying(&self, group: GroupId) -> bool {
+        self.copying.lock().contains(&group)
+    }
+
+    pub(crate) fn mark_of(&self, id: DirId) -> u64 {
+        self.known.read().secondary.get(&id).map_or(0, |it| it.mark)
+    }
+
+    /// The change holds at once. `recorded` runs when it is durable, and never if the node stops first.
+    pub(crate) fn change(&self, change: DirChange, recorded: impl FnOnce() + Send + 'static) {
+        let mut known = self.known.write();
+        known.apply(change);
+        let _is_stopping = self.updates.send((change, Box::new(recorded)));
+    }
+
+    /// The same, with a receiver for that moment.
+    pub(crate) fn record(&self, change: DirChange) -> oneshot::Receiver<()> {
+        let (done, recorded) = oneshot::channel();
+        self.change(change, || _ = done.send(()));
+        recorded
+    }
+
+    /// Gives a replica that has lost its log a directory, before the state file does.
+    pub(crate) fn reserve(&self, group: GroupId, dir: &LogDir) {
+        self.known.write().assigned.insert(group, dir.id);
+    }
+
+    /// Writes to a copy that doesn't count. `None` if the directory has the replica itself.
+    pub(crate) fn write_copy(
+        &self,
+        group: GroupId,
+        dir: &LogDir,
+        records: Vec<Record>,
+        durability: Durability,
+    ) -> Option<impl Future<Output = Result<(), AppendError>> + use<>> {
+        let known = self.known.read();
+        (known.assigned.get(&group).unwrap_or(&DirId::PRIMARY) != &dir.id)
+            .then(|| dir.write(records, durability))
+    }
+
+    pub(crate) fn take_offline(&self, dir: &LogDir, reason: &str) {
+        self.change(DirChange::Failed(dir.id), || {});
+        dir.abandon(reason);
+        self.failures.send_modify(|count| *count += 1);
+    }
+
+    /// `None` if a directory goes offline meanwhile: the work might wait for it for ever.
+    pub(crate) async fn unless_failed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut failures = self.failures.subscribe();
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            _ = failures.changed() => None,
+        }
+    }
+
+    /// The sums over all WALs. Offline ones keep their counters.
+    pub(crate) fn stats(&self) -> WalStats {
+        self.open[1..].iter().fold(self.primary().wal.stats(), |sum, dir| match dir.wal.stats() {
+            stats if dir.is_offline() => sum.plus(&WalStats {
+                queue_bytes: 0,
+                queue_units: 0,
+                unsynced_bytes: 0,
+                segments: 0,
+                disk_bytes: 0,
+                spare_bytes: 0,
+                ..stats
+            }),
+            stats => sum.plus(&stats),
+        })
+    }
+}

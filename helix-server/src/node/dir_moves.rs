@@ -1,0 +1,207 @@
+//! Runs the moves between the log directories of this node, and clears the copies that no longer count.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::{join, join_all};
+use futures_util::stream::FuturesUnordered;
+use helix_raft::GroupId;
+use helix_wal::{AppendError, Durability};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, info, warn};
+
+use super::dir_balance;
+use super::dir_copy::{CopyError, DirCopy};
+use crate::broker::Broker;
+use crate::durable::directories::{DirChange, DirId};
+use crate::log_dirs::{Leftovers, Location, LogDir};
+use crate::partition::head::PieceId;
+use crate::partition::view::PartitionView;
+use crate::shard::entries::delete_pieces;
+use crate::shard::future_replica::bare_snapshot;
+use crate::shard::throttle::Bucket;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+const MAX_COPIES: usize = 4;
+const MAX_ATTEMPTS: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a copy stays for its last readers.
+const READERS_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a target is remembered for a partition that the metadata doesn't assign to this node.
+const ABSENT_TIMEOUT: Duration = Duration::from_secs(600);
+
+struct Leftover {
+    pieces: BTreeSet<PieceId>,
+    readers: Weak<PartitionView>,
+    since: Instant,
+}
+
+struct DirMoves {
+    broker: Arc<Broker>,
+    throttle: Bucket,
+    leftovers: Mutex<BTreeMap<(GroupId, usize), Leftover>>,
+    /// When each move was first seen, and how often it has failed.
+    attempts: Mutex<BTreeMap<GroupId, (Instant, u32)>>,
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(broker: Arc<Broker>, found: Leftovers) {
+    let moves =
+        DirMoves { broker, throttle: Bucket::new(), leftovers: Mutex::default(), attempts: Mutex::default() };
+    if moves.broker.dirs().is_single() {
+        return;
+    }
+    found.into_iter().for_each(|(place, pieces)| moves.leave(place, pieces, Weak::new()));
+    join(moves.keep_moving(), moves.keep_clearing()).await;
+}
+
+fn is_sound(view: &PartitionView) -> bool {
+    view.is_following() || view.leadership().serving
+}
+
+impl DirMoves {
+    async fn keep_moving(&self) {
+        let (dirs, mut running) = (self.broker.dirs(), FuturesUnordered::new());
+        loop {
+            let futures = dirs.futures();
+            self.attempts.lock().retain(|group, _| futures.contains_key(group));
+            for (group, id) in futures {
+                if running.len() < MAX_COPIES
+                    && !dirs.is_copying(group)
+                    && let Some((view, target)) = self.check(group, id)
+                {
+                    dirs.copying.lock().insert(group);
+                    running.push(self.move_one(view, target));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some(group) = running.next() => { dirs.copying.lock().remove(&group); }
+                () = sleep(INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Returns the replica and its target if the move can begin. Cancels one that never can.
+    fn check(&self, group: GroupId, id: DirId) -> Option<(Arc<PartitionView>, Arc<LogDir>)> {
+        let (dirs, (since, _)) =
+            (self.broker.dirs(), *self.attempts.lock().entry(group).or_insert((Instant::now(), 0)));
+        let is_absent = since.elapsed() >= ABSENT_TIMEOUT && self.broker.hosted().find(group).is_none();
+        let is_open = |it: &&Arc<LogDir>| {
+            !it.is_offline() && !is_absent && dirs.locate(group) != Location::Online(it.number)
+        };
+        let Some(target) = dirs.with_id(id).filter(is_open) else {
+            self.cancel(group, id);
+            return None;
+        };
+        let view = self.broker.partition(group).filter(|it| is_sound(it))?;
+        let is_clear = self.leftovers.lock().range((group, 0)..=(group, usize::MAX)).next().is_none();
+        is_clear.then(|| (view, Arc::clone(target)))
+    }
+
+    fn cancel(&self, group: GroupId, id: DirId) {
+        if self.broker.dirs().future_of(group) == Some(id) {
+            self.broker.dirs().change(DirChange::Future(group, None), || {});
+        }
+    }
+
+    async fn move_one(&self, view: Arc<PartitionView>, target: Arc<LogDir>) -> GroupId {
+        let (broker, group, to) = (&*self.broker, view.group, target.path.display().to_string());
+        let mut copy = DirCopy {
+            broker,
+            throttle: &self.throttle,
+            view,
+            target,
+            last: Default::default(),
+            pieces: BTreeMap::new(),
+        };
+        let outcome = copy.run().await;
+        let DirCopy { view, target, mut pieces, .. } = copy;
+        match outcome {
+            Ok(old_pieces) => {
+                info!(%group, to, "moved a replica to another log directory");
+                view.head().pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
+                delete_pieces(&target.wal, pieces.into_values());
+                self.leave((group, view.dir()), old_pieces, Arc::downgrade(&view));
+            }
+            Err(error) => {
+                self.leave((group, target.number), pieces.into_values().collect(), Weak::new());
+                if let CopyError::Read(error) = &error {
+                    broker.repairs().report_failed_read(error);
+                }
+                let failures = self.attempts.lock().get_mut(&group).map_or(0, |it| {
+                    it.1 += 1;
+                    it.1
+                });
+                if matches!(error, CopyError::NoRoom)
+                    || failures >= MAX_ATTEMPTS
+                    || broker.repairs().is_beyond_repair(group)
+                {
+                    warn!(%group, to, %error, "cancelled a move between log directories");
+                    self.cancel(group, target.id);
+                } else {
+                    debug!(%group, to, %error, "a move between log directories was interrupted");
+                    sleep(RETRY_PAUSE * failures).await;
+                }
+            }
+        }
+        group
+    }
+
+    fn leave(&self, place: (GroupId, usize), pieces: BTreeSet<PieceId>, readers: Weak<PartitionView>) {
+        self.leftovers.lock().insert(place, Leftover { pieces, readers, since: Instant::now() });
+    }
+
+    async fn keep_clearing(&self) {
+        let mut calm_since = Instant::now();
+        loop {
+            sleep(INTERVAL).await;
+            let due = Vec::from_iter(
+                self.leftovers
+                    .lock()
+                    .iter()
+                    .filter(|(place, it)| self.is_needless(place.0, it))
+                    .map(|it| *it.0),
+            );
+            // The space of the last moves must show first.
+            let is_busy = !due.is_empty()
+                || !self.broker.dirs().copying.lock().is_empty()
+                || self.leftovers.lock().values().any(|it| it.since.elapsed() < READERS_TIMEOUT);
+            if is_busy {
+                calm_since = Instant::now();
+            } else if calm_since.elapsed() >= 2 * self.broker.config().wal_reclaim_interval() {
+                calm_since = Instant::now();
+                dir_balance::relieve(&self.broker);
+            }
+            join_all(Vec::from_iter(due.into_iter().map(|place| self.clear(place)))).await;
+        }
+    }
+
+    /// Until its successor is sound, a copy may be the last one of some records.
+    fn is_needless(&self, group: GroupId, leftover: &Leftover) -> bool {
+        let has_readers = leftover.readers.strong_count() > 0 && leftover.since.elapsed() < READERS_TIMEOUT;
+        let is_replaced = match self.broker.parts.partitions.get(group) {
+            Some(view) => is_sound(&view),
+            None => self.broker.hosted().find(group).is_none(),
+        };
+        !has_readers && is_replaced
+    }
+
+    /// A deletion would be final, and the replica may move back.
+    async fn clear(&self, (group, number): (GroupId, usize)) {
+        let (dirs, empty) = (self.broker.dirs(), vec![bare_snapshot(group, Default::default())]);
+        let dir = &dirs.all()[number];
+        if dir.has_entries(group)
+            && let Some(written) = dirs.write_copy(group, dir, empty, Durability::Synced)
+            && matches!(written.await, Err(AppendError::DiskFull))
+        {
+            return;
+        }
+        if let Some(leftover) = self.leftovers.lock().remove(&(group, number)) {
+            delete_pieces(&dir.wal, leftover.pieces);
+        }
+    }
+}

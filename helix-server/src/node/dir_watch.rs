@@ -1,0 +1,86 @@
+//! Looks after a secondary log directory: keeps its small files, takes it offline when it fails, and closes it.
+
+use std::io;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use helix_wal::disk::is_out_of_space;
+use tracing::{error, warn};
+
+use super::notes::INTERVAL;
+use super::parts::Parts;
+use crate::durable::directories::{DirChange, Directories};
+use crate::durable::{ballast, secondary};
+use crate::log_dirs::{LogDir, LogDirs};
+
+const ROUNDS_PER_MARK: u64 = 6;
+
+/// Runs until the directory is offline. The primary has [`super::notes`].
+pub(super) fn run(
+    parts: &Parts,
+    dirs: &Arc<LogDirs>,
+    dir: &Arc<LogDir>,
+) -> impl Future<Output = ()> + Send + use<> {
+    let (dirs, dir, shards) = (Arc::clone(dirs), Arc::clone(dir), parts.shards.clone());
+    let segment_bytes = parts.config.broker.wal_segment_bytes;
+    async move {
+        if dir.is_primary() {
+            return;
+        }
+        dir.while_online(keep_notes(&dirs, &dir, segment_bytes)).await;
+        let reason = dir.fatal.reported().await;
+        error!(path = %dir.path.display(), id = %dir.id, reason, "a log directory is offline");
+        dirs.take_offline(&dir, &reason);
+        shards.directory_failed();
+    }
+}
+
+async fn keep_notes(dirs: &LogDirs, dir: &Arc<LogDir>, segment_bytes: u64) {
+    let mut marked_bytes = 0;
+    for round in 0_u64.. {
+        let is_due = round.is_multiple_of(ROUNDS_PER_MARK);
+        let (kept, written_bytes) = (Arc::clone(dir), dir.wal.written_bytes());
+        let mark = (is_due && written_bytes != marked_bytes).then(|| dirs.mark_of(dir.id) + 1);
+        let stored = dir.env.spawn_blocking(move || {
+            let _or_next_time = is_due.then(|| ballast::fill(&*kept.root, segment_bytes));
+            store(&kept, mark)
+        });
+        match stored.await {
+            Ok(Ok(Some(marked))) => match dirs.record(marked).await {
+                Ok(()) => marked_bytes = written_bytes,
+                Err(_is_stopping) => return,
+            },
+            Ok(Err(error)) => return dir.fatal.report(format!("it can't be written: {error}")),
+            Ok(Ok(None)) | Err(_) => {}
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// A full disk is no error: outdated notes only notice less.
+fn store(dir: &LogDir, mark: Option<u64>) -> io::Result<Option<DirChange>> {
+    let leave = |mark| secondary::store_mark(&*dir.root, mark).map(|()| DirChange::Marked(dir.id, mark));
+    let stored = dir.wal.store_inventory().and_then(|()| mark.map(leave).transpose());
+    stored.or_else(|error| if is_out_of_space(&error) { Ok(None) } else { Err(error) })
+}
+
+/// Closes all secondary directories. Returns what the state file must say before the stop counts as clean.
+pub(super) async fn close(dirs: &LogDirs, stored: &Directories) -> Vec<DirChange> {
+    let close = async |dir: Arc<LogDir>| {
+        let (closing, mark) = (Arc::clone(&dir), stored.secondary[&dir.id].mark + 1);
+        let closed = async {
+            dir.env
+                .spawn_blocking(move || {
+                    closing.wal.close().map_err(io::Error::other).and_then(|()| store(&closing, Some(mark)))
+                })
+                .await
+        };
+        let Some(Ok(Ok(marked))) = dir.while_online(closed).await else {
+            warn!(path = %dir.path.display(), "this log directory was not closed cleanly");
+            return vec![DirChange::Failed(dir.id)];
+        };
+        let is_empty = !stored.groups_in(dir.id).any(|group| dir.has_entries(group));
+        marked.into_iter().chain(is_empty.then_some(DirChange::ClosedEmpty(dir.id))).collect()
+    };
+    join_all(Vec::from_iter(dirs.all()[1..].iter().cloned().map(close))).await.concat()
+}

@@ -1,0 +1,69 @@
+//! The conditions of single log directories.
+
+use std::sync::atomic::Ordering;
+
+use super::super::disk::DiskReport;
+use super::symptoms::INTERVAL;
+use crate::broker::Broker;
+use crate::cluster::health::Impaired;
+use crate::env::disk_meter::DiskSample;
+use crate::log_dirs::Location;
+use crate::ops::conditions::{Condition, Finding};
+
+/// A wait of so many samples is no longer prompt.
+const PROMPT_BELOW: u32 = 4;
+
+#[derive(Default)]
+pub(super) struct DirCheck {
+    /// For how many samples the primary has been prompt.
+    prompt_for: u32,
+}
+
+impl DirCheck {
+    /// Takes hung directories offline, unless all disks are pausing. Returns the worst of the others.
+    pub(super) fn sample(&mut self, broker: &Broker) -> DiskSample {
+        let (mut worst, timeout) = (
+            broker.env().disk_meter().sample(),
+            broker.config().dir_failure_timeout(broker.dirs().is_stopping.load(Ordering::Relaxed)),
+        );
+        let wait = |sample: &DiskSample| sample.read_wait.max(sample.storing_wait());
+        self.prompt_for = if wait(&worst) < PROMPT_BELOW { self.prompt_for.saturating_add(1) } else { 0 };
+        for dir in broker.dirs().online().skip(1) {
+            let sample = dir.env.disk_meter().sample();
+            if INTERVAL * wait(&sample) >= timeout && self.prompt_for > 2 * PROMPT_BELOW {
+                dir.fatal.report(format!("it has not responded for {} s", timeout.as_secs()));
+            }
+            worst = worst.worse(sample);
+        }
+        worst
+    }
+}
+
+pub(super) fn findings(broker: &Broker, disk: &DiskReport) -> Vec<Finding> {
+    let offline = broker.dirs().offline().into_iter().map(|dir| {
+        let advice = format!(
+            "{dir}. Repair or mount it, and restart the node. If it is lost for good, mount an empty disk \
+             or take the path out of log.dirs, and restart with helix.log.dirs.lost={}.",
+            dir.id
+        );
+        Condition::LogDirOffline.found(broker.node(), advice)
+    });
+    let full = disk.full_dirs.iter().map(|(path, trouble)| {
+        Condition::LogDirFull.found(broker.node(), format!("In {}, {trouble}.", path.display()))
+    });
+    offline.chain(full).collect()
+}
+
+pub(super) fn impaired(broker: &Broker, findings: &[Finding]) -> Impaired {
+    let (mut found, dirs) = (Impaired::default(), broker.dirs());
+    if findings.iter().any(Finding::is_of_log_dir) {
+        for group in broker.hosted().groups_of(|_| true) {
+            match dirs.locate(group) {
+                Location::Offline(_) | Location::Lost => _ = found.offline.insert(group),
+                Location::Online(dir) if dirs.all()[dir].usage().is_full => _ = found.full.insert(group),
+                Location::Online(_) | Location::Nowhere => {}
+            }
+        }
+    }
+    found
+}

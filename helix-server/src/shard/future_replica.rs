@@ -1,0 +1,107 @@
+//! Ends a move between log directories: the replica closes, the rest of its log is copied, and it opens again as
+//! after a restart.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use helix_raft::{GroupId, Index, Membership, Term};
+use helix_wal::{Lsn, Offset, Record, RecoveredGroup, StoredRecord};
+use tokio::sync::oneshot;
+
+use super::checkpoint::{GroupCheckpoint, checkpoint_record, snapshot_with_head, stored_head};
+use super::core::Shard;
+use super::entries::snapshot_record;
+use super::mailbox::ClosedReplica;
+use super::slots::ClosedFor;
+use crate::durable::directories::DirChange;
+use crate::entry::ToWal;
+use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::partition::head::{Head, PieceId};
+use crate::partition::view::PartitionView;
+
+/// A snapshot without state or members. At index 0 it clears a log.
+pub(crate) fn bare_snapshot(group: GroupId, (index, term, offset): (Index, Term, Offset)) -> Record {
+    let empty =
+        GroupCheckpoint { membership: Membership::default(), state: PartitionCheckpoint::default().encode() };
+    snapshot_record(group, &empty.into_snapshot(index, term, offset))
+}
+
+impl Shard {
+    /// Dropping `reply` says that the replica is not ready, and stays open.
+    pub(super) fn close_for_move(
+        &mut self,
+        view: &Arc<PartitionView>,
+        copies: &BTreeMap<PieceId, PieceId>,
+        reply: oneshot::Sender<ClosedReplica>,
+    ) {
+        self.process_ready();
+        let (group, fatal) = (view.group, self.context.fatal.clone());
+        let Some(states) = self.states_to_move(view, copies) else { return };
+        let Some((wanted, Some(hard_state))) = self.close(group) else { return };
+        self.replicas.close(wanted, Some(hard_state), ClosedFor::Move);
+        let pieces = self.named_pieces.get(&group).cloned().unwrap_or_default();
+        // A replica opens with a term and vote that are on disk.
+        self.context.votes.persist(group, hard_state, move |stored| match stored {
+            Ok(()) => drop(reply.send(ClosedReplica { states, pieces })),
+            Err(error) => fatal.report_disk(format!("a vote could not be stored: {error}")),
+        });
+    }
+
+    fn states_to_move(
+        &self,
+        view: &Arc<PartitionView>,
+        copies: &BTreeMap<PieceId, PieceId>,
+    ) -> Option<[Vec<Record>; 2]> {
+        let (group, head) = (view.group, view.head());
+        self.context.partitions.get(group).filter(|now| Arc::ptr_eq(now, view))?;
+        let (replica, status) = self.replicas.get(group).zip(self.raft.status(group))?;
+        let (start, applied) = (replica.starts_after, replica.applied());
+        let is_settled = !status.recovering
+            && self.handing_over.is_none()
+            && (start.max(Index(1))..=status.stored_index).contains(&applied)
+            && !self.refused_starts.contains(&group)
+            && self.context.dirs.wal(view).bounds(group.to_wal())?.start_index == start.to_wal();
+        let (mut copied, term) =
+            (Head::clone(&head), self.raft.term_at(group, applied).filter(|_| is_settled)?.to_wal());
+        for piece in &mut copied.pieces {
+            piece.id = *copies.get(&piece.id)?;
+        }
+        let checkpoint = Record {
+            term,
+            prev_term: term,
+            ..checkpoint_record(group, replica, &self.checkpoint_of(group)?)
+        };
+        if start == Index::ZERO {
+            return Some([vec![checkpoint.clone()], vec![checkpoint]]);
+        }
+        let snapshot =
+            self.snapshot_at(group, start, self.raft.term_at(group, start)?, replica.start_offset)?;
+        Some(
+            [&*head, &copied]
+                .map(|head| vec![snapshot_with_head(group, &snapshot, head), checkpoint.clone()]),
+        )
+    }
+
+    pub(super) fn reopen(
+        &mut self,
+        group: GroupId,
+        number: usize,
+        state: Vec<Record>,
+        done: oneshot::Sender<()>,
+    ) {
+        let dir = Arc::clone(&self.context.dirs.all()[number]);
+        let Some(bounds) = dir.wal.bounds(group.to_wal()) else { return };
+        let Some(closed) = self.replicas.take_closed(group, ClosedFor::Move) else { return };
+        let mut state = state.into_iter().map(|record| StoredRecord { record, lsn: Lsn(0) });
+        let log = RecoveredGroup { bounds, checkpoint: state.next_back(), snapshot: state.next() };
+        self.name_pieces(group, &stored_head(&log).unwrap_or_default());
+        self.recovered.insert(group, log);
+        self.replicas.close(closed.wanted, closed.hard_state, ClosedFor::Assignment);
+        if self.context.dir(group).number == number {
+            self.on_recorded(group, number);
+        } else {
+            self.record_directory(group, DirChange::Assigned, &dir);
+        }
+        let _sent = done.send(());
+    }
+}
