@@ -1,12 +1,12 @@
 //! The state of the other nodes, shared by all groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::config::MultiRaftConfig;
 use crate::quorum;
-use crate::types::{Incarnation, Membership, ReplicaId};
+use crate::types::{GroupId, Incarnation, Membership, ReplicaId};
 
 /// Whether the node of a replica is alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,11 +44,19 @@ pub(crate) struct Context {
     pub(crate) demoted: Vec<ReplicaId>,
     /// The campaigns that the loss of leaders has started since the last tick.
     pub(crate) campaigns: usize,
+    /// Replicas that are silent although their nodes are alive.
+    pub(crate) offline: BTreeSet<(GroupId, ReplicaId)>,
 }
 
 impl Context {
     pub(crate) const fn new(config: MultiRaftConfig) -> Context {
-        Context { config, peers: BTreeMap::new(), demoted: Vec::new(), campaigns: 0 }
+        Context {
+            config,
+            peers: BTreeMap::new(),
+            demoted: Vec::new(),
+            campaigns: 0,
+            offline: BTreeSet::new(),
+        }
     }
 
     pub(crate) const fn me(&self) -> ReplicaId {

@@ -98,9 +98,10 @@ class Cluster:
         for node in nodes:
             data = self.directory / str(node)
             data.mkdir(exist_ok=True)
+            dirs = f"log.dirs={data},{data}-b" if node == 3 else f"log.dirs={data}"
             with open(self.directory / f"{node}.log", "ab") as log:
                 self.nodes[node] = subprocess.Popen(
-                    [self.server, "--node-id", str(node), "--data-dir", str(data), "--peers", peers]
+                    [self.server, "--node-id", str(node), "--set", dirs, "--peers", peers]
                     + ["--listen", f"127.0.0.1:{self.kafka[node - 1]}"]
                     + ["--http-listen", f"127.0.0.1:{self.http[node - 1]}", "--rack", "abc"[node - 1]]
                     + [word for setting in settings for word in ("--set", setting)],

@@ -31,6 +31,7 @@ def task_see_what_fills_the_disk(user: User) -> None:
     expect(user.page.locator("#topics tbody tr").first).to_contain_text(re.compile(r"^avro[\d.]+\sMiB"))
     parts = re.compile(r"Free\d.*Topics[\d.]+\sMiB.*Deleted data\d.*Spare files\d")
     expect(user.page.locator(".disk")).to_have_text([parts] * 3)
+    expect(user.page.get_by_role("row").filter(has_text="/3-b")).to_contain_text(re.compile(r"iB of \d"))
     user.keep("disks", 720)
 
 

@@ -111,7 +111,9 @@ impl<P: Payload> Group<P> {
     // Contact
 
     pub(super) fn has_quorum_contact(&self, cx: &Context) -> bool {
-        quorum::has_majority(self.membership(), |voter| cx.reaches(voter))
+        quorum::has_majority(self.membership(), |voter| {
+            cx.reaches(voter) && !cx.offline.contains(&(self.id, voter))
+        })
     }
 
     pub(super) fn check_quorum_contact(&mut self, cx: &Context) {

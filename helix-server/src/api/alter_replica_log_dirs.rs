@@ -40,7 +40,7 @@ pub(super) async fn handle(
     if let Some(last) = recorded
         && !matches!(unless_stalled(broker, last).await, Ok(Ok(())))
     {
-        return respond(&request, |_, _, _| Err(ResponseError::RequestTimedOut));
+        return refuse(&request, ResponseError::RequestTimedOut);
     }
     response
 }
@@ -95,7 +95,7 @@ fn future_of(
 }
 
 /// Answers each partition once, for the last directory that names it.
-pub(super) fn respond(
+fn respond(
     request: &AlterReplicaLogDirsRequest,
     mut alter: impl FnMut(&str, i32, &str) -> Result<(), ResponseError>,
 ) -> AlterReplicaLogDirsResponse {
@@ -116,6 +116,23 @@ pub(super) fn respond(
         AlterReplicaLogDirTopicResult::default()
             .with_topic_name(name.clone())
             .with_partitions(results.collect())
+    });
+    AlterReplicaLogDirsResponse::default().with_results(results.collect())
+}
+
+pub(super) fn refuse(
+    request: &AlterReplicaLogDirsRequest,
+    error: ResponseError,
+) -> AlterReplicaLogDirsResponse {
+    let of = |number: &i32| {
+        AlterReplicaLogDirPartitionResult::default()
+            .with_partition_index(*number)
+            .with_error_code(error.code())
+    };
+    let results = request.dirs.iter().flat_map(|dir| &dir.topics).map(|topic| {
+        AlterReplicaLogDirTopicResult::default()
+            .with_topic_name(topic.name.clone())
+            .with_partitions(topic.partitions.iter().map(of).collect())
     });
     AlterReplicaLogDirsResponse::default().with_results(results.collect())
 }

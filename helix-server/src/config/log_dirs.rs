@@ -37,6 +37,11 @@ impl BrokerConfig {
         Duration::from_millis(self.dir_failure_timeout_ms().max(0).unsigned_abs()).max(LEAST_FAILURE_TIMEOUT)
     }
 
+    /// Refills leave replicas on their nodes, so `helix.balance` has no say.
+    pub(crate) fn refill_after(&self) -> Option<Duration> {
+        u64::try_from(self.heal_after_ms()).ok().map(Duration::from_millis)
+    }
+
     /// The bytes per second for moves between directories.
     pub(crate) fn dir_move_rate(&self) -> Option<u64> {
         limit(self.node_options().dir_move_rate.unwrap_or(self.move_rate))

@@ -934,7 +934,7 @@ impl BrokerConfig {
         self.node_options().dir_failure_timeout_ms.unwrap_or(DIR_FAILURE_TIMEOUT_MS)
     }
 
-    fn heal_after_ms(&self) -> i64 {
+    pub(super) fn heal_after_ms(&self) -> i64 {
         self.node_options().heal_after_ms.unwrap_or(HEAL_AFTER_MS)
     }
 

@@ -87,8 +87,8 @@ pub fn survey(primary: &dyn Disk) -> Vec<(PathBuf, Option<String>)> {
             Ok(Found::Secondary { id, mark, .. }) if id == wanted => {
                 (mark < listed.mark).then(|| "an older copy".to_owned())
             }
-            Ok(_) => Some("not there".to_owned()),
-            Err(error) => Some(format!("not readable: {error}")),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Some(format!("not readable: {error}")),
+            _ => Some("not there".to_owned()),
         };
         (path, problem.map(|it| format!("the log directory {wanted} is {it}")))
     })

@@ -356,19 +356,19 @@ pub(crate) fn damaged(disk: &dyn Disk) -> Recovering {
 
 fn change_directories(
     disk: &dyn Disk,
-    stored: (&mut NodeState, &mut Directories),
+    (stored, listed): (&mut NodeState, &mut Directories),
     damaged: &[GroupId],
     change: impl FnOnce(&mut Directories),
 ) -> Result<(), WriteStateError> {
-    let (mut state, mut directories) = (stored.0.clone(), stored.1.clone());
+    let (mut state, mut directories) = (stored.clone(), listed.clone());
     change(&mut directories);
     if !damaged.is_empty() {
         change_damaged(disk, |known| known.mark(damaged.iter().copied()))?;
         state.recovering.mark(damaged.iter().copied());
     }
-    if state != *stored.0 || directories != *stored.1 {
+    if state != *stored || directories != *listed {
         write(disk, &state, &directories)?;
-        (*stored.0, *stored.1) = (state, directories);
+        (*stored, *listed) = (state, directories);
     }
     Ok(())
 }

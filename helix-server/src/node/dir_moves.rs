@@ -94,6 +94,9 @@ impl DirMoves {
             !it.is_offline() && !is_absent && dirs.locate(group) != Location::Online(it.number)
         };
         let Some(target) = dirs.with_id(id).filter(is_open) else {
+            if dirs.with_id(id).is_none_or(|it| it.is_offline()) {
+                warn!(%group, to = %id, "cancelled a move to an offline log directory");
+            }
             self.cancel(group, id);
             return None;
         };

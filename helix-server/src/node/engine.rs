@@ -116,8 +116,7 @@ pub(super) fn start(
     peers: Option<Arc<PeersHandle>>,
     mailboxes: Mailboxes,
 ) -> Result<Engine, NodeError> {
-    let Storage { ref dirs, ref votes, .. } = disk;
-    let state = disk.state.state();
+    let (dirs, votes, state) = (&disk.dirs, &disk.votes, disk.state.state());
     let me = joining::identity(state, Some(founded.cluster));
     let recovering = Arc::new(state.recovering.clone());
     let damaged = crate::durable::state_file::damaged(&*dirs.primary().root);
@@ -127,11 +126,11 @@ pub(super) fn start(
     let throttle =
         Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
     let tier = tier(parts, dirs, founded, &cluster);
-    let find_unread = FindUnread::default();
+    let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
     let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
-    let added_to_tails = Arc::default();
+
     let context = |number| ShardContext {
         added_to_tails: Arc::clone(&added_to_tails),
         me: me.replica,
@@ -173,7 +172,6 @@ pub(super) fn start(
     let (is_current, followed) = (reconciler.is_current.subscribe(), reconciler.followed.subscribe());
     let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
     let marker = Marker { dirs: Arc::clone(dirs), cluster: cluster.clone(), is_accepted: is_current.clone() };
-    let suspect_log_keeper = marker.start(parts, disk.state, received_updates, disk.dir_updates);
 
     let (notes, note_keeper) = Notes::start(parts, dirs, &cluster, &is_current);
     Ok(Engine {
@@ -189,7 +187,7 @@ pub(super) fn start(
         shards,
         reconciler,
         reclaimer: start_reclaimer(parts, dirs, &metadata_applied),
-        suspect_log_keeper,
+        suspect_log_keeper: marker.start(parts, disk.state, received_updates, disk.dir_updates),
         repairer: parts.env.spawn(repairer),
         repairs,
         metadata_applied,

@@ -76,6 +76,10 @@ impl Erasures {
         }
     }
 
+    pub(super) fn has_deadlines(&self) -> bool {
+        !self.watched.is_empty() || self.running.is_some()
+    }
+
     /// Must not be called during a reclaim.
     pub(super) fn begin_due(&mut self, wal: &Wal, partitions: &PartitionTable) {
         self.watch(wal, partitions);

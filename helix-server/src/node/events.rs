@@ -218,7 +218,7 @@ impl NodeEvents {
                     events.leaders.learn(deltas.into_iter().map(|it| (it.group, LeaderInfo::from(it))));
                 }
                 (ControlMessage::Missing(disk), Some(it)) => {
-                    cut_links::testify(&it.broker, from.node, disk, &mut repeats)
+                    cut_links::testify(&it.broker, from.node, disk, &mut repeats);
                 }
                 (ControlMessage::Witnessed(word), Some(it)) => cut_links::believe(&it.broker, from, word),
                 _ => {}

@@ -163,6 +163,22 @@ impl Pace {
     }
 }
 
+/// A round looks at every replica. So a node with thousands skips most rounds while nothing changes.
+#[derive(Default)]
+struct Quiet {
+    /// The written bytes, and the index of the metadata.
+    seen: (u64, u64),
+    rounds: usize,
+}
+
+impl Quiet {
+    fn skips(&mut self, now: (u64, u64), replicas: usize) -> bool {
+        self.rounds = if std::mem::replace(&mut self.seen, now) == now { self.rounds + 1 } else { 0 };
+        // The last entries may be committed only after the round that has seen them.
+        self.rounds > 1 && !self.rounds.is_multiple_of((replicas / 1000).clamp(1, 6))
+    }
+}
+
 /// Frees space every `interval` until the task is aborted. A segment file has `segment_bytes`.
 pub(super) async fn run(
     env: Env,
@@ -175,12 +191,17 @@ pub(super) async fn run(
 ) {
     let mut clock = tokio::time::interval(interval);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pace = Pace::new(segment_bytes);
+    let (mut pace, mut quiet) = (Pace::new(segment_bytes), Quiet::default());
     let mut load = Load::new(segment_bytes, Instant::now());
     loop {
         tokio::select! {
             biased;
-            _ = clock.tick() => {}
+            _ = clock.tick() => {
+                let now = (wal.written_bytes(), metadata_applied.get().0);
+                if quiet.skips(now, partitions.len()) && !erasures.has_deadlines() {
+                    continue;
+                }
+            }
             () = until_unsorted(&wal, &mut load) => {}
         }
         pace.begin(wal.written_bytes());
@@ -359,5 +380,14 @@ mod tests {
         pace.learn(Duration::from_secs(9), 0);
         pace.learn(Duration::ZERO, 1);
         assert_eq!(pace, Pace::new(100));
+    }
+
+    #[test]
+    fn only_large_quiet_nodes_skip_rounds() {
+        let rounds = |replicas| {
+            let mut quiet = Quiet::default();
+            [1, 1, 1, 1, 1, 1, 1, 1, 2].map(|bytes| u8::from(!quiet.skips((bytes, 0), replicas)))
+        };
+        assert_eq!([1999, 30_000].map(rounds), [[1; 9], [1, 1, 0, 0, 0, 0, 1, 0, 1]]);
     }
 }

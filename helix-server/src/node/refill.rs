@@ -59,7 +59,7 @@ impl Refills {
         for dir in dirs.offline() {
             self.offline_since.entry(dir.id).or_insert_with(Instant::now);
         }
-        let Some(after) = broker.config().heal_after().filter(|_| !self.offline_since.is_empty()) else {
+        let Some(after) = broker.config().refill_after().filter(|_| !self.offline_since.is_empty()) else {
             return by_leader;
         };
         let hosted = broker.hosted();

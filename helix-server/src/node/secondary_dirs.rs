@@ -115,7 +115,11 @@ impl Secondaries {
 
     pub(super) fn judge(&mut self, decision: &mut StartDecision, all: &mut Directories, was_clean: bool) {
         for (id, listed) in self.matched.retired.iter().filter_map(|id| all.secondary.remove_entry(id)) {
-            warn!(%id, listed.path, "giving up a log directory: records that only it has are lost");
+            if listed.is_empty || !all.assigned.values().any(|it| *it == id) {
+                info!(%id, listed.path, "removed an empty log directory");
+            } else {
+                warn!(%id, listed.path, "giving up a log directory: records that only it has are lost");
+            }
         }
         // This start overwrites what is known of the last stop.
         for offline in self.matched.offline.iter().filter(|_| !was_clean) {

@@ -313,7 +313,7 @@ fn start_state(
     };
     let starting =
         state_file::start_with(Arc::clone(directory.root()), &around, |decision, all, was_clean| {
-            others.judge(decision, all, was_clean)
+            others.judge(decision, all, was_clean);
         })?;
     let decision = starting.decision();
     info!(

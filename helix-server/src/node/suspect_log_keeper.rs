@@ -111,7 +111,7 @@ async fn run(
                 (state, result) = record(state, &mut batch, &mut updates, &env).await;
             }
             Next::Directories => {
-                (state, result) = record_directories(state, &mut dir_batch, &updates, &env).await
+                (state, result) = record_directories(state, &mut dir_batch, &updates, &env).await;
             }
             Next::DiskFailed => {
                 failure_recorded = true;

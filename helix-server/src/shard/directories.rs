@@ -25,13 +25,13 @@ impl Shard {
             DirMessage::Refill(group, dir) => self.guarded(group, |it| it.refill(group, dir)),
             // The caller may have given up.
             DirMessage::Consent { group, epoch, follower, reply } => {
-                _ = reply.send(self.consent_to_refill(group, epoch, follower))
+                _ = reply.send(self.consent_to_refill(group, epoch, follower));
             }
             DirMessage::Close { view, copies, reply } => {
-                self.guarded(view.group, |it| it.close_for_move(&view, &copies, reply))
+                self.guarded(view.group, |it| it.close_for_move(&view, &copies, reply));
             }
             DirMessage::Reopen(group, dir, state, done) => {
-                self.guarded(group, |it| it.reopen(group, dir, state, done))
+                self.guarded(group, |it| it.reopen(group, dir, state, done));
             }
         }
     }

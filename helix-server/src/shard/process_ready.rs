@@ -491,7 +491,7 @@ impl Shard {
             helix_wal::Durability::Synced,
             move |result| match result {
                 Ok(()) => {
-                    shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete })
+                    shards.send(group, ShardMessage::SnapshotInstalled { group, snapshot, head, obsolete });
                 }
                 Err(error) => fatal.report(format!("a snapshot could not be stored: {error}")),
             },

@@ -78,6 +78,10 @@ impl Shard {
                 .flat_map(|it| it.offline.union(&it.full));
             self.newly_led.extend(all.filter(|group| self.replicas.contains(**group)));
             self.impaired.clone_from(&health.impaired);
+            let offline =
+                self.impaired.iter().flat_map(|(disk, it)| it.offline.iter().map(|group| (*group, *disk)));
+            self.raft
+                .set_offline(offline.filter(|it| self.context.shards.shard_of(it.0) == self.context.number));
         }
         self.refilling.retain(|(group, follower)| {
             self.raft

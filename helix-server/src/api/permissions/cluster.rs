@@ -122,7 +122,7 @@ impl Restricted for AlterReplicaLogDirsRequest {
 
     fn check(&mut self, rights: &Rights, _: i16) -> Checked<Self::Response> {
         Checked::refused_unless(rights.cluster(Operation::Alter), || {
-            super::super::alter_replica_log_dirs::respond(self, |_, _, _| Err(ClusterAuthorizationFailed))
+            super::super::alter_replica_log_dirs::refuse(self, ClusterAuthorizationFailed)
         })
     }
 }

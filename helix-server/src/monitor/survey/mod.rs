@@ -64,8 +64,11 @@ struct Memory {
     /// Partitions without a replica on this node.
     growth: HashMap<GroupId, Growth>,
     /// The number of partitions without a leader, and the versions of what it was counted from.
-    without_leader: Option<(u64, (u64, u64, Vec<bool>))>,
+    without_leader: Option<(u64, Versions)>,
 }
+
+/// Of the metadata and the leaders, and which nodes run.
+type Versions = (u64, u64, Vec<bool>);
 
 impl Surveyor {
     pub(crate) fn new() -> Self {

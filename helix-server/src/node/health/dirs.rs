@@ -49,7 +49,8 @@ pub(super) fn findings(broker: &Broker, disk: &DiskReport) -> Vec<Finding> {
         Condition::LogDirOffline.found(broker.node(), advice)
     });
     let full = disk.full_dirs.iter().map(|(path, trouble)| {
-        Condition::LogDirFull.found(broker.node(), format!("In {}, {trouble}.", path.display()))
+        Condition::LogDirFull
+            .found(broker.node(), format!("In {}, {trouble}. Or move replicas off it.", path.display()))
     });
     offline.chain(full).collect()
 }

@@ -120,7 +120,7 @@ impl Machine {
     pub(crate) fn fill_dir(&self, number: usize, left_bytes: u64) {
         self.witness.let_fail(self.place());
         self.with_dir(number, |dir| {
-            dir.mounted.wal.set_capacity_bytes(dir.mounted.wal.used_bytes() + left_bytes)
+            dir.mounted.wal.set_capacity_bytes(dir.mounted.wal.used_bytes() + left_bytes);
         });
     }
 

@@ -150,7 +150,7 @@ fn a_lost_replica_is_filled_again_despite_a_crash() {
 }
 
 #[test]
-fn a_replica_that_the_majority_needs_is_not_emptied() {
+fn a_replica_that_the_majority_needs_is_not_emptied_and_its_leader_resigns() {
     block_on(async {
         let (mut world, place) = cluster(true).await;
         let [first, second] = [1, 2].map(|it| (place + it) % 3);
@@ -161,6 +161,10 @@ fn a_replica_that_the_majority_needs_is_not_emptied() {
         assert!(starts(&mut world, second).await);
         sleep(30 * SETTLED).await;
         assert_eq!(world.witness.seen().count(Path::Refilled), 0);
+        // A request that waited for its timeout would hold up those for other topics.
+        let node = world.nodes.connect(place).expect("it serves");
+        assert_eq!(timeout(SETTLED, takes_records(&node)).await, Ok(false));
+        repair(world).await;
     });
 }
 
