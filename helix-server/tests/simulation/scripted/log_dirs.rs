@@ -16,7 +16,8 @@ use crate::world::World;
 
 /// Each node has the partition in the second of its two directories. Returns the leader.
 async fn cluster(heals: bool) -> (World, Place) {
-    let mut plan = Plan { synced: false, may_lose: false, ..calm_plan(3, 0) };
+// Two directories may fail then, and only syncs promise that nothing is lost.
+    let mut plan = Plan { synced: heals, may_lose: false, ..calm_plan(3, 0) };
     (plan.fleet.dirs, plan.fleet.heal_after_ms, plan.sizes.segment_bytes) =
         (vec![2; 3], heals.then_some(4000), 64 << 10);
     let world = start(plan).await;
