@@ -175,9 +175,6 @@ impl Shard {
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
         let votes = Arc::clone(&self.context.votes);
-        // A crash must not bring the group back without its pieces or its vote.
-        let durability =
-            if planted("vote-removed-first") { Durability::PageCache } else { Durability::Synced };
         // An offline directory deletes its copy when it is back.
         let dirs = Arc::clone(&self.context.dirs);
         let own = Some(self.context.dir(group))
@@ -186,7 +183,8 @@ impl Shard {
         for other in dirs.online().filter(|it| it.number != own.number) {
             other.wal.delete_eventually(vec![delete_record(group.to_wal())]);
         }
-        own.append(vec![delete_record(group.to_wal())], durability, move |result| {
+        // A crash must not bring the log back without its pieces or its vote.
+        own.append(vec![delete_record(group.to_wal())], Durability::Synced, move |result| {
             // The WAL refuses a second deletion: a crash after the first has left the vote.
             if let Some(error) = result.err().filter(|it| !matches!(it, AppendError::Invalid { .. })) {
                 return warn!(%group, %error, "the deletion was not recorded; the next start repeats it");

@@ -16,7 +16,7 @@ use crate::world::World;
 
 /// Each node has the partition in the second of its two directories. Returns the leader.
 async fn cluster(heals: bool) -> (World, Place) {
-// Two directories may fail then, and only syncs promise that nothing is lost.
+    // Two directories may fail then, and only syncs promise that nothing is lost.
     let mut plan = Plan { synced: heals, may_lose: false, ..calm_plan(3, 0) };
     (plan.fleet.dirs, plan.fleet.heal_after_ms, plan.sizes.segment_bytes) =
         (vec![2; 3], heals.then_some(4000), 64 << 10);
@@ -157,7 +157,8 @@ fn a_replica_that_the_majority_needs_is_not_emptied_and_its_leader_resigns() {
         let [first, second] = [1, 2].map(|it| (place + it) % 3);
         world.harm_dir(first, 1, DirFault::Missing);
         assert!(starts(&mut world, first).await);
-        sleep(2 * SETTLED).await;
+        // It asks a moment later, while the leader has yet to resign.
+        sleep(4 * SETTLED).await;
         world.harm_dir(second, 1, DirFault::Missing);
         assert!(starts(&mut world, second).await);
         sleep(30 * SETTLED).await;
