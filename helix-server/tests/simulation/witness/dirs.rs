@@ -1,6 +1,6 @@
 //! What the failure of a log directory allows. Events don't say which replicas it has.
 
-use helix_raft::{GroupId, Index};
+use helix_raft::{GroupId, Index, Term};
 use helix_server::controller::commands::METADATA_GROUP;
 
 use super::{Inner, Path, Place, Witness};
@@ -17,14 +17,34 @@ impl Witness {
 }
 
 impl Inner {
-    /// A replica opens. Only a recovering one may be empty.
-    pub(super) fn allow_for_dirs(&mut self, place: Place, group: GroupId, last: Index, recovering: bool) {
-        let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
-        if replica.opened {
-            self.seen.reach(Path::MovedBetweenDirs);
-            return replica.log.sync_all();
+    pub(super) fn open_in_dir(
+        &mut self,
+        place: Place,
+        group: GroupId,
+        last: (Index, Term),
+        applied: Index,
+        recovering: bool,
+    ) {
+        let has_moved = self.replicas.get(&(place, group)).is_some_and(|it| it.opened);
+        self.allow_for_dirs(place, group, last.0, recovering);
+        self.on_opened(place, group, last, applied, recovering);
+        if has_moved {
+            self.on_moved(place, group);
         }
-        if !std::mem::take(&mut replica.may_lack_cache) {
+    }
+
+    /// A move has synced what it kept. That need not include appends which a full disk had refused.
+    fn on_moved(&mut self, place: Place, group: GroupId) {
+        let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
+        self.seen.reach(Path::MovedBetweenDirs);
+        replica.log.sync_all();
+        self.holdings.mark_all(place, group, &replica.log);
+    }
+
+    /// A replica opens. Only a recovering one may be empty.
+    fn allow_for_dirs(&mut self, place: Place, group: GroupId, last: Index, recovering: bool) {
+        let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
+        if replica.opened || !std::mem::take(&mut replica.may_lack_cache) {
             return;
         }
         replica.log.doubt_cache();

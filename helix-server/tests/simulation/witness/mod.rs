@@ -411,8 +411,7 @@ impl Inner {
             Event::Opened { last, applied, recovering, promised, me, incarnation, .. } => {
                 self.holdings.runs(place, me, incarnation);
                 self.check(self.judge_mark(place, group, last, recovering));
-                self.allow_for_dirs(place, group, last.0, recovering);
-                self.on_opened(place, group, last, applied, recovering);
+                self.open_in_dir(place, group, last, applied, recovering);
                 if self.keeps_deleted_votes || !self.deleted.contains(&group) {
                     self.check(self.votes.find(place, group, promised));
                 }
