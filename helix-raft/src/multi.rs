@@ -213,8 +213,8 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, _| group.assume_recovering(follower));
     }
 
-    /// Names the replicas of live nodes that are out of service. A leader steps down if it has no majority without
-    /// them.
+    /// Names the replicas of live nodes that are out of service. A leader steps down if it has no majority
+    /// without them.
     pub fn set_offline(&mut self, replicas: impl IntoIterator<Item = (GroupId, ReplicaId)>) {
         let others = replicas.into_iter().filter(|it| it.1 != self.cx.me()).collect();
         let before = std::mem::replace(&mut self.cx.offline, others);

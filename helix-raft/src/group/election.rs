@@ -51,8 +51,8 @@ impl<P: Payload> Group<P> {
         self.role == Role::Follower && !self.recovering && self.has_live_leader(cx)
     }
 
-    /// Whether its election takes turns with others. Recovering followers have long timers anyway, and group 0
-    /// is for what the other groups depend on.
+    /// Whether its election takes turns with others. Recovering followers have long timers anyway, and group
+    /// 0 is for what the other groups depend on.
     pub(crate) fn is_paced(&self) -> bool {
         self.election_timer.is_some() && !(self.recovering && self.role == Role::Follower) && self.id.0 != 0
     }

@@ -43,7 +43,8 @@ pub struct MemoryLimits {
     pub kept_bytes: usize,
 }
 
-/// A sixteenth of the memory, which leaves nearly all of it to the page cache. Small machines give up to a quarter.
+/// A sixteenth of the memory, which leaves nearly all of it to the page cache. Small machines give up to a
+/// quarter.
 fn default_budget_bytes(machine_memory_bytes: u64) -> usize {
     let least = (machine_memory_bytes / 4).clamp(16 * MIB, 192 * MIB);
     usize::try_from((machine_memory_bytes / 16).clamp(least, 32_768 * MIB)).unwrap_or(usize::MAX)

@@ -688,7 +688,8 @@ properties! {
     /// 768 MiB of memory, a quarter of it.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
     /// Maximum number of unanswered produce requests on this node. At the limit the node stops reading
-    /// produce requests: clients wait, and no request fails. By default 2,000 for each GiB of the memory budget.
+    /// produce requests: clients wait, and no request fails. By default 2,000 for each GiB of the memory
+    /// budget.
     "helix.produce.max.pending.requests" => produce_max_pending_requests: usize = 2000, "requests",
         Some(1..=1_000_000);
     /// Maximum size of all unanswered produce requests on this node. Requests that are still arriving may use
@@ -861,8 +862,8 @@ properties! {
         "group.share.max.size" = 200, "", 1..=I32_MAX;
         /// Maximum number of members of all share groups that fetch from this node.
         "group.share.max.share.sessions" = 2000, "", 1..=I32_MAX;
-        /// Connections over which this node sends records to each other one, because clouds limit each flow. A
-        /// partition uses one of them. `0` means one for every four shards, from 1 to 8.
+        /// Connections over which this node sends records to each other one, because clouds limit each flow.
+        /// A partition uses one of them. `0` means one for every four shards, from 1 to 8.
         "helix.peer.connections" = 0, "", 0..=16;
     }
 }

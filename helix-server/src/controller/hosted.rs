@@ -1,5 +1,5 @@
-//! The partitions that the metadata assigns to this node. Periodic work reads these and not the whole image, so
-//! that its cost doesn't grow with the cluster.
+//! The partitions that the metadata assigns to this node. Periodic work reads these and not the whole image,
+//! so that its cost doesn't grow with the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -38,8 +38,8 @@ pub(crate) struct Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Directories {
     pub(crate) secondary: BTreeMap<DirId, Listed>,
-    /// Only the copy in this directory counts. If that is no longer listed, the log is lost. Other groups are in
-    /// the primary, or new.
+    /// Only the copy in this directory counts. If that is no longer listed, the log is lost. Other groups are
+    /// in the primary, or new.
     pub(crate) assigned: BTreeMap<GroupId, DirId>,
     /// Where replicas are to move.
     pub(crate) futures: BTreeMap<GroupId, DirId>,

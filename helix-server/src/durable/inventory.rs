@@ -35,7 +35,8 @@ fn is_kept(directory: &dyn Disk) -> io::Result<bool> {
     }
 }
 
-/// Like [`check`], for a secondary directory that has been used. It stays offline without the operator's consent.
+/// Like [`check`], for a secondary directory that has been used. It stays offline without the operator's
+/// consent.
 pub(crate) fn check_secondary(directory: &dyn Disk, wal: &dyn Disk) -> io::Result<bool> {
     let loss = match directory.open(FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Some("its inventory is missing".to_owned()),

@@ -78,7 +78,8 @@ pub(crate) fn listed(primary: &dyn Disk) -> io::Result<Option<(ReplicaId, Direct
     Ok(stored.map(|(state, directories)| (state.replica, directories)))
 }
 
-/// Where the node of a data directory has last seen its other log directories, each with what is wrong with it.
+/// Where the node of a data directory has last seen its other log directories, each with what is wrong with
+/// it.
 pub fn survey(primary: &dyn Disk) -> Vec<(PathBuf, Option<String>)> {
     let all = listed(primary).into_iter().flatten().flat_map(|(_, it)| it.secondary);
     all.map(|(wanted, listed)| {

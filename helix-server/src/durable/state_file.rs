@@ -85,7 +85,8 @@ pub fn start(disk: Arc<dyn Disk>, around: &StartContext) -> Result<Starting, Sta
     start_with(disk, around, |_, _, _| {})
 }
 
-/// `judge` adds what follows for the other directories to the same write. It learns whether the stop was clean.
+/// `judge` adds what follows for the other directories to the same write. It learns whether the stop was
+/// clean.
 pub(crate) fn start_with(
     disk: Arc<dyn Disk>,
     around: &StartContext,

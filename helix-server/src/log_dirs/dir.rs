@@ -72,7 +72,8 @@ impl LogDir {
         self.wal.bounds(group.to_wal()).is_some_and(|log| log.last_index.0 > 0)
     }
 
-    /// Like [`Wal::append`], but fails when the directory goes offline. What its disk reports later is ignored.
+    /// Like [`Wal::append`], but fails when the directory goes offline. What its disk reports later is
+    /// ignored.
     pub(crate) fn append(
         &self,
         records: Vec<Record>,

@@ -61,8 +61,8 @@ impl LogDirs {
         self.online().filter(|dir| !config.is_cordoned(&dir.path))
     }
 
-    /// What the node takes from others: the least room among the directories that a new replica may get, and those
-    /// that are `receiving` one.
+    /// What the node takes from others: the least room among the directories that a new replica may get, and
+    /// those that are `receiving` one.
     pub(crate) fn room(&self, config: &BrokerConfig, receiving: impl Iterator<Item = usize>) -> Room {
         let (rooms, most_bytes) =
             (self.uncordoned(config).map(|dir| dir.usage().room), self.most_room_bytes(config));

@@ -1,5 +1,5 @@
-//! Copies one replica to another log directory of this node, while it serves and votes. The copy counts only once
-//! it is whole and synced, and the state file names its directory.
+//! Copies one replica to another log directory of this node, while it serves and votes. The copy counts only
+//! once it is whole and synced, and the state file names its directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Looks after a secondary log directory: keeps its small files, takes it offline when it fails, and closes it.
+//! Looks after a secondary log directory: keeps its small files, takes it offline when it fails, and closes
+//! it.
 
 use std::io;
 use std::sync::Arc;

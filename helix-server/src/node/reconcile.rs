@@ -99,8 +99,8 @@ impl Resolved {
     }
 }
 
-/// A checkpoint of the metadata that is on its way to the disk, and what may go once it is there. An older one
-/// would bring the groups back at the next start, without their logs.
+/// A checkpoint of the metadata that is on its way to the disk, and what may go once it is there. An older
+/// one would bring the groups back at the next start, without their logs.
 struct Checkpoint {
     synced: oneshot::Receiver<()>,
     /// How many of the groups to delete it covers.

@@ -1,4 +1,5 @@
-//! Finds and locks the secondary log directories at a start, and judges what a crash may have taken from each.
+//! Finds and locks the secondary log directories at a start, and judges what a crash may have taken from
+//! each.
 
 use std::io;
 use std::path::{Path, PathBuf};

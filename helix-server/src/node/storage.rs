@@ -109,8 +109,8 @@ fn io(what: &'static str) -> impl Fn(std::io::Error) -> OpenStorageError {
 }
 
 impl Opener<'_> {
-    /// Opens the directories: first the state file, which tells whether a crash may have taken data, then the votes
-    /// and the WALs.
+    /// Opens the directories: first the state file, which tells whether a crash may have taken data, then the
+    /// votes and the WALs.
     pub(super) fn open(&self) -> Result<Storage, OpenStorageError> {
         let Self { env, config, .. } = *self;
         let (directory, mut others) = self.lock()?;

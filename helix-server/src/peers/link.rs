@@ -207,8 +207,8 @@ impl Link {
         self.lane((lane, 0)).push(item)
     }
 
-    /// Sends a message on the stream of its group, or else on the first. Payloads from `bulk_bytes` on take the
-    /// bulk lane.
+    /// Sends a message on the stream of its group, or else on the first. Payloads from `bulk_bytes` on take
+    /// the bulk lane.
     pub(super) fn push_data(&self, message: Message<Command>, bulk_bytes: usize) -> Result<(), NotSent> {
         let bytes = payload_bytes(&message);
         let is_up = |at: &usize| *at == 0 || self.lanes_from(*at).take(2).all(LaneLink::is_connected);
@@ -228,8 +228,8 @@ impl Link {
     }
 
     /// Renews the connections if they are at least this old. They look intact, but nothing comes through.
-    /// Otherwise the node would wait for the timeouts of the network, which are far longer. If that hasn't helped,
-    /// the cause may be overload, so the next ones get more time.
+    /// Otherwise the node would wait for the timeouts of the network, which are far longer. If that hasn't
+    /// helped, the cause may be overload, so the next ones get more time.
     pub(super) fn renew_if_older(&self, age: Duration) {
         let Some(lasted) = self.control_connection().map(|it| it.since.elapsed()) else { return };
         let mut patience = self.patience.lock();

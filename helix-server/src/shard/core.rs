@@ -237,7 +237,8 @@ impl Shard {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut messages = Vec::with_capacity(MESSAGES_PER_ROUND);
         let mut round_started = Instant::now();
-        // A tick waits for the messages that came before it: they may be the responses that its timers wait for.
+        // A tick waits for the messages that came before it: they may be the responses that its timers wait
+        // for.
         let mut before_tick: Option<usize> = None;
         loop {
             // Process the input first: a partition can send its next entry as soon as the previous one is

@@ -1,5 +1,5 @@
-//! Ends a move between log directories: the replica closes, the rest of its log is copied, and it opens again as
-//! after a restart.
+//! Ends a move between log directories: the replica closes, the rest of its log is copied, and it opens again
+//! as after a restart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

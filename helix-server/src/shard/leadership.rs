@@ -67,8 +67,8 @@ impl Shard {
             .push((group, LeaderInfo { leader: Some(self.context.me), term: status.term, in_sync }));
     }
 
-    /// Updates the in-sync replicas, and which leaders are heard: for these groups, and for all that have been
-    /// active.
+    /// Updates the in-sync replicas, and which leaders are heard: for these groups, and for all that have
+    /// been active.
     pub(super) fn publish_status(&mut self, mut groups: Vec<GroupId>) {
         groups.extend(self.raft.take_touched().into_iter().chain(std::mem::take(&mut self.newly_led)));
         groups.sort_unstable();
@@ -146,7 +146,8 @@ impl Shard {
         self.context.leaders.learn(updates);
     }
 
-    /// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can bear.
+    /// Each woken group delays the next wake by a tick. Earlier releases ask more often than a large node can
+    /// bear.
     pub(super) fn on_wake(&mut self, replica: ReplicaId, bucket: helix_raft::Bucket) {
         let next = self.next_wake.entry((replica, bucket)).or_default();
         if *next <= self.ticks {

@@ -115,7 +115,8 @@ impl Shard {
             by_dir.entry(self.context.dir(record.group.to_raft()).number).or_default().push(record);
         }
         for (dir, records) in by_dir {
-            // A missing checkpoint only makes the next start slower. A WAL that has failed reports that itself.
+            // A missing checkpoint only makes the next start slower. A WAL that has failed reports that
+            // itself.
             self.context.dirs.all()[dir].append(records, Durability::PageCache, |result| {
                 if let Err(error) = result {
                     warn!(%error, "checkpoints were not written");
@@ -141,7 +142,8 @@ impl Shard {
         }
     }
 
-    /// Signals `done` once a checkpoint of the metadata from `index` on is synced. Dropping it reports a failure.
+    /// Signals `done` once a checkpoint of the metadata from `index` on is synced. Dropping it reports a
+    /// failure.
     pub(super) fn checkpoint_metadata(&mut self, index: Index, done: oneshot::Sender<()>) {
         let is_ready = |it: &&mut Replica| it.applied() >= index.max(it.starts_after);
         let Some(replica) = self.replicas.get_mut(METADATA_GROUP).filter(is_ready) else { return };

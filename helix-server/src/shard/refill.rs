@@ -1,5 +1,5 @@
-//! Replaces a log that is in an offline or lost directory. The replica keeps its term and vote, and starts like
-//! one that was reset. `helix-raft/tests/model/directories.rs` shows why each condition is needed.
+//! Replaces a log that is in an offline or lost directory. The replica keeps its term and vote, and starts
+//! like one that was reset. `helix-raft/tests/model/directories.rs` shows why each condition is needed.
 
 use helix_raft::{GroupId, ReplicaId, ReplicaProgress, planted, quorum};
 
@@ -32,7 +32,8 @@ impl Shard {
         self.begin_reset(group, resetting);
     }
 
-    /// As a leader that has just been confirmed without the follower. A majority must have every committed entry.
+    /// As a leader that has just been confirmed without the follower. A majority must have every committed
+    /// entry.
     pub(super) fn consent_to_refill(&mut self, group: GroupId, epoch: i32, follower: ReplicaId) -> bool {
         let serves = self
             .context

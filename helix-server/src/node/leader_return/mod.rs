@@ -34,7 +34,8 @@ pub(super) struct LeaderReturn {
     me: ReplicaId,
     delay: Duration,
     schedule: Schedule,
-    /// The leaderships that may belong elsewhere, and the index of the metadata and the digest at which they did.
+    /// The leaderships that may belong elsewhere, and the index of the metadata and the digest at which they
+    /// did.
     misplaced: (Vec<GroupId>, (u64, u64)),
 }
 
