@@ -10,6 +10,7 @@ use helix_server::commands::failure::Failure;
 use helix_server::commands::{doctor, password, workload};
 use helix_server::config::{ServerConfig, effective};
 use helix_server::durable::layout::WAL_DIRECTORY;
+use helix_server::durable::secondary;
 use helix_server::env::{Env, open_files};
 use helix_server::ops::{force_election, logging, metrics, missing_acls};
 use helix_server::security::scram::{DEFAULT_ITERATIONS, ScramCredential, ScramHash};
@@ -251,16 +252,20 @@ fn inspect_log(data_dir: &Path, inspection: Inspection) -> ExitCode {
         Inspection::Dump => printed(inspect::dump(&*disk, DumpOptions::default(), &mut out), out),
         Inspection::DumpJson => printed(inspect::dump_json(&*disk, &mut out), out),
         Inspection::Verify => match verify_all(data_dir, &disk) {
-            Ok(report) => show(&report, &mut out),
+            Ok((report, unread_dirs)) => show(&report, unread_dirs, &mut out),
             Err(error) => fail(&error),
         },
     }
 }
 
-/// With the other log directories of its node.
-fn verify_all(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
-    let mut all = verify(data_dir, log)?;
-    for (path, problem) in helix_server::durable::secondary::survey(&RealDisk::new(data_dir)?) {
+/// With the other log directories of its node. Also counts those that can't be verified.
+fn verify_all(data_dir: &Path, log: &RealDisk) -> std::io::Result<(VerifyReport, usize)> {
+    let (mut all, mut unread_dirs, directory) = (verify(data_dir, log)?, 0, RealDisk::new(data_dir)?);
+    if secondary::is_secondary(&directory) {
+        all.notes
+            .push("this is only a secondary log directory; to verify all, give the primary one".to_owned());
+    }
+    for (path, problem) in secondary::survey(&directory) {
         let named = |text: String| format!("{}: {text}", path.display());
         let verified =
             || existing_log(&path).and_then(|log| verify(&path, &log)).map_err(|error| error.to_string());
@@ -271,10 +276,13 @@ fn verify_all(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> 
                 all.notes.extend([format!("{segments} of the segments")].into_iter().chain(notes).map(named));
                 all.problems.extend(problems.into_iter().map(named));
             }
-            Err(problem) => all.problems.push(named(problem)),
+            Err(problem) => {
+                all.problems.push(named(problem));
+                unread_dirs += 1;
+            }
         }
     }
-    Ok(all)
+    Ok((all, unread_dirs))
 }
 
 fn verify(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
@@ -284,7 +292,7 @@ fn verify(data_dir: &Path, log: &RealDisk) -> std::io::Result<VerifyReport> {
     Ok(report)
 }
 
-fn show(report: &VerifyReport, out: &mut dyn Write) -> ExitCode {
+fn show(report: &VerifyReport, unread_dirs: usize, out: &mut dyn Write) -> ExitCode {
     let VerifyReport { segments, frames, bytes, problems, notes } = report;
     let mut text = format!("{segments} segment(s), {frames} record(s), {bytes} bytes\n");
     for note in notes {
@@ -293,8 +301,13 @@ fn show(report: &VerifyReport, out: &mut dyn Write) -> ExitCode {
     for problem in problems {
         text += &format!("problem: {problem}\n");
     }
+    if problems.len() > unread_dirs {
+        text += "note: for what to do, see \"Corrupt records\" in the manual\n";
+    }
     text += if problems.is_empty() {
         "the write-ahead log is whole\n"
+    } else if problems.len() == unread_dirs {
+        "not all log directories could be verified: check their mounts\n"
     } else {
         "the write-ahead log is damaged\n"
     };

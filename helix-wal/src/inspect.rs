@@ -1,6 +1,6 @@
 //! Offline tools that print and verify a log. They only read, and take no lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use crate::disk::Disk;
@@ -14,7 +14,7 @@ use crate::inventory::{self, Loss};
 use crate::record::RecordKind;
 use crate::recovered::DamagedRange;
 use crate::recovery::scan::{Item, Scan, ScannedFrame, scan};
-use crate::types::{GroupId, Lsn, SegmentId};
+use crate::types::{GroupId, LogIndex, Lsn, SegmentId};
 
 /// What to print.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -227,10 +227,36 @@ fn frame_line(frame: &ScannedFrame) -> String {
     }
 }
 
+/// A repair leaves the damaged frame in its file, and writes a copy with the same LSN to another.
+#[derive(Default)]
+struct Repairs {
+    damaged: Vec<(Option<EntryKey>, String)>,
+    copies: BTreeSet<EntryKey>,
+}
+
+type EntryKey = (GroupId, LogIndex, Lsn);
+
+fn key_of(frame: &ScannedFrame) -> EntryKey {
+    (frame.header.group, frame.header.index, frame.header.lsn)
+}
+
+impl Repairs {
+    fn settle(self, report: &mut VerifyReport) {
+        for (key, what) in self.damaged {
+            if key.is_some_and(|key| self.copies.contains(&key)) {
+                report.notes.push(format!("{what}; the entry has been repaired"));
+            } else {
+                report.problems.push(what);
+            }
+        }
+    }
+}
+
 /// Reads and verifies the whole log. Reads only; the log should not be in use.
 pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
     let (segments, others) = list(disk)?;
     let (mut report, mut gaps) = (VerifyReport::default(), Gaps::default());
+    let mut repairs = Repairs::default();
     for name in others.iter().filter(|name| matches!(name, FileName::Temporary(_))) {
         report.notes.push(format!("file {name} is an incomplete copy; the next start removes it"));
     }
@@ -240,14 +266,16 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
         let one = &inspect(disk, name)?;
         report.segments += 1;
         let whole = one.scan.frames().filter(|frame| frame.payload_valid);
+        let is_repair = one.scan.valid_header().is_some_and(|header| header.repair);
         for frame in whole {
             report.frames += 1;
+            repairs.copies.extend(is_repair.then(|| key_of(frame)));
             report.bytes += frame.header.frame_bytes();
         }
-        check_frames(one, synced_lsn, &mut report);
+        check_frames(one, synced_lsn, &mut report, &mut repairs);
         note_records(one, &mut gaps);
         match &one.directory {
-            Some(directory) => check_footer(one, directory, &mut report)?,
+            Some(directory) => check_footer(one, directory, &mut report, &mut repairs)?,
             None if one.scan.items.is_empty() => {}
             None => {
                 report
@@ -256,6 +284,7 @@ pub fn verify(disk: &dyn Disk) -> io::Result<VerifyReport> {
             }
         }
     }
+    repairs.settle(&mut report);
     for DamagedRange { group, first, last } in gaps.missing() {
         report.problems.push(format!("no segment has the entries {first} to {last} of group {group}"));
     }
@@ -298,7 +327,7 @@ fn synced_lsn(disk: &dyn Disk, name: FileName) -> io::Result<Lsn> {
     })
 }
 
-fn check_frames(one: &Inspected, synced_lsn: Lsn, report: &mut VerifyReport) {
+fn check_frames(one: &Inspected, synced_lsn: Lsn, report: &mut VerifyReport, repairs: &mut Repairs) {
     let id = one.id;
     match one.scan.header {
         HeaderFound::OtherVersion(version) => {
@@ -311,33 +340,42 @@ fn check_frames(one: &Inspected, synced_lsn: Lsn, report: &mut VerifyReport) {
     }
     if let Some(directory) = &one.directory {
         for damage in &directory.damage {
-            report.problems.push(format!(
+            let what = format!(
                 "segment {id} position {}: found damaged up to {} by an earlier start ({})",
                 damage.from,
                 damage.to,
                 affected(damage)
-            ));
+            );
+            let frame = one
+                .scan
+                .frames()
+                .find(|it| (it.position, it.position + it.header.frame_bytes()) == (damage.from, damage.to));
+            repairs.damaged.push((frame.map(key_of), what));
         }
     }
     let mut last_lsn = one.scan.valid_header().map_or(Lsn(0), |header| header.first_lsn.previous());
     for item in one.items() {
-        let (what, lsn) = match item {
+        let (what, lsn, key) = match item {
             Item::Frame(frame) => {
                 last_lsn = frame.header.lsn;
                 if frame.payload_valid {
                     continue;
                 }
-                (format!("segment {id}: the payload of {} is damaged", name_of(frame)), last_lsn)
+                (
+                    format!("segment {id}: the payload of {} is damaged", name_of(frame)),
+                    last_lsn,
+                    Some(key_of(frame)),
+                )
             }
             Item::Gap { from, to } => {
-                (format!("segment {id} position {from}: unreadable up to {to}"), last_lsn.next())
+                (format!("segment {id} position {from}: unreadable up to {to}"), last_lsn.next(), None)
             }
         };
         if one.directory.is_some() {
             // The footer check reports it if the index needs this frame.
             report.notes.push(format!("{what}; it may never have been complete"));
         } else if lsn <= synced_lsn {
-            report.problems.push(what);
+            repairs.damaged.push((key, what));
         } else {
             report.notes.push(format!("{what}; it had not been synced"));
         }
@@ -350,7 +388,12 @@ fn name_of(frame: &ScannedFrame) -> String {
 }
 
 /// Checks the footer against the frames.
-fn check_footer(one: &Inspected, directory: &Directory, report: &mut VerifyReport) -> io::Result<()> {
+fn check_footer(
+    one: &Inspected,
+    directory: &Directory,
+    report: &mut VerifyReport,
+    repairs: &mut Repairs,
+) -> io::Result<()> {
     let id = one.id;
     let whole = one.scan.frames().filter(|frame| frame.payload_valid);
     let positions: BTreeMap<u64, &FrameHeader> = whole.map(|frame| (frame.position, &frame.header)).collect();
@@ -371,10 +414,11 @@ fn check_footer(one: &Inspected, directory: &Directory, report: &mut VerifyRepor
                     && EntryMeta::of(header, entry.position) == *entry
             });
             if !fits {
-                report.problems.push(format!(
+                let what = format!(
                     "segment {id}: the index says that group {} index {index} is at {}, and no whole frame of it is there",
                     run.group, entry.position
-                ));
+                );
+                repairs.damaged.push((Some((run.group, LogIndex(index), entry.lsn)), what));
             }
         }
     }

@@ -471,3 +471,20 @@ fn entries_without_index_entries_and_headers_are_repaired() {
     let (wal, _) = open_with(&disk, false, 1 << 16);
     assert_eq!(read(&wal), records, "and stay");
 }
+
+#[test]
+fn verify_counts_damage_only_while_it_has_no_whole_repair() {
+    for closed in [true, false] {
+        let disk = log(closed);
+        let problems = || inspect::verify(&disk).unwrap().problems;
+        damage_payload(&disk, 1, 20);
+        damage_header(&disk, 3, 15);
+        assert!(!problems().is_empty());
+        let (wal, _) = open(&disk, true);
+        assert_eq!(repair_all(&wal).unwrap(), []);
+        wal.close().unwrap();
+        assert_eq!(problems(), [""; 0], "{closed}");
+        damage_payload(&disk, 1, 20);
+        assert!(problems().len() >= 2, "the entry and its repair");
+    }
+}

@@ -51,6 +51,12 @@ pub(crate) fn look(directory: &dyn Disk) -> io::Result<Found> {
     })
 }
 
+/// Whether this is a secondary log directory of some node.
+#[must_use]
+pub fn is_secondary(directory: &dyn Disk) -> bool {
+    matches!(look(directory), Ok(Found::Secondary { .. }))
+}
+
 fn mark(directory: &dyn Disk) -> io::Result<u64> {
     let [even, odd] = MARK_FILES.map(|name| NoteFile::read(directory, name));
     Ok(even?.into_iter().chain(odd?).max().unwrap_or(0))

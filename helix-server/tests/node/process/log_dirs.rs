@@ -143,7 +143,9 @@ async fn stored_directories_open_and_a_missing_one_is_named_everywhere() {
     server.tar("-xzf");
     server.start("ab").await.stop();
     assert_has(verify(&server.path('a')).ok(), "/b: ");
+    assert_has(verify(&server.path('b')).ok(), "only a secondary");
     fs::rename(server.path('b'), server.path('c')).unwrap();
+    assert_has(verify(&server.path('a')).out, "check their mounts");
     for ran in [verify(&server.path('a')), run(&mut server.command(&["doctor"], "ab"), "")] {
         assert!(!ran.succeeded && ran.out.contains("not there"), "{ran:?}");
     }
