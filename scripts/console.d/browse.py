@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlparse
 
+import administration
 import changes
 import cluster_pages
 import consumers
@@ -46,6 +47,11 @@ WITH_CONSUMERS: list[Callable[[User], None]] = [
     cluster_pages.watch_a_move,
     cluster_pages.keep_selection_scrolling_and_focus,
     cluster_pages.task_see_what_changed_in_a_schema,
+    administration.register_check_and_delete_schemas,
+    administration.set_and_delete_quotas,
+    administration.change_settings_of_nodes_and_groups,
+    administration.see_tiered_sizes_and_empty_a_topic,
+    administration.hear_of_a_failure_after_closing_its_dialog,
     cluster_pages.use_a_phone,
     consumers.see_who_holds_the_messages_of_a_share_group,
     consumers.abort_a_transaction,
@@ -55,6 +61,7 @@ OUTAGES: list[Callable[[User], None]] = [
     cluster_pages.task_see_when_a_node_was_down,
     cluster_pages.lose_the_node_of_the_page,
     cluster_pages.lose_two_nodes,
+    administration.lack_the_acls,
 ]
 
 

@@ -75,6 +75,8 @@ class Cluster:
         self.kafka, self.peers, self.http = (ports[at::3] for at in range(3))
         self.registry = Registry(registry)
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.more_settings: list[str] = []
+        (directory / "store").mkdir()
 
     def url(self, node: int) -> str:
         return f"http://127.0.0.1:{self.http[node - 1]}"
@@ -94,6 +96,8 @@ class Cluster:
             "default.replication.factor=3",
             "num.partitions=3",
             "group.initial.rebalance.delay.ms=0",
+            "log.retention.check.interval.ms=1s",
+            *self.more_settings,
         ]
         for node in nodes:
             data = self.directory / str(node)
@@ -104,6 +108,7 @@ class Cluster:
                     [self.server, "--node-id", str(node), "--set", dirs, "--peers", peers]
                     + ["--listen", f"127.0.0.1:{self.kafka[node - 1]}"]
                     + ["--http-listen", f"127.0.0.1:{self.http[node - 1]}", "--rack", "abc"[node - 1]]
+                    + ["--remote-store", f"file://{self.directory}/store"]
                     + [word for setting in settings for word in ("--set", setting)],
                     stdout=log,
                     stderr=log,
@@ -123,9 +128,9 @@ class Cluster:
                 time.sleep(0.1)  # a node can only be asked
         sys.exit(f"node {node} is not ready:\n{self.log(node)[-3000:]}")
 
-    def command(self, *words: str) -> None:
+    def command(self, *words: str) -> str:
         run = [self.server, *words, "--bootstrap", self.bootstrap()]
-        subprocess.run(run, check=True, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        return subprocess.check_output(run, stdin=subprocess.DEVNULL, text=True)
 
     def kill(self, *nodes: int) -> None:
         for node in nodes:

@@ -21,6 +21,9 @@ PAGES = [
     "#/disks",
     "#/events",
     "#/access",
+    "#/quotas",
+    "#/nodes/2",
+    "#/groups/billing/settings",
 ]
 PHONE_WIDTH = 360
 
@@ -59,7 +62,7 @@ def sort_topics_by_size_and_traffic(user: User) -> None:
     with repeating(0.1, lambda: writer.write(0, load)):
         user.button("Written").click()
         expect(first).to_have_text("live")
-    user.button("On disk").click()
+    user.button("Size").click()
     expect(first).to_have_text("avro")
 
 
@@ -80,10 +83,11 @@ def watch_a_move(user: User) -> None:
     user.cluster.command(*throttle, "helix.move.bytes.per.second=10KiB")
     user.cluster.command("topics", "alter", "growing", "--replication-factor", "3", "--no-wait")
     user.go("")
-    user.see(re.compile(r"Moving 1 partition\. Left to copy: [\d.]+\sMiB\. Time left: about"), "#activity")
+    progress = re.compile(r"Reassigning 1 partition\. Left to copy: [\d.]+\sMiB\. Time left: about")
+    user.see(progress, "#activity")
     expect(user.row("activity", "growing-0")).to_contain_text("the copy on node")
     user.go("#/topics/growing")
-    user.see(re.compile(r"0 moving.*from \d to \d, \d, \d"), "#partitions")
+    user.see(re.compile(r"0 reassigning.*from \d to \d, \d, \d"), "#partitions")
     user.go("")
     user.see("growing-0", "#activity")
     user.cluster.command(*throttle, "helix.move.bytes.per.second=100MiB")
@@ -169,10 +173,10 @@ def lose_the_node_of_the_page(user: User) -> None:
 
 def lose_two_nodes(user: User) -> None:
     user.go("")
-    user.see("metadata leader", "#nodes")
+    user.see("active controller", "#nodes")
     user.cluster.kill(2, 3)
     expect(user.alarms()).to_contain_text("reaches no majority")
-    expect(user.page.locator("#nodes")).not_to_contain_text("metadata leader")
+    expect(user.page.locator("#nodes")).not_to_contain_text("active controller")
     user.see(re.compile("Behind committed offsets:?no data"), ".graphs")
     user.link("Groups").click()
     user.see("What it shows may be old or incomplete", "#cut-off")

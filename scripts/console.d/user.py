@@ -40,6 +40,14 @@ class User:
         """The one in the top dialog, if there is one."""
         return self.page.get_by_role("button", name=name, exact=True).last
 
+    def press(self, *names: str) -> None:
+        for name in names:
+            self.button(name).click()
+
+    def agree(self, title: str, action: str) -> None:
+        """Waits for a dialog, and confirms it."""
+        self.page.get_by_role("dialog", name=title).get_by_role("button", name=action, exact=True).click()
+
     def field(self, label: str) -> Locator:
         return self.page.get_by_label(re.compile(f"^{re.escape(label)}")).last
 

@@ -104,6 +104,12 @@ pub(crate) fn offsets_reset(
     log!(client, "offsets of a consumer group reset", consumer_group = shortened(group), topic, offsets);
 }
 
+/// Logs what a user of the console has changed in the schema registry.
+pub(crate) fn schemas_changed(services: &Services, session: &Session, subject: &str, changed: &str) {
+    let client = Client { session, services };
+    log!(client, "schema registry changed", subject = shortened(subject), changed);
+}
+
 /// Logs a topic that a client has created by asking for its metadata.
 pub(super) fn created_on_use(context: &Context, topic: &str, partitions: i32) {
     let client = Client { session: &context.session, services: &context.services };

@@ -17,15 +17,25 @@ impl Cluster {
         tag: i32,
         topics: &[&Topic],
     ) -> BTreeMap<TopicPartition, T> {
+        self.reports_and_leaders(tag, topics).await.0
+    }
+
+    /// Also returns the leaders that have answered.
+    pub(crate) async fn reports_and_leaders<T: DeserializeOwned>(
+        &mut self,
+        tag: i32,
+        topics: &[&Topic],
+    ) -> (BTreeMap<TopicPartition, T>, Vec<i32>) {
         let mut led: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
         for topic in topics {
             for (leader, index) in topic.partitions.iter().filter_map(|it| Some((it.leader?, it.index))) {
                 led.entry(leader).or_default().entry(&topic.name).or_default().push(index);
             }
         }
-        let mut reports = BTreeMap::new();
+        let (mut reports, mut leaders) = (BTreeMap::new(), Vec::new());
         for (node, topics) in led {
             let Ok(response) = self.node(node, &request(tag, topics), 2..=4).await else { continue };
+            leaders.extend((response.error_code == 0).then_some(node));
             for topic in response.results.iter().flat_map(|disk| &disk.topics) {
                 reports.extend(topic.partitions.iter().filter_map(|partition| {
                     let report = serde_json::from_slice(partition.unknown_tagged_fields.get(&tag)?).ok()?;
@@ -33,7 +43,7 @@ impl Cluster {
                 }));
             }
         }
-        reports
+        (reports, leaders)
     }
 }
 

@@ -124,14 +124,8 @@ pub(super) async fn delete_user(viewer: &Viewer, old: &OldUser) -> Result<Vec<St
 /// Refuses a change that a users file would override. A node that is down only causes a warning: it must not
 /// keep an administrator from withdrawing access.
 async fn check_user(viewer: &Viewer, user: &str) -> Result<Vec<String>, Refusal> {
-    viewer.check_changes()?;
+    viewer.check_administration("users", "users")?;
     viewer.check(Operation::Alter, ResourceKind::Cluster, CLUSTER)?;
-    // Visitors who have no access over Kafka could give themselves a login.
-    if viewer.broker().config().console_open {
-        return Err(Refusal::denied(
-            "with helix.console.open, the console doesn't change users: use helix-server users",
-        ));
-    }
     let named = vec![UserName::default().with_name(user.to_owned().into())];
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(named));
     let mut warnings = Vec::new();

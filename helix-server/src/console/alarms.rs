@@ -99,7 +99,7 @@ impl Findings {
             let names = self.without_leader.names();
             let advice =
                 format!("Clients can't read or write {names}. Start the nodes that hold their replicas.");
-            add(Level::Error, title_of(&self.without_leader, ["has", "have"], "no leader"), advice);
+            add(Level::Error, title_of(&self.without_leader, ["is", "are"], "offline (no leader)"), advice);
         }
         if self.lacking_replicas.count() > 0 {
             let names = self.lacking_replicas.names();

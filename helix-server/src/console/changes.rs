@@ -2,32 +2,33 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
-    TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use serde::Deserialize;
 
-use super::configs::TOPIC;
 use super::question;
 use super::refusal::Refusal;
 use super::viewer::Viewer;
 use crate::config::units::plain_value;
-use crate::controller::internal_topics::{self, GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::controller::internal_topics::{self, SCHEMAS_TOPIC};
+use crate::ids::NodeId;
+use crate::security::acl::Operation;
 
 const CREATE_VERSION: i16 = 7;
 const DELETE_VERSION: i16 = 6;
-const ALTER_VERSION: i16 = 1;
+const RECORDS_VERSION: i16 = 2;
 const PARTITIONS_VERSION: i16 = 3;
 const TIMEOUT_MS: i32 = 10_000;
-/// The operations on a value of the configuration.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+/// Less than the console waits for another node.
+const FORWARDED_TIMEOUT_MS: i32 = 4000;
+const HIGH_WATERMARK: i64 = -1;
 
 fn name(topic: &str) -> TopicName {
     TopicName(StrBytes::from_string(topic.to_owned()))
@@ -76,7 +77,7 @@ pub(super) struct OldTopic {
 }
 
 pub(super) async fn delete_topic(viewer: &Viewer, old: &OldTopic) -> Result<(), Refusal> {
-    check_topic(viewer, &old.topic)?;
+    viewer.check_changes_of(&old.topic)?;
     let topic = DeleteTopicState::default().with_name(Some(name(&old.topic)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = viewer.call(DELETE_VERSION, &request).await?;
@@ -84,40 +85,54 @@ pub(super) async fn delete_topic(viewer: &Viewer, old: &OldTopic) -> Result<(), 
     Refusal::check(deleted.error_code, deleted.error_message.as_deref())
 }
 
-/// New values for the configuration of a topic. `None` stands for the cluster's default.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NewConfigs {
-    topic: String,
-    #[serde(deserialize_with = "question::short_map")]
-    configs: BTreeMap<String, Option<String>>,
-    /// Only checks them.
-    #[serde(default)]
-    preview: bool,
+/// Deletes all records of a topic. Its settings and offsets stay.
+pub(super) async fn empty_topic(viewer: &Viewer, old: &OldTopic) -> Result<(), Refusal> {
+    viewer.check_changes_of(&old.topic)?;
+    let topic = viewer.topic(Operation::Delete, &old.topic)?;
+    if topic.is_mirror() || topic.name == SCHEMAS_TOPIC {
+        return Err(Refusal::invalid("the console doesn't empty mirrors, or the topic of a schema registry"));
+    }
+    if !internal_topics::config_of(&topic, &viewer.broker().config()).deletes {
+        return Err(Refusal::invalid(
+            "to empty a compacted topic, add delete to its cleanup.policy. Remove it afterwards, or \
+             retention will delete old keys",
+        ));
+    }
+    // Nothing is deleted unless all leaders can be asked.
+    let mut led = BTreeMap::<NodeId, Vec<i32>>::new();
+    for (number, partition) in (0..).zip(&topic.partitions) {
+        let offline = || {
+            Refusal::unavailable(format!(
+                "partition {number} is offline, so nothing was deleted: start its replicas"
+            ))
+        };
+        led.entry(viewer.broker().live_leader(partition.group).ok_or_else(offline)?)
+            .or_default()
+            .push(number);
+    }
+    led.keys().try_for_each(|node| viewer.check_reach(*node))?;
+    let deletions = led.into_iter().map(|(node, numbers)| delete_records(viewer, node, &old.topic, numbers));
+    join_all(deletions).await.into_iter().collect::<Result<(), _>>().map_err(|Refusal { status, reason }| {
+        Refusal::new(status, format!("the topic may be only partly emptied, so check its offsets: {reason}"))
+    })
 }
 
-/// Returns the values as they are stored.
-pub(super) async fn alter_topic(viewer: &Viewer, new: NewConfigs) -> Result<Vec<Option<String>>, Refusal> {
-    check_topic(viewer, &new.topic)?;
-    let (mut configs, mut stored) = (Vec::new(), Vec::new());
-    for (name, value) in new.configs {
-        let value =
-            value.map(|value| plain_value(&name, value.trim())).transpose().map_err(Refusal::invalid)?;
-        stored.push(value.clone());
-        let config =
-            AlterableConfig::default().with_config_operation(if value.is_some() { SET } else { DELETE });
-        configs.push(config.with_name(name.into()).with_value(value.map(StrBytes::from)));
-    }
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(new.topic.into())
-        .with_configs(configs);
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_validate_only(new.preview);
-    let response = viewer.call(ALTER_VERSION, &request).await?;
-    let altered = response.responses.first().ok_or_else(Refusal::no_response)?;
-    Refusal::check(altered.error_code, altered.error_message.as_deref()).map(|()| stored)
+async fn delete_records(
+    viewer: &Viewer,
+    leader: NodeId,
+    topic: &str,
+    numbers: Vec<i32>,
+) -> Result<(), Refusal> {
+    let whole =
+        |number| DeleteRecordsPartition::default().with_partition_index(number).with_offset(HIGH_WATERMARK);
+    let topic = DeleteRecordsTopic::default()
+        .with_name(name(topic))
+        .with_partitions(numbers.into_iter().map(whole).collect());
+    let request =
+        DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(FORWARDED_TIMEOUT_MS);
+    let response = viewer.call_on(leader, RECORDS_VERSION, &request).await?;
+    let deleted = response.topics.first().ok_or_else(Refusal::no_response)?;
+    deleted.partitions.iter().try_for_each(|it| Refusal::check(it.error_code, None))
 }
 
 /// The number of partitions that a topic should have.
@@ -132,7 +147,7 @@ pub(super) struct NewPartitions {
 }
 
 pub(super) async fn add_partitions(viewer: &Viewer, new: &NewPartitions) -> Result<(), Refusal> {
-    check_topic(viewer, &new.topic)?;
+    viewer.check_changes_of(&new.topic)?;
     let topic = CreatePartitionsTopic::default()
         .with_name(name(&new.topic))
         .with_count(new.partitions)
@@ -144,19 +159,4 @@ pub(super) async fn add_partitions(viewer: &Viewer, new: &NewPartitions) -> Resu
     let response = viewer.call(PARTITIONS_VERSION, &request).await?;
     let grown = response.results.first().ok_or_else(Refusal::no_response)?;
     Refusal::check(grown.error_code, grown.error_message.as_deref())
-}
-
-/// Refuses to change an internal topic, on which all groups or all transactions depend.
-fn check_topic(viewer: &Viewer, topic: &str) -> Result<(), Refusal> {
-    viewer.check_changes()?;
-    let is_internal = match viewer.sees_topic(topic) {
-        true => viewer.image.topic_named(topic).is_some_and(|topic| internal_topics::is_coordinated(topic)),
-        false => [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic),
-    };
-    if is_internal {
-        return Err(Refusal::denied(format!(
-            "{topic} is an internal topic, which the console doesn't change: use helix-server topics if you must"
-        )));
-    }
-    Ok(())
 }

@@ -11,6 +11,7 @@ use super::viewer::Viewer;
 use crate::ids::NodeId;
 use crate::net::direct::{DirectError, OVER_QUOTA};
 use crate::peers::codec::user_call::UserRequest;
+use crate::peers::hello::Protocol;
 use crate::wire::guard::responses::{Guarded, decode_body, take_header};
 
 /// How long another node may take to respond.
@@ -51,6 +52,20 @@ impl Viewer {
             let host = self.image.broker(node).map_or("an unknown host", |broker| &broker.host);
             Refusal::unavailable(format!("only node {node} on {host} has this: open its console"))
         })
+    }
+
+    /// Refuses a node that can't be asked about its settings, or to delete records.
+    pub(super) fn check_reach(&self, node: NodeId) -> Result<(), Refusal> {
+        let reason = match self.image.broker(node) {
+            _ if node == self.node() => return Ok(()),
+            None => return Err(Refusal::unknown(format!("there is no node {node}"))),
+            _ if !self.broker().is_running(node) => "is down: start it first",
+            _ if self.broker().parts.cluster.is_older(node, Protocol::ADMINISTRATION) => {
+                "runs an earlier release: upgrade it, or use helix-server configs or topics delete-records"
+            }
+            _ => return Ok(()),
+        };
+        Err(Refusal::unavailable(format!("node {node} {reason}")))
     }
 
     async fn forward<Q: Guarded>(

@@ -59,11 +59,11 @@ pub(super) fn rows(events: Vec<Event>, with_changes: bool, sees_topic: impl Fn(&
             }
             Happening::Healing(other) => (
                 Kind::Node,
-                format!("Healing began for node {other}"),
+                format!("Re-replication began for node {other}"),
                 "Other nodes take its replicas.".to_owned(),
             ),
             Happening::LeadsMetadata => {
-                (Kind::Election, format!("Node {node} became the metadata leader"), String::new())
+                (Kind::Election, format!("Node {node} became the active controller"), String::new())
             }
             Happening::Elected(count, names) => {
                 let title = format!("Node {node} became the leader of {}", plural(count, "partition"));

@@ -52,10 +52,11 @@ impl GivenUp {
     }
 
     pub(super) fn alarm(&self, viewer: &Viewer) -> Option<Alarm> {
-        let advice = "They have reached the limit of deliveries within the last hour. Find the cause, and send them again.";
+        let advice = "They have reached the delivery count limit within the last hour. Find the cause, \
+                      and send them again.";
         self.runs
             .first()
             .filter(|it| viewer.broker().env().unix_ms() - it.time_ms < ALARM_MS)
-            .map(|_| Alarm::new(Level::Warning, "Messages were given up".to_owned(), advice.to_owned()))
+            .map(|_| Alarm::new(Level::Warning, "Messages were archived".to_owned(), advice.to_owned()))
     }
 }

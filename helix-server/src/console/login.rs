@@ -116,7 +116,7 @@ impl Console {
             let Some(services) = self.services.get().and_then(Weak::upgrade) else { return Ok(()) };
             match Viewer::new(services, user, from).may(Operation::Describe, ResourceKind::Cluster, CLUSTER) {
                 true => Ok(()),
-                false => Err(Refusal::denied("metrics need the right to describe the cluster")),
+                false => Err(Refusal::denied("metrics need the ACL Describe on the cluster")),
             }
         };
         let refusal = allowed.await.err()?;

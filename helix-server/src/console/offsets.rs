@@ -43,7 +43,7 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 /// A replica on this node that knows what is committed.
 pub(super) fn local(viewer: &Viewer, group: GroupId) -> Option<Arc<PartitionView>> {
     let view = viewer.broker().partition(group)?;
-    (view.leadership().serving || view.is_following()).then_some(view)
+    view.is_current().then_some(view)
 }
 
 /// The node that can serve a partition: this one if possible, else the leader.

@@ -24,7 +24,9 @@ pub(super) enum Order {
     #[default]
     Name,
     Messages,
+    /// With object storage, and without.
     Size,
+    Disk,
     Written,
     Read,
     Lag,

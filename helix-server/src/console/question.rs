@@ -17,14 +17,14 @@ use super::refusal::Refusal;
 pub(super) const SHORT_BYTES: usize = 16 << 10;
 /// Enough for an offset in each partition of a topic.
 const LONG_BYTES: usize = 512 << 10;
-/// For a message to write.
+/// For a message to write, or a schema.
 const MESSAGE_BYTES: usize = 2 << 20;
 const RECEIVE_TIME: Duration = Duration::from_secs(10);
 /// The most headers or settings. Each takes far more memory than its text.
 const MAX_ENTRIES: usize = 10_000;
 
 pub(super) fn max_bytes(call: &str) -> usize {
-    if call == "produce" { MESSAGE_BYTES } else { LONG_BYTES }
+    if ["produce", "check-schema", "register-schema"].contains(&call) { MESSAGE_BYTES } else { LONG_BYTES }
 }
 
 pub(super) fn is_short(body: &Body) -> bool {

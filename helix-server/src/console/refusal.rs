@@ -4,6 +4,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kafka_protocol::ResponseError;
 
+use crate::schemas::rest::RestError;
+
 /// A reason may quote the question, and its response takes no turn.
 const MAX_REASON_CHARS: usize = 8 << 10;
 
@@ -47,6 +49,14 @@ impl Refusal {
         Self::unavailable("the node's response is incomplete: try again")
     }
 
+    /// For a change that another node may have got.
+    pub(super) fn after_sending(self) -> Self {
+        if !self.status.is_server_error() {
+            return self;
+        }
+        Self { reason: format!("{}. The change may or may not have been made", self.reason), ..self }
+    }
+
     pub(super) fn no_leader() -> Self {
         Self::unavailable("there is no leader at the moment")
     }
@@ -81,6 +91,12 @@ impl Refusal {
 impl From<(StatusCode, String)> for Refusal {
     fn from((status, reason): (StatusCode, String)) -> Self {
         Self { status, reason }
+    }
+}
+
+impl From<RestError> for Refusal {
+    fn from(error: RestError) -> Self {
+        Self::new(StatusCode::from_u16(error.status()).unwrap_or(StatusCode::BAD_GATEWAY), error.message)
     }
 }
 

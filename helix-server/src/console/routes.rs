@@ -15,10 +15,12 @@ use serde::Serialize;
 use super::answer::Answer;
 use super::question::{self, SHORT_BYTES, read};
 use super::refusal::Refusal;
-use super::subjects;
 use super::turns::{Turn, Turns};
 use super::viewer::Viewer;
-use super::{Console, access, assets, changes, groups, history, messages, overview, resets, topics, writing};
+use super::{
+    Console, access, assets, changes, configs, groups, history, messages, overview, quotas, resets,
+    subject_changes, subjects, topics, writing,
+};
 use crate::ids::NodeId;
 use crate::ops::http::{Caller, Origin};
 use crate::security::principal::Principal;
@@ -109,7 +111,7 @@ impl Console {
         // The overview explains why a node does not catch up.
         if user.is_some() && call != "overview" && !self.has_caught_up.load(Ordering::Acquire) {
             return Err(Refusal::unavailable(
-                "this node can't check your rights before it has caught up with its cluster: use another node",
+                "this node can't check your ACLs before it has caught up with its cluster: use another node",
             ));
         }
         let viewer = Arc::new(Viewer::new(services, user.unwrap_or_default(), from));
@@ -156,6 +158,9 @@ impl Console {
             "group" => Answer::of(&groups::show(viewer, &read(body)?).await?),
             "subjects" => Answer::of(&subjects::list(viewer, &read(body)?).await?),
             "subject" => Answer::of(&subjects::show(viewer, &read(body)?).await?),
+            "schema-defaults" => Answer::of(&subjects::defaults(viewer).await?),
+            "settings" => Answer::of(&configs::show(viewer, read(body)?).await?),
+            "quotas" => Answer::of(&quotas::list(viewer, &read(body)?)?),
             "users" => Answer::of(&access::users(viewer, &read(body)?)?),
             "acls" => Answer::of(&access::acls(viewer, &read(body)?)?),
             // The futures of changes would make that of every question large.
@@ -166,7 +171,8 @@ impl Console {
     async fn change(&self, call: &str, viewer: &Viewer, body: &[u8]) -> Result<Answer, Refusal> {
         match call {
             "create-topic" => Answer::of(&changes::create_topic(viewer, read(body)?).await?),
-            "alter-topic" => Answer::of(&changes::alter_topic(viewer, read(body)?).await?),
+            "empty-topic" => Answer::of(&changes::empty_topic(viewer, &read(body)?).await?),
+            "alter-topic" | "alter-settings" => Answer::of(&configs::alter(viewer, read(body)?).await?),
             "add-partitions" => Answer::of(&changes::add_partitions(viewer, &read(body)?).await?),
             "delete-topic" => Answer::of(&changes::delete_topic(viewer, &read(body)?).await?),
             "produce" => Answer::of(&writing::produce(&self.readers, viewer, read(body)?).await?),
@@ -178,6 +184,13 @@ impl Console {
             "delete-user" => Answer::of(&access::delete_user(viewer, &read(body)?).await?),
             "create-acl" => Answer::of(&access::create_acl(viewer, read(body)?).await?),
             "delete-acl" => Answer::of(&access::delete_acl(viewer, read(body)?).await?),
+            "set-quota" => Answer::of(&quotas::alter(viewer, read(body)?).await?),
+            "check-schema" => Answer::of(&subject_changes::check(viewer, &read(body)?).await?),
+            "register-schema" => Answer::of(&subject_changes::register(viewer, &read(body)?).await?),
+            "delete-schema" => Answer::of(&subject_changes::delete(viewer, &read(body)?).await?),
+            "set-compatibility" => {
+                Answer::of(&subject_changes::set_compatibility(viewer, &read(body)?).await?)
+            }
             _ => Err(Refusal::unknown(format!("there is no question {call:?}"))),
         }
     }

@@ -1,22 +1,51 @@
 //! The subjects of the built-in schema registry, and their versions.
 
-use axum::http::StatusCode;
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tokio::time::timeout;
 
 use super::pages::{Page, Wanted};
 use super::refusal::Refusal;
 use super::viewer::Viewer;
+use crate::controller::internal_topics::SCHEMAS_TOPIC;
+use crate::ordered::OrderBy;
+use crate::schemas::names::{split, topic_of};
 use crate::schemas::rest::{RestRequest, encoded};
+
+/// The page of a topic shows the rest without the registry.
+const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_OF_TOPIC: usize = 50;
 
 type Json = Box<RawValue>;
 
 async fn ask<T: DeserializeOwned>(viewer: &Viewer, path: &str, body: &str) -> Result<T, Refusal> {
-    let response = viewer.ask_registry(RestRequest::new("GET", path, body)).await;
-    response.read().map_err(|it| {
-        Refusal::new(StatusCode::from_u16(it.status()).unwrap_or(StatusCode::BAD_GATEWAY), it.message)
-    })
+    Ok(viewer.ask_registry(RestRequest::new("GET", path, body)).await.read()?)
+}
+
+/// The subjects that are named after a topic, in any context; `None` if the registry doesn't tell.
+pub(super) async fn of_topic(viewer: &Viewer, topic: &str) -> Option<Vec<String>> {
+    if !viewer.image.topic_named(SCHEMAS_TOPIC).is_some_and(|it| it.is_registry() || it.is_mirror()) {
+        return Some(Vec::new());
+    }
+    let path = format!("/subjects?subjectPrefix={}", encoded(&format!(":*:{topic}-")));
+    let names: Vec<String> = timeout(PATIENCE, ask(viewer, &path, "")).await.ok()?.ok()?;
+    let mut names = Vec::from_iter(names.into_iter().filter(|it| is_named_after(it, topic)));
+    names.order_by_key(|it| topic_of(it) != Some(topic));
+    names.truncate(MAX_OF_TOPIC);
+    Some(names)
+}
+
+/// `TOPIC-key`, `TOPIC-value` or `TOPIC-RECORD`. The name of a record has no hyphen.
+fn is_named_after(subject: &str, topic: &str) -> bool {
+    split(subject).1.rsplit_once('-').is_some_and(|(first, _)| first == topic)
+}
+
+/// The settings of subjects that have none of their own.
+pub(super) async fn defaults(viewer: &Viewer) -> Result<Json, Refusal> {
+    ask(viewer, "/config", "").await
 }
 
 pub(super) async fn list(viewer: &Viewer, wanted: &Wanted) -> Result<Page<Json>, Refusal> {

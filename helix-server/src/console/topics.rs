@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alarms::Alarm;
-use super::configs::{self, Config};
+use super::configs::{self, Config, Resource};
 use super::health::Nodes;
 use super::log_dirs::{self, LogDirRow};
 use super::pages::{Order, Page, Wanted};
 use super::refusal::Refusal;
-use super::transactions;
-use super::usage::ClusterUse;
+use super::usage::{ClusterUse, may_be_tiered};
 use super::viewer::Viewer;
+use super::{subjects, transactions};
 use crate::controller::image::TopicImage;
 use crate::controller::internal_topics;
 use crate::ids::NodeId;
@@ -38,6 +38,9 @@ pub(super) struct TopicRow {
     /// The size of one replica of each partition, and that of all.
     bytes: Option<u64>,
     disk_bytes: Option<u64>,
+    /// What object storage has, once for all replicas, and the partitions that this lacks.
+    remote_bytes: Option<u64>,
+    unknown_remote: usize,
     rates: Option<Rates>,
     /// Partitions without a current replica that reports, which may have more than `records` and `bytes`
     /// count.
@@ -59,7 +62,8 @@ fn rows(viewer: &Viewer, usage: &ClusterUse, wanted: &Wanted) -> Page<TopicRow> 
     let mut rows: Vec<TopicRow> = named.map(|topic| row(usage, &nodes, topic, sees_cluster)).collect();
     let weight = |row: &TopicRow| match wanted.sort {
         Order::Messages => row.records as f64,
-        Order::Size => row.disk_bytes.unwrap_or(0) as f64,
+        Order::Size => (row.disk_bytes.unwrap_or(0) + row.remote_bytes.unwrap_or(0)) as f64,
+        Order::Disk => row.disk_bytes.unwrap_or(0) as f64,
         Order::Written => row.rates.map_or(0.0, |rates| rates.bytes_in),
         Order::Read => row.rates.map_or(0.0, |rates| rates.bytes_out),
         Order::Name | Order::Lag => 0.0,
@@ -80,7 +84,7 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
         replicas: topic.partitions.first().map_or(0, |first| first.replicas.len()),
         ..TopicRow::default()
     };
-    let (mut bytes, mut disk_bytes, mut leaders) = (0, 0, Vec::new());
+    let (mut bytes, mut disk_bytes, mut remote_bytes, mut leaders) = (0, 0, 0, Vec::new());
     for partition in &topic.partitions {
         let (health, used) = (nodes.health(partition), usage.partitions.get(&partition.group));
         leaders.extend(health.leader);
@@ -88,12 +92,16 @@ fn row(usage: &ClusterUse, nodes: &Nodes<'_>, topic: &TopicImage, sees_cluster: 
         row.lacking_replicas += usize::from(health.lacks_replicas());
         row.unknown += usize::from(!used.is_some_and(|used| used.best.is_current));
         row.unknown_replicas += health.replicas.saturating_sub(used.map_or(0, |used| used.replicas));
+        let remote = used.and_then(|used| used.remote(topic));
+        remote_bytes += remote.map_or(0, |it| it.bytes);
+        row.unknown_remote += usize::from(sees_cluster && remote.is_none() && may_be_tiered(topic));
         let Some(used) = used else { continue };
         row.has_gaps |= used.best.has_gaps;
         row.records += (used.best.newest - used.best.oldest).max(0);
         (bytes, disk_bytes) = (bytes + used.best.bytes, disk_bytes + used.disk_bytes);
     }
     if sees_cluster {
+        row.remote_bytes = Some(remote_bytes);
         (row.bytes, row.disk_bytes, row.rates) =
             (Some(bytes), Some(disk_bytes), usage.rates(&topic.name, &leaders));
     }
@@ -114,7 +122,7 @@ pub(super) struct Disks {
 pub(super) async fn disks(viewer: &Viewer, wanted: Wanted) -> Result<Disks, Refusal> {
     viewer.check_cluster()?;
     let usage = ClusterUse::ask(viewer).await;
-    let topics = rows(viewer, &usage, &Wanted { sort: Order::Size, ..wanted });
+    let topics = rows(viewer, &usage, &Wanted { sort: Order::Disk, ..wanted });
     let reporting = usage.disks.iter().filter(|it| it.1.is_some());
     let all =
         futures_util::future::join_all(Vec::from_iter(reporting.map(|it| log_dirs::of(viewer, *it.0)))).await;
@@ -144,6 +152,8 @@ pub(super) struct Topic {
     configs_problem: Option<String>,
     /// Transactions that hold up its consumers.
     alarms: Vec<Alarm>,
+    /// `None` if the registry doesn't answer.
+    subjects: Option<Vec<String>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -157,6 +167,7 @@ struct PartitionRow {
     /// Offsets of the first record and after the last one, if a current replica tells.
     oldest: Option<i64>,
     newest: Option<i64>,
+    /// Of one replica, with what only object storage has.
     bytes: Option<u64>,
     /// That of this node's replica.
     compaction: Option<CompactionReport>,
@@ -166,8 +177,9 @@ struct PartitionRow {
 /// One topic.
 pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<Topic, Refusal> {
     let topic = viewer.topic(Operation::Describe, &question.topic)?;
-    let (configs, alarms, usage) = tokio::join!(
-        configs::of_topic(viewer, &topic.name),
+    let (configs, subjects, alarms, usage) = tokio::join!(
+        configs::show(viewer, Resource::Topic(topic.name.clone())),
+        subjects::of_topic(viewer, &topic.name),
         transactions::alarms(viewer, |name| name == topic.name),
         ClusterUse::ask(viewer),
     );
@@ -179,8 +191,8 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
     let list = numbers.map(|number| {
         let partition = &topic.partitions[number];
         let health = nodes.health(partition);
-        let best =
-            usage.partitions.get(&partition.group).map(|used| used.best).filter(|best| best.is_current);
+        let used = usage.partitions.get(&partition.group).filter(|used| used.best.is_current);
+        let best = used.map(|used| used.best);
         let view = viewer.broker().partition(partition.group).filter(|_| sees_cluster);
         PartitionRow {
             partition: number,
@@ -194,7 +206,9 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
             in_sync: health.in_sync,
             oldest: best.map(|best| best.oldest),
             newest: best.map(|best| best.newest),
-            bytes: best.filter(|_| sees_cluster).map(|best| best.bytes),
+            bytes: used
+                .filter(|_| sees_cluster)
+                .and_then(|it| Some(it.best.bytes + it.remote(&topic)?.trimmed_bytes)),
             compaction: view.and_then(|view| dirt::report(viewer.broker().wal(&view), &view, level)),
             tiering: tiers.get(&partition.group).cloned(),
         }
@@ -205,5 +219,6 @@ pub(super) async fn show(viewer: &Viewer, question: &TopicQuestion) -> Result<To
         configs_problem: configs.as_ref().err().map(|refusal| refusal.reason.clone()),
         configs: configs.unwrap_or_default(),
         alarms,
+        subjects,
     })
 }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, HashMap};
 use helix_raft::GroupId;
 
 use super::viewer::Viewer;
+use crate::config::tiering::ENABLE;
+use crate::controller::image::TopicImage;
 use crate::ids::NodeId;
-use crate::monitor::reports::{self, DiskUse, ReplicaUse, Usage};
+use crate::monitor::reports::{self, DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
 use crate::ops::journal::Rates;
 
 /// What the nodes report of one partition.
@@ -14,9 +16,23 @@ use crate::ops::journal::Rates;
 pub(super) struct PartitionUse {
     /// The replica that has got furthest.
     pub(super) best: ReplicaUse,
+    /// That of the same replica; `None` if its release doesn't tell.
+    remote: Option<RemoteUse>,
     /// The size of all replicas, and their number.
     pub(super) disk_bytes: u64,
     pub(super) replicas: usize,
+}
+
+impl PartitionUse {
+    /// `None` if that is unknown.
+    pub(super) fn remote(&self, topic: &TopicImage) -> Option<RemoteUse> {
+        self.remote.or_else(|| (!may_be_tiered(topic)).then(RemoteUse::default))
+    }
+}
+
+/// The history stays when tiering is turned off.
+pub(super) fn may_be_tiered(topic: &TopicImage) -> bool {
+    topic.configs.contains_key(ENABLE)
 }
 
 #[derive(Debug, Default)]
@@ -32,21 +48,23 @@ impl ClusterUse {
     pub(super) async fn ask(viewer: &Viewer) -> Self {
         let mut all = Self::default();
         for (node, usage) in reports::usage(&viewer.services).await {
-            all.disks.insert(node, usage.as_ref().and_then(|usage| usage.disk));
-            if let Some(usage) = usage {
-                all.add(node, usage);
+            all.disks.insert(node, usage.as_ref().and_then(|(usage, _)| usage.disk));
+            if let Some((usage, remote)) = usage {
+                all.add(node, usage, remote);
             }
         }
         all
     }
 
-    fn add(&mut self, node: NodeId, usage: Usage) {
+    fn add(&mut self, node: NodeId, usage: Usage, remote: RemoteUsage) {
+        let remote: Option<HashMap<_, _>> = remote.map(HashMap::from_iter);
         for replica in usage.replicas {
-            let new = PartitionUse { best: replica, disk_bytes: 0, replicas: 0 };
+            let remote = remote.as_ref().map(|all| all.get(&replica.group).copied().unwrap_or_default());
+            let new = PartitionUse { best: replica, remote, disk_bytes: 0, replicas: 0 };
             let known = self.partitions.entry(replica.group).or_insert(new);
             (known.disk_bytes, known.replicas) = (known.disk_bytes + replica.bytes, known.replicas + 1);
             if (replica.is_current, replica.newest) > (known.best.is_current, known.best.newest) {
-                known.best = replica;
+                (known.best, known.remote) = (replica, remote);
             }
         }
         self.measured.extend(usage.topic_rates.is_some().then_some(node));

@@ -12,6 +12,7 @@ use crate::api::Services;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::controller::image::{ClusterImage, TopicImage};
+use crate::controller::internal_topics::{self, GROUPS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::coordinator::schema_registry::Sender;
 use crate::ids::NodeId;
 use crate::net::direct::DirectClient;
@@ -114,8 +115,7 @@ impl Viewer {
         let what =
             if kind == ResourceKind::Cluster { "the cluster".to_owned() } else { format!("topic {name}") };
         Err(Refusal::denied(format!(
-            "you don't have permission to {} {what}",
-            operation.word().to_lowercase()
+            "you don't have permission: ask an administrator for the ACL {operation:?} on {what}"
         )))
     }
 
@@ -176,5 +176,32 @@ impl Viewer {
         Err(Refusal::denied(
             "the console is read-only: set helix.console.changes=true on this node and restart it",
         ))
+    }
+
+    /// Also refuses visitors who may have no access over Kafka: they could gain it, or lock others out.
+    pub(super) fn check_administration(&self, what: &str, command: &str) -> Result<(), Refusal> {
+        self.check_changes()?;
+        if self.config.console_open {
+            return Err(Refusal::denied(format!(
+                "with helix.console.open, the console doesn't change {what}: use helix-server {command}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Also refuses to change an internal topic, on which all groups or all transactions depend.
+    pub(super) fn check_changes_of(&self, topic: &str) -> Result<(), Refusal> {
+        self.check_changes()?;
+        let is_internal = match self.sees_topic(topic) {
+            true => self.image.topic_named(topic).is_some_and(|topic| internal_topics::is_coordinated(topic)),
+            false => [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic),
+        };
+        if is_internal {
+            return Err(Refusal::denied(format!(
+                "{topic} is an internal topic, which the console doesn't change: use helix-server topics \
+                 if you must"
+            )));
+        }
+        Ok(())
     }
 }

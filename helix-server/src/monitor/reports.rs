@@ -17,7 +17,7 @@ use crate::ids::NodeId;
 use crate::levels::Level;
 use crate::ops::journal::{Excerpt, NO_COMMIT, RackRates, Rates, ReportCall, Stall};
 use crate::ordered::{CollectOrdered, OrderBy};
-use crate::partition::reader::stored_bytes;
+use crate::partition::reader::{stored_bytes, trimmed_end};
 use crate::partition::view::PartitionView;
 use crate::peers::hello::Protocol;
 use crate::versioned;
@@ -61,6 +61,17 @@ pub(crate) struct ReplicaUse {
     pub(crate) bytes: u64,
 }
 
+/// What a replica has in object storage.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct RemoteUse {
+    pub(crate) bytes: u64,
+    /// The part that its disk no longer has.
+    pub(crate) trimmed_bytes: u64,
+}
+
+/// For the replicas that have anything there; `None` from an earlier release.
+pub(crate) type RemoteUsage = Option<Vec<(GroupId, RemoteUse)>>;
+
 /// This node's encoded response; `None` if it is stopping.
 pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<u8>> {
     let broker = &services.broker;
@@ -78,11 +89,17 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<
             versioned::encode(&stalls)
         }
         ReportCall::Racks => versioned::encode(&services.journal.lock().rack_rates),
-        ReportCall::Usage => {
+        ReportCall::Usage | ReportCall::WholeUsage => {
             let (measured, topic_rates) = (Arc::clone(broker), services.journal.lock().topic_rates.clone());
             let measure = move || {
                 let replicas = replicas(&measured);
-                versioned::encode(&Usage { disk: disk(&measured, &replicas), replicas, topic_rates })
+                let usage = Usage { disk: disk(&measured, &replicas), replicas, topic_rates };
+                match call {
+                    ReportCall::WholeUsage => {
+                        versioned::encode(&(&usage, Some(remote(&measured, &usage.replicas))))
+                    }
+                    _ => versioned::encode(&usage),
+                }
             };
             broker.env().spawn_blocking(measure).await.ok()?
         }
@@ -92,7 +109,7 @@ pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<
 fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
     let of = |view: Arc<PartitionView>| ReplicaUse {
         group: view.group,
-        is_current: view.leadership().serving || view.is_following(),
+        is_current: view.is_current(),
         oldest: view.log_start(),
         newest: view.high_watermark(),
         has_gaps: view.head().exists()
@@ -103,6 +120,17 @@ fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
     let image = broker.image();
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     partitions.filter_map(|partition| broker.partition(partition.group)).map(of).collect()
+}
+
+fn remote(broker: &Broker, replicas: &[ReplicaUse]) -> Vec<(GroupId, RemoteUse)> {
+    let of = |replica: &ReplicaUse| {
+        let view = broker.partition(replica.group)?;
+        let bytes = Some(view.segments().bytes_up_to(i64::MAX)).filter(|it| *it > 0)?;
+        let trimmed = trimmed_end(broker.wal(&view), &view);
+        let trimmed_bytes = view.segments().bytes_up_to(trimmed);
+        Some((view.group, RemoteUse { bytes, trimmed_bytes }))
+    };
+    replicas.iter().filter_map(of).collect()
 }
 
 fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
@@ -163,8 +191,13 @@ pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
 }
 
 /// The disk use and the traffic of each node.
-pub(crate) async fn usage(services: &Services) -> BTreeMap<NodeId, Option<Usage>> {
-    ask_all(services, ReportCall::Usage).await
+pub(crate) async fn usage(services: &Services) -> Vec<(NodeId, Option<(Usage, RemoteUsage)>)> {
+    let of = async |node| match services.broker.parts.cluster.is_older(node, Protocol::ADMINISTRATION) {
+        true => (node, ask(services, node, ReportCall::Usage).await.map(|usage| (usage, None))),
+        false => (node, ask(services, node, ReportCall::WholeUsage).await),
+    };
+    let nodes = Vec::from_iter(services.broker.image().brokers().map(|one| one.node));
+    join_all(nodes.into_iter().map(of)).await
 }
 
 /// What leaves the rack of a node; `None` if that is unknown.

@@ -29,6 +29,9 @@ const ANSWERED: &[ApiKey] = &[
     ApiKey::DeleteGroups,
     ApiKey::DescribeLogDirs,
     ApiKey::DescribeUserScramCredentials,
+    ApiKey::DescribeConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::DeleteRecords,
 ];
 /// No request may take longer, however long its sender waits.
 const MAX_TIME: Duration = Duration::from_secs(10);

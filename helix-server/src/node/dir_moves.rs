@@ -58,10 +58,6 @@ pub(super) async fn run(broker: Arc<Broker>, found: Leftovers) {
     join(moves.keep_moving(), moves.keep_clearing()).await;
 }
 
-fn is_sound(view: &PartitionView) -> bool {
-    view.is_following() || view.leadership().serving
-}
-
 impl DirMoves {
     async fn keep_moving(&self) {
         let (dirs, mut running) = (self.broker.dirs(), FuturesUnordered::new());
@@ -100,7 +96,7 @@ impl DirMoves {
             self.cancel(group, id);
             return None;
         };
-        let view = self.broker.partition(group).filter(|it| is_sound(it))?;
+        let view = self.broker.partition(group).filter(|it| it.is_current())?;
         let is_clear = self.leftovers.lock().range((group, 0)..=(group, usize::MAX)).next().is_none();
         is_clear.then(|| (view, Arc::clone(target)))
     }
@@ -187,7 +183,7 @@ impl DirMoves {
     fn is_needless(&self, group: GroupId, leftover: &Leftover) -> bool {
         let has_readers = leftover.readers.strong_count() > 0 && leftover.since.elapsed() < READERS_TIMEOUT;
         let is_replaced = match self.broker.parts.partitions.get(group) {
-            Some(view) => is_sound(&view),
+            Some(view) => view.is_current(),
             None => self.broker.hosted().find(group).is_none(),
         };
         !has_readers && is_replaced

@@ -63,10 +63,9 @@ impl Refills {
             return by_leader;
         };
         let hosted = broker.hosted();
-        let is_sound =
-            |group| broker.partition(group).is_some_and(|it| it.is_following() || it.leadership().serving);
+        let is_filled = |group| broker.partition(group).is_some_and(|it| it.is_current());
         self.filling
-            .retain(|&group, _| hosted.find(group).is_some() && !dirs.is_offline(group) && !is_sound(group));
+            .retain(|&group, _| hosted.find(group).is_some() && !dirs.is_offline(group) && !is_filled(group));
         let is_due = |group: &GroupId| match dirs.locate(*group) {
             Location::Offline(id) => {
                 self.offline_since.get(&id).is_some_and(|since| since.elapsed() >= after)

@@ -119,6 +119,8 @@ pub(crate) enum ReportCall {
     Usage,
     /// For its [`RackRates`], if it has any. Only from level 19 on.
     Racks,
+    /// Like `Usage`, and what its replicas have in object storage. From `Protocol::ADMINISTRATION` on.
+    WholeUsage,
 }
 
 /// Entries for another node.

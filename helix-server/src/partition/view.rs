@@ -251,6 +251,11 @@ impl PartitionView {
         self.following.load(Ordering::Acquire)
     }
 
+    /// Whether it serves as the leader, or [follows](Self::is_following) one.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_following() || self.leadership().serving
+    }
+
     /// The number of in-sync replicas, according to the leader.
     pub fn in_sync(&self) -> u32 {
         self.in_sync.load(Ordering::Acquire)

@@ -42,8 +42,10 @@ impl Protocol {
     pub const STREAMS: Self = Self(13);
     /// Adds the questions about replicas whose log directory is offline or full.
     pub const LOG_DIRS: Self = Self(14);
+    /// Adds sizes in object storage, and requests about settings and deletions in the name of users.
+    pub const ADMINISTRATION: Self = Self(15);
     /// The newest version that this release knows.
-    pub const NEWEST: Self = Self::LOG_DIRS;
+    pub const NEWEST: Self = Self::ADMINISTRATION;
 }
 
 /// The format of a hello and of its response.

@@ -179,7 +179,7 @@ async fn dead_letters_wait_for_their_topic() {
     let page = answered(&cluster.node, "group", json!({"group": "workers"})).await;
     assert_eq!(page["given_up"]["runs"][0]["first"], 1);
     assert_has(page["given_up"]["configs"].to_string(), "dlq.jobs");
-    assert_has(page["alarms"].to_string(), "given up");
+    assert_has(page["alarms"].to_string(), "archived");
 }
 
 #[tokio::test]

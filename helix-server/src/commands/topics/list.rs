@@ -7,15 +7,16 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 
 use crate::client::cluster::Cluster;
 use crate::client::error::{ClientError, check};
+use crate::client::topics::{Topic, TopicPartition};
 use crate::commands::failure::Failure;
 use crate::commands::output::{Output, warn};
 use crate::commands::table::Table;
-use crate::ops::tier_report::WHOLE_SIZE_TAG;
+use crate::ops::tier_report::{TIER_TAG, TierReport, WHOLE_SIZE_TAG};
 use crate::ordered::CollectOrdered;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct ListArgs {
-    /// Also show how many bytes the replicas of each topic take on all disks
+    /// Also show how many bytes the replicas of each topic take on all disks, and its size in object storage
     #[arg(long)]
     sizes: bool,
 }
@@ -23,25 +24,45 @@ pub(super) struct ListArgs {
 impl ListArgs {
     pub(super) async fn run(&self, cluster: &mut Cluster, output: &mut Output) -> Result<(), Failure> {
         let mut table = Table::new(match self.sizes {
-            true => &["topic", "partitions", "replicas", "under_replicated", "bytes"],
+            true => &["topic", "partitions", "replicas", "under_replicated", "bytes", "remote_bytes"],
             false => &["topic", "partitions", "replicas", "under_replicated"],
         });
         let mut topics = cluster.all_topics().await?;
         cluster.without_new_replicas(&mut topics).await;
         let sizes = if self.sizes { sizes(cluster, false).await? } else { BTreeMap::new() };
+        let sized = Vec::from_iter(topics.iter().filter(|_| self.sizes));
+        let (tiers, leaders) = cluster.reports_and_leaders(TIER_TAG, &sized).await;
         for topic in topics {
+            let remote_bytes = remote_bytes(&topic, &tiers, &leaders);
             let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
             let lagging = topic.partitions.iter().filter(|partition| partition.is_under_replicated()).count();
             let bytes: i64 = sizes.get(&topic.name).into_iter().flatten().map(|(_, bytes)| bytes).sum();
             let (name, partitions) = (topic.name.into(), topic.partitions.len().into());
             let (replicas, lagging) = (replicas.unwrap_or_default().into(), lagging.into());
             match self.sizes {
-                true => table.row([name, partitions, replicas, lagging, bytes.into()]),
+                true => table.row([name, partitions, replicas, lagging, bytes.into(), remote_bytes.into()]),
                 false => table.row([name, partitions, replicas, lagging]),
             }
         }
+        if self.sizes && tiers.is_empty() && !output.is_json() {
+            table.drop_last_column();
+        }
         Ok(output.table(&table)?)
     }
+}
+
+/// `None` if that is unknown. Leaders report only the partitions that are or were tiered.
+fn remote_bytes(
+    topic: &Topic,
+    tiers: &BTreeMap<TopicPartition, TierReport>,
+    answered: &[i32],
+) -> Option<u64> {
+    let of = |index| tiers.get(&(topic.name.clone(), index)).map_or(0, |it| it.remote_bytes);
+    topic
+        .partitions
+        .iter()
+        .map(|it| it.leader.filter(|node| answered.contains(node)).map(|_| of(it.index)))
+        .sum()
 }
 
 /// By topic, the partition and the bytes of each replica on the running nodes.

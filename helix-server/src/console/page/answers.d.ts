@@ -102,6 +102,8 @@ export interface TopicRow {
   has_gaps: boolean;
   bytes: number | null;
   disk_bytes: number | null;
+  remote_bytes: number | null;
+  unknown_remote: number;
   rates: Rates | null;
   unknown: number;
   unknown_replicas: number;
@@ -134,17 +136,22 @@ export interface Tiering {
   idle: string | null;
   tier_error: string | null;
 }
+export type Resource = { topic: string } | { group: string } | { node: number | null };
 export interface Config {
   name: string;
   value: string | null;
   with_unit: string | null;
   is_own: boolean;
+  inherited: string | null;
+  source: string;
+  is_read_only: boolean;
   about: string;
 }
 export interface Topic extends TopicRow {
   list: List<PartitionRow>;
   configs: Config[];
   configs_problem: string | null;
+  subjects: string[] | null;
   alarms: Alarm[];
 }
 export type DiskUse = Record<`${"total" | "topics" | "deleted" | "spare" | "other" | "free"}_bytes`, number>;
@@ -284,6 +291,14 @@ export interface Acl {
   permission: string;
 }
 
+export type EntityName = "Default" | { Named: string } | null;
+export type Entity = Record<"user" | "client_id" | "ip", EntityName>;
+export interface QuotaRow {
+  entity: Entity;
+  quota: string;
+  value: string;
+}
+
 export interface SubjectRow {
   subject: string;
   version: number;
@@ -329,6 +344,9 @@ export interface Answers {
   group: Group;
   subjects: List<SubjectRow>;
   subject: Subject;
+  "schema-defaults": { compatibilityLevel: string };
+  settings: Config[];
+  quotas: List<QuotaRow>;
   messages: Messages;
   export: Messages<string>;
   produce: Written;
@@ -336,7 +354,8 @@ export interface Answers {
   users: List<UserRow> & { in_file: number };
   acls: List<Acl> & { is_enforced: boolean };
   "create-topic": null;
-  "alter-topic": (string | null)[];
+  "empty-topic": null;
+  "alter-settings": (string | null)[];
   "add-partitions": null;
   "delete-topic": null;
   "preview-reset": Step[];
@@ -346,4 +365,9 @@ export interface Answers {
   "delete-user": string[];
   "create-acl": null;
   "delete-acl": null;
+  "set-quota": number | null;
+  "check-schema": { is_compatible: boolean; messages: string[] };
+  "register-schema": { id: number; version: number };
+  "delete-schema": null;
+  "set-compatibility": null;
 }

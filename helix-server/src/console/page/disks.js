@@ -8,7 +8,7 @@ import { h, marked, replace, show } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { topicLink } from "./links.js";
 import { card, pager, table } from "./tables.js";
-import { atLeast, traffic } from "./topics.js";
+import { atLeast, isTiered, remoteSize, traffic } from "./topics.js";
 
 const SECONDS = 5;
 
@@ -61,7 +61,7 @@ function node([id, disk]) {
 const COLUMNS = [
   { title: "Topic", kind: "head", cell: (row) => h("a", { href: topicLink(row.name) }, row.name) },
   {
-    title: "All replicas",
+    title: "On all disks",
     kind: "number",
     cell: (row) => atLeast(row.unknown_replicas, row.disk_bytes, bytes),
   },
@@ -69,6 +69,9 @@ const COLUMNS = [
   { title: "Replicas", kind: "number minor", cell: (row) => count(row.replicas) },
   { title: "Written", kind: "number", cell: (row) => traffic(row.rates?.bytes_in) },
 ];
+
+/** @type {Column<TopicRow>} */
+const REMOTE = { title: "In object storage", kind: "number minor", cell: remoteSize };
 
 /** @type {Column<LogDirRow>[]} */
 const DIR_COLUMNS = [
@@ -114,7 +117,8 @@ export function disks(main, page) {
       show(nodes, Object.entries(now.nodes).map(node));
       show(dirs, directories(now.log_dirs));
       const options = { key: (/** @type {TopicRow} */ row) => row.name, empty: "There are no topics." };
-      show(largest, table("Largest topics", COLUMNS, now.topics.rows, options), pager(now.topics, turn));
+      const columns = now.topics.rows.some(isTiered) ? [...COLUMNS, REMOTE] : COLUMNS;
+      show(largest, table("Largest topics", columns, now.topics.rows, options), pager(now.topics, turn));
     },
   );
   const explanation = h("p", { class: "soft" }, EXPLANATION);

@@ -136,3 +136,10 @@ function update(known, node) {
  * @param {Child[]} text
  */
 export const marked = (kind, ...text) => h("span", { class: kind }, text);
+
+/** The name of a setting, which wraps only between its words. @param {string} name */
+export const breakable = (name) =>
+  marked(
+    "words",
+    name.split(/(?<=[._])/).map((word) => [word, h("wbr", null)]),
+  );

@@ -92,20 +92,25 @@ export function notice(...text) {
  */
 export function dialog(title, fields, action, submit, kind = "main") {
   const problem = h("p", { class: "error", role: "alert", hidden: true });
-  const done = h("button", { class: kind }, action);
+  // The second click of a double click may hit the next dialog.
+  const click = (/** @type {Event} */ event) =>
+    event instanceof MouseEvent && event.detail > 1 && event.preventDefault();
+  const done = h("button", { class: kind, click }, action);
   const cancel = button("Cancel", () => box.close());
   /** @param {Event} event */
   const send = async (event) => {
     event.preventDefault();
-    done.disabled = problem.hidden = true;
+    cancel.disabled = done.disabled = problem.hidden = true;
     try {
       if ((await submit(valuesOf(form))) !== false) box.close("done");
     } catch (error) {
       const isOpen = error instanceof Refusal && error.status === NO_RESPONSE;
       problem.textContent = sentence(error) + (isOpen ? " The change may or may not have been made." : "");
       problem.hidden = false;
+      // Escape closes the dialog, but doesn't stop a change.
+      if (!box.open && error instanceof Refusal) notice(problem.textContent);
     }
-    done.disabled = false;
+    cancel.disabled = done.disabled = false;
   };
   const form = h("form", { submit: send }, fields, problem, h("div", { class: "tools" }, cancel, done));
   const box = h("dialog", { "aria-label": title }, h("h2", null, title), form);
@@ -129,3 +134,19 @@ export function dialog(title, fields, action, submit, kind = "main") {
  * @param {(values: Values) => Promise<void>} work
  */
 export const confirm = (title, preview, action, work) => dialog(title, preview, action, work, "danger");
+
+/**
+ * The same for a loss of data: the user has to type a name.
+ * @param {string} title
+ * @param {Child} preview
+ * @param {string} action
+ * @param {[string, string]} named A kind of thing, and its name.
+ * @param {() => Promise<void>} work
+ */
+export function confirmByName(title, preview, action, [kind, name], work) {
+  const typed = h("input", { required: true, autocomplete: "off" });
+  return confirm(title, [preview, field(`Type the ${kind}'s name to confirm`, typed)], action, async () => {
+    if (typed.value !== name) throw new Error("The name doesn't match.");
+    await work();
+  });
+}

@@ -10,7 +10,7 @@ import { count, plural } from "./format.js";
 import { button } from "./forms.js";
 import { Graph } from "./graph.js";
 import { deleteGroup, resetOffsets } from "./group_changes.js";
-import { messageLink, topicLink } from "./links.js";
+import { groupSettingsLink, messageLink, topicLink } from "./links.js";
 import { card, pager, table } from "./tables.js";
 import { atLeast } from "./topics.js";
 
@@ -36,7 +36,7 @@ function partitions(assignment) {
 const memberColumns = (hasTargets) => [
   { title: "Client", kind: "head", cell: (row) => row.client },
   { title: "Host", cell: (row) => row.host },
-  { title: "Reads", cell: (row) => partitions(row.assignment) },
+  { title: "Assignment", cell: (row) => partitions(row.assignment) },
   ...(hasTargets ? TARGETS : []),
   { title: "Member ID", kind: "minor", cell: (row) => row.instance ?? row.id },
 ];
@@ -83,7 +83,7 @@ const STARTS = OFFSETS.slice(0, -1).map((it) => (it.cell === next ? { ...it, tit
 /** @param {HeldRun} row */
 function holder({ lock, is_dead: isDead }) {
   if (lock) return `${lock.client}, for ${Math.ceil(lock.left_ms / 1000)} s more`;
-  return isDead ? marked("warning", "waits for its dead letter") : marked("soft", "waits for a member");
+  return isDead ? marked("warning", "waits for the dead-letter topic") : marked("soft", "waits for a member");
 }
 
 /** @param {HeldRun | GivenUpRun} row */
@@ -97,13 +97,13 @@ function run({ topic, partition, first, last }) {
 const HELD = [
   { title: "Offsets", kind: "head", cell: run },
   { title: "Deliveries", kind: "number", cell: (row) => count(row.deliveries) },
-  { title: "Held by", cell: holder },
+  { title: "Acquired by", cell: holder },
   { title: "Member ID", kind: "minor", cell: (row) => row.lock?.member ?? "" },
 ];
 
 /** @param {NonNullable<Group["held"]>} held */
 const openMessages = ({ runs, total }) => [
-  table("Open messages", HELD, runs, {
+  table("In-flight messages", HELD, runs, {
     key: (row) => `${row.topic} ${row.partition} ${row.first}`,
     empty: "No member holds a message.",
   }),
@@ -118,7 +118,7 @@ const GIVEN_UP = [
 
 /** @param {NonNullable<Group["given_up"]>} givenUp */
 const givenUpMessages = ({ runs, is_partial: isPartial }) => [
-  table("Messages given up", GIVEN_UP, runs, {
+  table("Archived messages", GIVEN_UP, runs, {
     key: (row) => `${row.topic} ${row.partition} ${row.first} ${row.time_ms}`,
     empty: "No node remembers any.",
   }),
@@ -126,7 +126,7 @@ const givenUpMessages = ({ runs, is_partial: isPartial }) => [
     "p",
     { class: "soft" },
     isPartial && marked("warning", "Some nodes don't respond. "),
-    "The last that reached the limit of deliveries since the nodes started. Their logs name all.",
+    "The last that reached the delivery count limit since the nodes started. Their logs name all.",
   ),
 ];
 
@@ -183,8 +183,8 @@ export function group(main, page, name) {
   const sharing = h(
     "section",
     { hidden: true },
-    [h("h2", null, "Open messages"), held],
-    [h("h2", null, "Messages given up"), givenUp],
+    [h("h2", null, "In-flight messages"), held],
+    [h("h2", null, "Archived messages"), givenUp],
     [h("h2", null, "Settings"), settings],
   );
   const graph = new Graph("Lag since you opened this page", count, page.signal);
@@ -205,6 +205,7 @@ export function group(main, page, name) {
       const reset = button("Reset offsets", () => resetOffsets(page, name, now, refresh));
       show(
         tools,
+        h("a", { class: "button", href: groupSettingsLink(name) }, "Settings"),
         page.mayChange && [reset, button("Delete group", () => deleteGroup(page, name, now), "danger")],
       );
       const order = { by: wanted.sort, choose: (/** @type {string} */ sort) => want({ sort }) };
@@ -226,7 +227,7 @@ export function group(main, page, name) {
         settings,
         table("Settings", SETTINGS, now.given_up?.configs ?? [], {
           key: (row) => row.name,
-          empty: "Seeing them needs the right DescribeConfigs on the group.",
+          empty: "Seeing them needs the ACL DescribeConfigs on the group.",
         }),
       );
       const columns = memberColumns(now.protocol === "consumer");

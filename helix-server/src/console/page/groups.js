@@ -6,7 +6,8 @@
 
 import { h, marked, replace } from "./dom.js";
 import { count } from "./format.js";
-import { groupLink } from "./links.js";
+import { button, dialog, field } from "./forms.js";
+import { groupLink, groupSettingsLink } from "./links.js";
 import { searchable, table } from "./tables.js";
 import { atLeast } from "./topics.js";
 
@@ -52,6 +53,17 @@ export function groupList({ rows, missing }, empty, order) {
   ];
 }
 
+/** A group can have settings before it is in the list. */
+const openSettings = () =>
+  dialog(
+    "Settings of a group",
+    field("Group ID", h("input", { name: "id", required: true })),
+    "Open",
+    async ({ id }) => {
+      location.hash = groupSettingsLink(id);
+    },
+  );
+
 /**
  * @param {HTMLElement} main
  * @param {Page} page
@@ -64,5 +76,10 @@ export function groups(main, page) {
       order,
     ),
   );
-  replace(main, h("h1", null, "Consumer groups"), h("div", { class: "tools" }, list.filter), list.rows);
+  replace(
+    main,
+    h("h1", null, "Consumer groups"),
+    h("div", { class: "tools" }, list.filter, button("Settings of a group", openSettings)),
+    list.rows,
+  );
 }

@@ -15,6 +15,12 @@ export const subjectLink = (...parts) => link("schemas", ...parts);
 /** @param {string} group */
 export const groupLink = (group) => link("groups", group);
 
+/** @param {string} group */
+export const groupSettingsLink = (group) => link("groups", group, "settings");
+
+/** @param {number | "all"} node */
+export const nodeLink = (node) => link("nodes", node);
+
 /**
  * @param {string} topic
  * @param {Record<string, string>} search The fields of the search form.

@@ -119,7 +119,7 @@ export function message(main, page, topic, ...[, partition, offset]) {
     if (all.missing.length > 0) throw new Error(all.missing.join("; "));
     const none =
       all.unreadable > 0
-        ? "This message is damaged or too large to read."
+        ? "This message is corrupt or too large to read."
         : (all.too_large[0]?.reason ?? "There is no message at this offset or after it.");
     const isRead = found && all.unreadable === 0;
     show(body, isRead ? render(found, committed.messages[0]?.offset === found.offset) : h("p", null, none));

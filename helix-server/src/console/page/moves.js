@@ -27,7 +27,7 @@ function progress({ moving, moves, bytes_left, seconds_left }) {
   const known = seconds < 120 ? `about ${count(seconds)} s` : `about ${count(Math.round(seconds / 60))} min`;
   const shown = moves.length < moving ? ` The table shows ${count(moves.length)} of them.` : "";
   const time = seconds_left === null ? "unknown" : known;
-  return `Moving ${plural(moving, "partition")}. Left to copy: ${size}. Time left: ${time}.${shown}`;
+  return `Reassigning ${plural(moving, "partition")}. Left to copy: ${size}. Time left: ${time}.${shown}`;
 }
 
 /** @param {Moves | null} report */
@@ -38,9 +38,9 @@ export function moves(report) {
     .map(({ node, state, waits_for }) =>
       h("p", null, `Node ${node} is ${state}${waits_for ? `, and waits for ${waits_for}` : ""}.`),
     );
-  const title = h("h2", null, "Moves");
+  const title = h("h2", null, "Reassignments");
   if (report.moving === 0) return [title, ...nodes];
-  const rows = table("Moving partitions", COLUMNS, report.moves, {
+  const rows = table("Reassignments", COLUMNS, report.moves, {
     key: (row) => `${row.topic}-${row.partition}`,
     empty: "",
   });

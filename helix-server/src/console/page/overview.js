@@ -8,6 +8,7 @@ import { alarms } from "./alarms.js";
 import { h, marked, replace, show } from "./dom.js";
 import { bytes, count, plural } from "./format.js";
 import { past } from "./history.js";
+import { nodeLink } from "./links.js";
 import { moves } from "./moves.js";
 import { card, table } from "./tables.js";
 
@@ -21,11 +22,15 @@ function disk({ disk }) {
 
 /** @type {Column<NodeRow>[]} */
 const COLUMNS = [
-  { title: "Node", kind: "head", cell: (row) => row.node },
+  {
+    title: "Node",
+    kind: "head",
+    cell: ({ node }) => h("a", { href: nodeLink(node), "aria-label": `Settings of node ${node}` }, node),
+  },
   { title: "State", cell: (row) => (row.is_alive ? marked("good", "running") : marked("error", "down")) },
   { title: "Address", kind: "minor", cell: (row) => `${row.host}:${row.port}` },
   { title: "Rack", kind: "minor", cell: (row) => row.rack },
-  { title: "Role", kind: "minor", cell: (row) => row.leads_metadata && "metadata leader" },
+  { title: "Role", kind: "minor", cell: (row) => row.leads_metadata && "active controller" },
   { title: "Leaders", kind: "number", cell: (row) => count(row.leaders) },
   { title: "Replicas", kind: "number minor", cell: (row) => count(row.replicas) },
   { title: "Free disk space", cell: disk },
@@ -78,7 +83,13 @@ export function overview(main, page) {
         plural(now.topics, "topic"),
         plural(now.partitions, "partition"),
       ];
-      show(summary, `${sizes.join(", ")}. `, h("span", null, `Cluster ID: ${now.cluster}`));
+      show(
+        summary,
+        `${sizes.join(", ")}. `,
+        h("span", null, `Cluster ID: ${now.cluster}`),
+        " · ",
+        h("a", { href: nodeLink("all") }, "Settings of all nodes"),
+      );
       allClear = now.sees_cluster ? "No alarms." : "No alarms that you can see.";
       warn(now.alarms);
       const columns = COLUMNS.filter(({ title }) => title !== "Rack" || now.nodes.some((row) => row.rack));
@@ -95,7 +106,7 @@ export function overview(main, page) {
       const denied = h(
         "p",
         { class: "soft" },
-        "Graphs, disks and events need permission to describe the cluster.",
+        "Graphs, disks and events need the ACL Describe on the cluster.",
       );
       replace(history, now.sees_cluster ? past(page) : denied);
     },

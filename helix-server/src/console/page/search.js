@@ -129,7 +129,7 @@ export const gaps = ({ missing, held_back: heldBack, unreadable, undecoded, too_
   ...(tooLarge.length > MAX_NAMED ? [`${count(tooLarge.length)} messages are too large in all.`] : []),
   ...(heldBack > 0 ? [`An open transaction holds back ${plural(heldBack, "more offset")}.`] : []),
   ...(unreadable > 0
-    ? [`${plural(unreadable, "batch is", "batches are")} damaged or too large to read.`]
+    ? [`${plural(unreadable, "batch is", "batches are")} corrupt or too large to read.`]
     : []),
   ...(undecoded
     ? [`Up to ${plural(undecoded[0], "message")} couldn't be searched in full: ${undecoded[1]}.`]

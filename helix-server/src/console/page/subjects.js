@@ -4,14 +4,14 @@
 /** @import { Page } from "./page.js" */
 /** @import { Column } from "./tables.js" */
 
-import { differences, indented } from "./differences.js";
+import { differences } from "./differences.js";
 import { h, marked, replace, show } from "./dom.js";
-import { field } from "./forms.js";
+import { button, field } from "./forms.js";
 import { subjectLink } from "./links.js";
+import { FORMATS, deleteSchema, registerSchema, setCompatibility, sourceOf } from "./subject_changes.js";
 import { card, searchable, table } from "./tables.js";
 
 const SECONDS = 10;
-const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 
 /** @type {Column<SubjectRow>[]} */
 const COLUMNS = [
@@ -43,16 +43,37 @@ export function subjects(main, page) {
         : "The built-in registry has no subjects that you can see.",
     }),
   );
-  replace(main, h("h1", null, "Schemas"), h("div", { class: "tools" }, list.filter), list.rows);
+  const defaults = h("p", { class: "soft" });
+  /** @type {() => void} */
+  const refresh = page.watch(
+    SECONDS,
+    "schema-defaults",
+    () => ({}),
+    ({ compatibilityLevel: level }) => {
+      const change = () => setCompatibility(page, null, level).then(refresh).then(list.refresh);
+      show(
+        defaults,
+        `Default compatibility: ${level}. `,
+        page.mayChange && button("Change", change, "plain"),
+      );
+    },
+  );
+  const add = page.mayChange && button("Register a schema", () => registerSchema(page, null));
+  replace(
+    main,
+    h("h1", null, "Schemas"),
+    defaults,
+    h("div", { class: "tools" }, list.filter, add),
+    list.rows,
+  );
 }
 
 /** All that tells versions apart. @param {Version} version */
-function linesOf({ schemaType, schema, references, metadata, ruleSet }) {
+function linesOf(version) {
+  const { references, metadata, ruleSet } = version;
   const others = Object.entries({ references, metadata, ruleSet }).filter(([, value]) => value);
   const texts = others.map(([name, value]) => `${name}: ${JSON.stringify(value, null, 2)}`);
-  return [schemaType === "PROTOBUF" ? schema.trimEnd() : indented(schema), ...texts]
-    .join("\n\n")
-    .split(/\r?\n/);
+  return [sourceOf(version), ...texts].join("\n\n").split(/\r?\n/);
 }
 
 /** Neighbouring lines of one kind share an element. @param {Subject} now */
@@ -96,6 +117,30 @@ function chooser(label, { versions, deleted }, chosen, link) {
 }
 
 /**
+ * @param {Page} page
+ * @param {Subject} now
+ * @param {() => void} refresh
+ */
+function changes(page, now, refresh) {
+  const { shown, summary } = now;
+  /** @type {(what: string, isDeleted: boolean, version: number | null) => HTMLElement} */
+  const deletion = (what, isDeleted, version) =>
+    button(
+      `Delete ${what}${isDeleted ? " permanently" : ""}`,
+      () => deleteSchema(page, now, version).then(refresh),
+      "danger",
+    );
+  return [
+    button("New version", () => registerSchema(page, shown)),
+    button("Set compatibility", () =>
+      setCompatibility(page, summary.subject, summary.compatibility).then(refresh),
+    ),
+    deletion("version", shown.deleted, shown.version),
+    deletion("subject", summary.is_deleted, null),
+  ];
+}
+
+/**
  * @param {HTMLElement} main
  * @param {Page} page
  * @param {string[]} parts The subject, a version, and the one to compare it with.
@@ -104,7 +149,8 @@ export function subject(main, page, ...parts) {
   const [name, version, against] = parts;
   const [tools, body] = [h("div", { class: "tools" }), card("schema")];
   const question = { subject: name, version: Number(version) || null, against: Number(against) || null };
-  page.watch(
+  /** @type {() => void} */
+  const refresh = page.watch(
     SECONDS,
     "subject",
     () => question,
@@ -117,6 +163,7 @@ export function subject(main, page, ...parts) {
           chooser("Compare with", now, (now.against ?? shown).version, (it) =>
             subjectLink(name, shown.version, it),
           ),
+        page.mayChange && changes(page, now, refresh),
       );
       const facts = `${FORMATS[shown.schemaType]}, id ${shown.id}. Compatibility ${summary.compatibility}, mode ${summary.mode}.`;
       const deleted = shown.deleted && marked("warning", " This version is deleted.");

@@ -14,7 +14,8 @@ import { parameters } from "./links.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(row: Row) => Child} cell
- * @property {string} [kind] `head` names the row, `number` aligns, and `minor` is left out on a phone.
+ * @property {string} [kind] `head` names the row, `number` aligns, `value` wraps anywhere, and
+ *   `minor` is left out on a phone.
  * @property {string} [sort] The node's name for the order by this column.
  */
 
@@ -68,7 +69,7 @@ export const card = (id) => h("div", { class: "card", id }, h("p", { class: "emp
 
 /**
  * A list that keeps itself current. The address keeps its filter and order, unless it shares its page.
- * @template {"topics" | "groups" | "subjects" | "users" | "acls"} Call
+ * @template {"topics" | "groups" | "subjects" | "users" | "acls" | "quotas"} Call
  * @param {Page} page
  * @param {Call} call
  * @param {{ label?: string, sort?: string }} options
@@ -83,7 +84,7 @@ export function searchable(page, call, { label = "Filter by name", sort }, rende
   const want = (change) => {
     Object.assign(wanted, { page: 0 }, change);
     const query = new URLSearchParams({ sort: wanted.sort, ...(wanted.filter && { filter: wanted.filter }) });
-    if (sort) history.replaceState(null, "", `#/${call}?${query}`);
+    if (sort) history.replaceState(null, "", `${location.hash.split("?")[0]}?${query}`);
     refresh();
   };
   const refresh = page.watch(

@@ -1,6 +1,6 @@
 // One topic: its consumers, partitions and configuration.
 
-/** @import { Config, Groups, PartitionRow, Topic } from "./answers.js" */
+/** @import { Groups, PartitionRow, Topic } from "./answers.js" */
 /** @import { Page } from "./page.js" */
 /** @import { Column } from "./tables.js" */
 
@@ -9,10 +9,11 @@ import { h, marked, replace, show } from "./dom.js";
 import { bytes, count, plural, sentence, time } from "./format.js";
 import { button, choices, field } from "./forms.js";
 import { groupList } from "./groups.js";
-import { messagesLink } from "./links.js";
+import { messagesLink, subjectLink } from "./links.js";
+import { changeSetting, settingList } from "./settings.js";
 import { card, pager, table } from "./tables.js";
-import { addPartitions, changeSetting, deleteTopic } from "./topic_changes.js";
-import { atLeast, messageCount, state, traffic } from "./topics.js";
+import { addPartitions, deleteTopic, emptyTopic } from "./topic_changes.js";
+import { atLeast, isTiered, messageCount, remoteSize, state, traffic } from "./topics.js";
 
 const SECONDS = 5;
 /** @param {PartitionRow} row */
@@ -23,7 +24,7 @@ const PARTITIONS = [
   {
     title: "Partition",
     kind: "head",
-    cell: (row) => [row.partition, row.moving_from && marked("soft", " moving")],
+    cell: (row) => [row.partition, row.moving_from && marked("soft", " reassigning")],
   },
   { title: "Leader", cell: (row) => row.leader ?? marked("error", "none") },
   {
@@ -32,7 +33,7 @@ const PARTITIONS = [
     cell: (row) => [row.moving_from && `from ${row.moving_from.join(", ")} to `, row.replicas.join(", ")],
   },
   {
-    title: "In sync",
+    title: "In sync (ISR)",
     cell: ({ in_sync: inSync, replicas, leader }) => {
       if (leader === null) return marked("soft", "unknown");
       return inSync.length < replicas.length
@@ -40,8 +41,8 @@ const PARTITIONS = [
         : inSync.join(", ");
     },
   },
-  { title: "First offset", kind: "number minor", cell: (row) => count(row.oldest) },
-  { title: "Next offset", kind: "number", cell: (row) => count(row.newest) },
+  { title: "Start offset", kind: "number minor", cell: (row) => count(row.oldest) },
+  { title: "End offset", kind: "number", cell: (row) => count(row.newest) },
   { title: "Size", kind: "number minor", cell: (row) => bytes(row.bytes) },
 ];
 
@@ -54,9 +55,9 @@ function compaction(all) {
   /** @type {Column<(typeof rows)[number]>[]} */
   const columns = [
     { title: "Partition", kind: "head", cell: (row) => row.partition },
-    { title: "Dirty", kind: "number", cell: (row) => `${count(100 * row.dirty_ratio)}%` },
+    { title: "Dirty ratio", kind: "number", cell: (row) => `${count(100 * row.dirty_ratio)}%` },
     {
-      title: "Last pass",
+      title: "Last cleaned",
       kind: "minor",
       cell: (row) => (row.last_pass_ms === null ? "none" : time(row.last_pass_ms)),
     },
@@ -73,40 +74,34 @@ function tiering(all) {
   /** @type {Column<(typeof rows)[number]>[]} */
   const columns = [
     { title: "Partition", kind: "head", cell: (row) => row.partition },
-    { title: "On disk from", kind: "number minor", cell: (row) => count(row.local_start) },
-    { title: "In the store", kind: "number", cell: (row) => bytes(row.remote_bytes) },
+    { title: "Local start offset", kind: "number minor", cell: (row) => count(row.local_start) },
+    { title: "In object storage", kind: "number", cell: (row) => bytes(row.remote_bytes) },
     {
       title: "State",
       cell: (row) => marked(row.tier_error ? "error" : "", row.tier_error ?? row.idle ?? "on"),
     },
   ];
-  const list = table("Tiering", columns, rows, { key: (row) => row.partition });
-  return rows.length > 0 && [h("h2", null, "Tiering"), h("div", { class: "card" }, list)];
+  const list = table("Tiered storage", columns, rows, { key: (row) => row.partition });
+  return rows.length > 0 && [h("h2", null, "Tiered storage"), h("div", { class: "card" }, list)];
 }
 
 /**
  * @param {Topic} topic
  * @param {boolean} isAll
- * @param {((config: Config) => void) | null} change
+ * @param {((name: string) => unknown) | null} change
  */
 function configuration(topic, isAll, change) {
-  /** @type {Column<Config>[]} */
-  const columns = [
-    { title: "Setting", kind: "head", cell: (row) => row.name },
-    { title: "Value", cell: (row) => h("span", { title: row.value }, row.with_unit ?? row.value) },
-    { title: "Source", kind: "minor", cell: (row) => (row.is_own ? "topic" : "default") },
-    { title: "Meaning", kind: "minor", cell: (row) => row.about.replaceAll("`", "") },
-  ];
-  if (change) {
-    const edit = (/** @type {Config} */ row) =>
-      h("button", { class: "plain", "aria-label": `Change ${row.name}`, click: () => change(row) }, "Change");
-    columns.push({ title: "", cell: edit });
-  }
   const rows = topic.configs.filter((config) => isAll || config.is_own);
   const empty = topic.configs_problem
     ? sentence(topic.configs_problem)
     : "The topic uses the cluster's defaults.";
-  return table("Configuration", columns, rows, { key: (row) => row.name, empty });
+  return settingList(rows, empty, change);
+}
+
+/** @param {Topic} topic */
+function schemas({ subjects }) {
+  if (!subjects) return marked("soft", "Schemas: unknown, because the registry doesn't answer.");
+  return subjects.map((it, at) => [at === 0 ? "Schemas: " : ", ", h("a", { href: subjectLink(it) }, it)]);
 }
 
 /** @param {Topic} topic */
@@ -120,6 +115,7 @@ const facts = (topic) =>
       topic.disk_bytes,
       bytes,
     ),
+    ...(isTiered(topic) && { "In object storage": remoteSize(topic) }),
     Written: traffic(topic.rates?.bytes_in),
     Read: traffic(topic.rates?.bytes_out),
   }).map(([name, value]) => h("div", null, h("dt", null, name), h("dd", null, value)));
@@ -140,6 +136,7 @@ export function topic(main, page, name) {
     h("div", { id: "compaction" }),
   ];
   const [consumers, partitions, configs] = [card("consumers"), card("partitions"), card("configuration")];
+  const subjects = h("p", { id: "schemas" });
   const only = choices({ change: () => refresh() }, [
     ["own", "Settings of this topic"],
     ["all", "All settings"],
@@ -156,15 +153,19 @@ export function topic(main, page, name) {
     () => ({ topic: name, page: numbers.partitions }),
     (now) => {
       const mayChange = page.mayChange && !now.is_internal;
-      const change = (/** @type {Config} */ config) => changeSetting(page, now, config, refresh);
+      const change = (chosen = "retention.ms") =>
+        changeSetting(page, { topic: name }, now.configs, chosen).then(refresh);
       show(summary, facts(now));
+      show(subjects, schemas(now));
       warn(now.alarms);
       show(
         tools,
         h("a", { class: "button", href: messagesLink(name) }, "Messages"),
         mayChange && [
           !now.is_mirror && button("Add partitions", () => addPartitions(page, now, refresh)),
-          button("Change a setting", () => changeSetting(page, now, null, refresh)),
+          now.configs.length > 0 && button("Change a setting", () => change()),
+          !now.is_mirror &&
+            button("Empty topic", () => emptyTopic(page, now, readers).then(refresh), "danger"),
           button("Delete topic", () => deleteTopic(page, now, readers), "danger"),
         ],
         page.mayChange && now.is_internal && marked("soft", "The console doesn't change internal topics."),
@@ -194,7 +195,7 @@ export function topic(main, page, name) {
     main,
     h("p", { class: "path" }, h("a", { href: "#/topics" }, "Topics")),
     h("h1", null, name),
-    [summary, warnings, tools],
+    [summary, subjects, warnings, tools],
     [h("h2", null, "Consumers"), consumers],
     [h("h2", null, "Partitions"), partitions, compacted],
     [h("div", { class: "heading" }, h("h2", null, "Configuration"), field("Show", only)), configs],

@@ -12,7 +12,7 @@ import { searchable, table } from "./tables.js";
 
 /** @param {TopicRow} row */
 export function state({ without_leader: offline, lacking_replicas: lacking }) {
-  if (offline > 0) return marked("error", `${plural(offline, "partition has", "partitions have")} no leader`);
+  if (offline > 0) return marked("error", `${plural(offline, "partition is", "partitions are")} offline`);
   if (lacking > 0)
     return marked("warning", `${plural(lacking, "partition is", "partitions are")} under-replicated`);
   return marked("good", "healthy");
@@ -33,6 +33,21 @@ export function atLeast(lacking, sum, format) {
 export function messageCount(row) {
   if (!row.has_gaps) return atLeast(row.unknown, row.records, count);
   return row.unknown > 0 ? marked("soft", "unknown") : [marked("soft", "at most "), count(row.records)];
+}
+
+/** @param {TopicRow} row */
+export const isTiered = (row) => Boolean(row.remote_bytes) || row.unknown_remote > 0;
+
+/** @param {TopicRow} row */
+export const remoteSize = (row) => atLeast(row.unknown_remote, row.remote_bytes, bytes);
+
+/** All replicas, and object storage. @param {TopicRow} row */
+function size(row) {
+  const sum = row.disk_bytes === null ? null : row.disk_bytes + (row.remote_bytes ?? 0);
+  return [
+    atLeast(row.unknown_replicas + row.unknown_remote, sum, bytes),
+    isTiered(row) && h("div", { class: "soft minor" }, remoteSize(row), " in object storage"),
+  ];
 }
 
 /** @param {number | undefined} rate */
@@ -56,12 +71,7 @@ const COLUMNS = [
   { title: "Partitions", kind: "number minor", cell: (row) => count(row.partitions) },
   { title: "Replicas", kind: "number minor", cell: (row) => count(row.replicas) },
   { title: "Messages", kind: "number minor", sort: "messages", cell: messageCount },
-  {
-    title: "On disk",
-    kind: "number",
-    sort: "size",
-    cell: (row) => atLeast(row.unknown_replicas, row.disk_bytes, bytes),
-  },
+  { title: "Size", kind: "number", sort: "size", cell: size },
   { title: "Written", kind: "number", sort: "written", cell: (row) => traffic(row.rates?.bytes_in) },
   { title: "Read", kind: "number minor", sort: "read", cell: (row) => traffic(row.rates?.bytes_out) },
   {
@@ -80,7 +90,7 @@ function create(page, refresh) {
   const fields = [
     field("Name", h("input", { name: "topic", required: true })),
     field("Partitions", h("input", { name: "partitions", ...number })),
-    field("Replicas", h("input", { name: "replicas", ...number })),
+    field("Replication factor", h("input", { name: "replicas", ...number })),
   ];
   dialog("Create a topic", fields, "Create", async ({ topic, partitions, replicas }) => {
     await page.ask("create-topic", {

@@ -57,11 +57,15 @@ pub(super) fn of_clock(node: NodeId, fault: ClockFault) -> Finding {
         span(Duration::from_millis(by_ms.unsigned_abs())),
         if by_ms > 0 { "ahead" } else { "behind" }
     );
+    let stepped = format!(
+        "It is {amount} now. For a day, data expires by the earlier time. Correct the clock or, if it is \
+         right, run `helix-server node accept-clock {node}`."
+    );
+    let wrong = format!("It is {amount}. Check the time service (NTP) of each node.");
     match fault {
-ClockFault::Wrong { .. } => Condition::ClockWrong.found(node, format!("It is {amount}. Check the time service (NTP) of each node.")),
-ClockFault::Stepped { .. } => Condition::ClockStepped.found(node, format!("It is {amount} now. For a day, data expires by the earlier time. Correct the clock or, if it is \
-                 right, run `helix-server node accept-clock {node}`.")),
-}
+        ClockFault::Wrong { .. } => Condition::ClockWrong.found(node, wrong),
+        ClockFault::Stepped { .. } => Condition::ClockStepped.found(node, stepped),
+    }
 }
 
 pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
@@ -76,7 +80,7 @@ pub(super) fn of_damage(broker: &Broker) -> Option<Finding> {
     });
     let advice = format!(
         "No other replica has supplied those of {}, so consumers stop there, and so do replicas that \
-         lack them. Start the nodes that are down, or see \"Damage in the log\" in the manual.",
+         lack them. Start the nodes that are down, or see \"Corrupt records\" in the manual.",
         Vec::from_iter(places).join(", ")
     );
     Some(Condition::RecordsDamaged.found(broker.node(), advice))

@@ -46,8 +46,16 @@ async fn only_the_addresses_of_open_listeners_need_no_login() {
         200
     );
 
-    server.start(&(open_on("127.0.0.1") + "helix.console.open=true")).await;
+    server.start(&(open_on("127.0.0.1") + "helix.console.open=true\nhelix.console.changes=true")).await;
     assert_eq!(status(&server, "127.0.0.2", "").await, 200);
+    for (call, question, expected) in [
+        ("create-topic", json!({ "topic": "t" }), 200),
+        ("alter-settings", json!({ "of": { "node": null }, "configs": { "max.connections": "9" } }), 403),
+        ("set-quota", json!({ "entity": { "user": "Default" }, "quota": "producer_byte_rate" }), 403),
+        ("set-compatibility", json!({ "compatibility": "NONE" }), 403),
+    ] {
+        assert_eq!(ask(&server, "127.0.0.2", call, &question, "").await.0, expected, "{call}");
+    }
 }
 
 #[tokio::test]

@@ -15,6 +15,8 @@ fn acl() -> Value {
 /// One of each change.
 pub(super) fn all() -> Vec<(&'static str, Value)> {
     let reset = json!({ "group": "g", "topic": "orders", "to": "newest" });
+    let schema = json!({ "subject": "orders-value", "format": "AVRO", "schema": "\"int\"" });
+    let setting = |of: Value, name: &str| ("alter-settings", json!({ "of": of, "configs": { name: null } }));
     vec![
         ("create-topic", json!({ "topic": "mine" })),
         ("alter-topic", json!({ "topic": "orders", "configs": { "retention.ms": "1d" } })),
@@ -29,6 +31,19 @@ pub(super) fn all() -> Vec<(&'static str, Value)> {
         ("delete-user", json!({ "user": "bob" })),
         ("create-acl", acl()),
         ("delete-acl", acl()),
+        ("empty-topic", json!({ "topic": "orders" })),
+        setting(json!({ "node": 1 }), "max.connections"),
+        setting(json!({ "node": null }), "max.connections"),
+        setting(json!({ "group": "g" }), "share.auto.offset.reset"),
+        (
+            "set-quota",
+            json!({ "entity": { "user": "Default" }, "quota": "producer_byte_rate", "value": "1" }),
+        ),
+        ("check-schema", schema.clone()),
+        ("register-schema", schema),
+        ("delete-schema", json!({ "subject": "orders-value" })),
+        ("set-compatibility", json!({ "subject": "orders-value", "compatibility": "NONE" })),
+        ("set-compatibility", json!({ "compatibility": "NONE" })),
     ]
 }
 
@@ -119,5 +134,22 @@ async fn a_topic_that_a_client_creates_by_using_it_has_an_event() {
     let events = ask(&node, "history", json!({})).await.body;
     assert_eq!(events.matches("Topic created").count(), 1, "{events}");
     assert!(events.contains("ordres") && events.contains("auto.create.topics.enable"), "{events}");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn compacted_topics_and_those_of_registries_are_not_emptied() {
+    let node = Node::alone(&[CHANGES]);
+    ready(&node).await;
+    for (name, policy, status, left) in
+        [("table", "compact", 400, 1), ("_schemas", "delete", 400, 1), ("both", "compact,delete", 200, 0)]
+    {
+        let topic = json!({ "topic": name, "configs": { "cleanup.policy": policy } });
+        create_and_write(&node, &topic, json!({ "topic": name, "key": "k", "value": "v" })).await;
+        assert_eq!(ask(&node, "empty-topic", json!({ "topic": name })).await.status, status, "{name}");
+        assert_eq!(answered(&node, "topic", json!({ "topic": name })).await["records"], left, "{name}");
+    }
+    let question = json!({ "subject": ":.:", "compatibility": "NONE" });
+    assert_eq!(ask(&node, "set-compatibility", question).await.status, 400, "it is the whole registry");
     node.end().await;
 }

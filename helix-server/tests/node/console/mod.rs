@@ -221,8 +221,13 @@ async fn users_see_what_they_may_see_over_kafka() {
     assert_eq!((&overview["sees_cluster"], &overview["topics"]), (&json!(false), &json!(0)));
     let of_topic =
         ["topic", "consumers", "messages", "export"].map(|call| (call, json!({ "topic": "orders" })));
-    let of_cluster = ["history", "disks", "users", "acls"].map(|call| (call, json!({})));
-    let others = [("messages", json!({ "topic": "missing" })), ("group", json!({ "group": "g" }))];
+    let of_cluster = ["history", "disks", "users", "acls", "quotas"].map(|call| (call, json!({})));
+    let others = [
+        ("messages", json!({ "topic": "missing" })),
+        ("group", json!({ "group": "g" })),
+        ("settings", json!({ "group": "g" })),
+        ("settings", json!({ "node": null })),
+    ];
     for (call, question) in changes::all().into_iter().chain(of_topic).chain(of_cluster).chain(others) {
         assert_eq!(ask_with(&node, call, &question, &session).await.status, 403, "{call}");
     }
