@@ -9,15 +9,15 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Partitions have no leader, so clients can't use them
-          description: Start the nodes that are down. If they are lost, see "Groups without a leader" in recovery.md.
+          summary: Partitions are offline (they have no leader), so clients can't use them
+          description: Start the nodes that are down. If they are lost, see "Offline partitions" in recovery.md.
 
       - alert: HelixNoController
         expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node leads the metadata, so topics and configurations can't change
+          summary: The cluster has no active controller, so topics and configurations can't change
           description: Start the nodes that are down.
 
       - alert: HelixProducersRefused
@@ -34,14 +34,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A partition continued although acknowledged records may be missing
-          description: See "Groups without a leader" in recovery.md.
+          description: See "Offline partitions" in recovery.md.
 
       - alert: HelixNodeSick
         # A slow link shows only while its node leads, so the condition may last for seconds.
         expr: max_over_time(helix_node_condition{condition!="demoted"}[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} has or had the condition {{ $labels.condition }}
+          summary: Node {{ $labels.instance }} is or was unhealthy ({{ $labels.condition }})
           description: Run `helix-server cluster health`, which names the next step. See "Sick nodes".
 
       - alert: HelixDiskNearlyFull
@@ -80,7 +80,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Partitions lack replicas, so one more failure may stop them
+          summary: Partitions are under-replicated, so one more failure may stop them
           description: Start the nodes that are down, and don't restart another one before that.
 
       - alert: HelixLogDamaged
@@ -88,15 +88,15 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A part of a node's log is damaged, and no other node has repaired it
-          description: See "Damage in the log", and replace the disk.
+          summary: A part of a node's log is corrupt, and no other node has repaired it
+          description: See "Corrupt records", and replace the disk.
 
       - alert: HelixConsumersLate
         expr: max by (job, consumergroup, topic) (kafka_consumergroup_max_lag_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A consumer group is more than five minutes late
+          summary: A consumer group lags by more than five minutes
           description: Add consumers, or find the one that hangs.
 
       - alert: HelixTransactionOpenForLong
@@ -111,13 +111,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A partition has needed compaction for more than an hour, and grows meanwhile
-          description: Find it by `helix_compaction_state`, and read the node's log. If passes are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
+          description: Find it by `helix_compaction_state`, and read the node's log. If cleaner runs are only slow, raise `log.cleaner.io.max.bytes.per.second` or `min.cleanable.dirty.ratio`.
 
       - alert: HelixShareRecordsGivenUp
         expr: increase(helix_share_records_exhausted_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: A share group has given up records after too many deliveries
+          summary: A share group has archived records that reached the delivery count limit
           description: Find the group by `helix_share_group_records_exhausted_total`. Its page in the console and the node's log have the offsets.
 
       - alert: HelixMirrorStopped
@@ -125,15 +125,15 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A copier can't keep all its mirrors up to date
+          summary: A copier (`mirror run`) can't keep all its mirrors up to date
           description: Run `helix-server mirror status`, and read the copier's log.
 
       - alert: HelixMirrorCopierDown
         expr: time() - last_over_time(helix_mirror_checked_timestamp_seconds[7d]) > 300 and on (job, instance) up
         labels: {severity: warning}
         annotations:
-          summary: A copier has not checked its mirrors for five minutes
-          description: Read its log, and start it again. After a move, remove it from the targets of Prometheus.
+          summary: A copier (`mirror run`) has not checked its mirrors for five minutes
+          description: Read its log, and start it again. After a migration, remove it from the targets of Prometheus.
 
       - alert: HelixMirrorOld
         expr: helix_mirror_age_seconds > 300 or ( helix_mirror_lag_offsets > 0 unless helix_mirror_age_seconds )
@@ -148,7 +148,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: After a failover, applications would miss topics, offsets, schemas, rights or settings
+          summary: After a failover, applications would miss topics, offsets, schemas, ACLs or settings
           description: Run `helix-server mirror status --loss`.
 
       - alert: HelixMirrorStranded
@@ -163,7 +163,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The store of tiered topics fails, or lacks an object
+          summary: The object store of tiered topics fails, or lacks an object
           description: Run `helix-server cluster health` for the reason, and `topics describe` for the partitions. The disks fill meanwhile.
 
       - alert: HelixBackupOld
@@ -178,15 +178,15 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Every round of the backup has errors
+          summary: Every incremental backup has errors
           description: Read the log of `helix-server backup run`.
 
       - alert: HelixBackupObjectsMissing
         expr: helix_backup_missing_objects_total > 0
         labels: {severity: warning}
         annotations:
-          summary: Objects have vanished from the backup, so earlier rounds can't be restored
-          description: Remove the store's lifecycle rules. Check the new copy with `backup verify`, then restart `backup run`.
+          summary: Objects have vanished from the backup, so earlier backups can't be restored
+          description: Remove the bucket's lifecycle rules. Check the new copy with `backup verify`, then restart `backup run`.
 
       - alert: HelixTooManyOpenFiles
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) helix_build_info

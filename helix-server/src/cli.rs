@@ -1,5 +1,7 @@
 //! The command line.
 
+mod help;
+
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -106,11 +108,11 @@ struct Cli {
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// Run an empty node with a schema registry for tests, print its addresses, and delete its data at the
-    /// end. With port 0 in --listen, all ports are free ones [env: HELIX_DEV]
+    /// Run an empty node with a schema registry for tests, print its addresses, and delete its data on exit.
+    /// With port 0 in --listen, the node picks a free port for every listener [env: HELIX_DEV]
     #[arg(long)]
     dev: bool,
-    /// Number of this node, 0 or more: the broker id that clients see [default: 1]
+    /// The broker id of this node, 0 or more [default: 1]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     node_id: Option<String>,
     /// The directory for all data [default: ./helix-data]
@@ -125,25 +127,27 @@ struct RunArgs {
     /// The address that the other nodes connect to [default: this node's address in --peers]
     #[arg(long, value_name = "HOST:PORT")]
     peer_listen: Option<String>,
-    /// The address at which nodes reach this one if their --peers lacks it [default: that of --peer-listen]
+    /// The address to advertise to nodes whose --peers does not list this node [default: that of
+    /// --peer-listen]
     #[arg(long, value_name = "HOST:PORT")]
     peer_advertise: Option<String>,
-    /// Never found a cluster; only join that of --peers
+    /// Never bootstrap a new cluster; only join the cluster of --peers
     #[arg(long)]
     join: bool,
-    /// Run only in the cluster with this id, and found none
+    /// Run only in the cluster with this id, and never bootstrap a new one
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
-    /// Where tiered topics keep their history: `s3://BUCKET/PREFIX` or `file:///FOLDER`
+    /// The object store for tiered storage: `s3://BUCKET/PREFIX` or `file:///FOLDER`
     #[arg(long, value_name = "URL")]
     remote_store: Option<String>,
     /// Serve the REST API of the schema registry here, usually on port 8081
     #[arg(long, value_name = "HOST:PORT")]
     registry_listen: Option<String>,
-    /// The nodes that found the cluster, with the same list on each. A node with a new id joins through them
+    /// The initial voters, which bootstrap the cluster. Give each the same list. A node with a new id joins
+    /// through them
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
-    /// The address that serves metrics and health [default: 127.0.0.1:9644]
+    /// The address that serves the console, metrics and health [default: 127.0.0.1:9644]
     #[arg(long, value_name = "HOST:PORT")]
     http_listen: Option<String>,
     /// The rack or zone of this node
@@ -153,8 +157,8 @@ struct RunArgs {
     /// replication-only]
     #[arg(long, value_name = "replication-only|fsync")]
     write_durability: Option<String>,
-    /// Whether a blank disk of a known node waits until no partition is changing its members, or joins now
-    /// [default: wait]
+    /// Whether a node with a replaced, empty disk waits until no partition is changing its replicas, or joins
+    /// now [default: wait]
     #[arg(long, value_name = "wait|now")]
     replace_disk: Option<String>,
     /// The log level (error, warn, info, debug or trace), or a filter as in RUST_LOG [default: info]
@@ -189,23 +193,23 @@ enum Sub {
         #[arg(long)]
         json: bool,
     },
-    /// Check a configuration (flags, file and environment) and show each value in force with its source
+    /// Check a configuration (flags, file and environment) and show each effective value with its source
     Check(Box<RunArgs>),
     /// Inspect the write-ahead log of a stopped server
     Wal {
         #[command(subcommand)]
         action: WalAction,
     },
-    /// Print the line of a user for helix.users.file; the password comes from standard input
+    /// Print a user's SCRAM credential for helix.users.file; reads the password from standard input
     User(UserArgs),
-    /// List, add and remove ACLs, and show which ones clients lack
+    /// List, add and remove ACLs for authorization, and show which ones clients lack
     Acls {
         #[command(flatten)]
         connection: ConnectionArgs,
         #[command(subcommand)]
         action: AclsAction,
     },
-    /// Show which groups of a running node have no leader, and elect leaders without lost voters
+    /// Show the offline partitions of a running node, and force an unclean leader election
     #[command(long_about = RECOVER_HELP)]
     Recover(RecoverArgs),
     /// Put load on a cluster, and check what it stores; this runs the program helix-workload
@@ -232,8 +236,7 @@ enum Sub {
 enum AclsAction {
     #[command(flatten)]
     OfCluster(acls::AclsAction),
-    /// Print the rights that clients have lacked since the node started: for each, the arguments of
-    /// kafka-acls that grant it
+    /// Print the ACLs that clients have lacked since the node started, as arguments for kafka-acls
     Missing {
         /// The node's data directory [default: ./helix-data]
         #[arg(long, value_name = "DIR")]
@@ -245,30 +248,38 @@ enum AclsAction {
 struct UserArgs {
     /// The user's name
     name: String,
-    /// How the user logs in; one line for each mechanism
+    /// The SASL mechanism. A user needs one line for each mechanism
     #[arg(long, value_name = "SCRAM-SHA-256|SCRAM-SHA-512", default_value = "SCRAM-SHA-512", value_parser = scram_hash)]
     mechanism: ScramHash,
 }
 
 const RECOVER_HELP: &str = "\
-Shows which groups of a running node have no leader. After a power loss, too few voters may be sound to elect one. Then every voter \
-has to answer, and a group that has lost a voter for good would wait forever. So would a group that has lost most of its disks.
+Shows which Raft groups (partitions and the metadata) of a running node are offline because they have no \
+leader. After a power loss, too many voters may be recovering for a normal election. Then every voter has to \
+respond, so a Raft group that has permanently lost a voter stays offline. So does one that has lost most of \
+its disks.
 
-With --force a plain majority of the voters elects the leader, recovering voters included. If most disks of a group were replaced, this \
-node's replica continues it alone; the nodes of all its replicas must run for that. Entries that only the missing disks hold are LOST, \
-acknowledged or not. Run it on the node whose log holds the most (compare the last term, then the last index, that each node shows). If \
+--force runs an unclean leader election: a simple majority of the voters elects the leader, recovering \
+voters included. If most disks of a Raft group were replaced, this node's replica continues alone; the nodes \
+of all replicas must be running for that.
+
+WARNING: Records that only the missing disks hold are LOST, even if they were acknowledged. Use --force on \
+the node with the most complete log (compare the last term, then the last index, that each node shows). If \
 another running replica holds more, nothing happens.
 
-If no running node has any record of a partition, --force --topic starts it again empty. --all never does.
+If no running node has any record of a partition, --force --topic restarts the partition empty. --all never \
+does that.
 
-Run it as the node's user, or as root, and name the node by its data directory. Without --data-dir and --http, the node of ./helix-data \
-(or HELIX_DATA_DIR) is asked if it runs, otherwise the one at 127.0.0.1:9644.
+Run the command as the node's user, or as root, and name the node by its data directory. Without --data-dir \
+and --http, it asks the node of ./helix-data (or HELIX_DATA_DIR) if that is running, otherwise the one at \
+127.0.0.1:9644.
 
-Exit code: 0 if every named group has a leader in the end, 1 otherwise. --all counts only this node's groups.";
+Exit code: 0 if every selected Raft group has a leader in the end, 1 otherwise. --all counts only those with \
+a replica on this node.";
 
 #[derive(Debug, Args)]
 struct RecoverArgs {
-    /// Force a leader where there is none: entries that only missing disks hold are lost
+    /// Force an unclean leader election. Records that only the missing disks hold are lost
     #[arg(long)]
     force: bool,
     /// The node's data directory
@@ -283,7 +294,7 @@ struct RecoverArgs {
     /// Only this partition of the topic
     #[arg(long, value_name = "N", requires = "topic")]
     partition: Option<i32>,
-    /// Every group of the node; the default without --force
+    /// All partitions of the node, and the metadata; the default without --force
     #[arg(long, conflicts_with = "metadata")]
     all: bool,
     /// Only the cluster's metadata
@@ -320,7 +331,7 @@ impl RecoverArgs {
 
 #[derive(Debug, Subcommand)]
 enum WalAction {
-    /// Print its records
+    /// Print the records of the write-ahead log
     Dump {
         #[command(flatten)]
         log: WalArgs,
@@ -328,7 +339,7 @@ enum WalAction {
         #[arg(long)]
         json: bool,
     },
-    /// Check it for damage
+    /// Check the write-ahead log for corruption
     Verify(WalArgs),
 }
 
@@ -357,7 +368,9 @@ pub fn parse_with_environment(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
     args: impl IntoIterator<Item = OsString>,
 ) -> Result<Command, CliError> {
-    let cli = Cli::try_parse_from(args)?;
+    let mut command = help::with_headings(Cli::command());
+    let mut matches = command.try_get_matches_from_mut(args)?;
+    let cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
     let environment = environment
         .into_iter()
         .filter(|(name, _)| !name.to_str().is_some_and(|name| VARIABLES.contains(&name)));
@@ -506,6 +519,35 @@ mod tests {
             let known = Cli::command().get_arguments().any(|arg| arg.get_long() == Some(setting.name));
             assert!(known, "--{} has no flag", setting.name);
         }
+    }
+
+    #[test]
+    fn help_lists_each_command_under_exactly_one_heading() {
+        let mut command = Cli::command();
+        command.build();
+        let visible = || command.get_subcommands().filter(|sub| !sub.is_hide_set());
+        for line in ["helix-server --help", "helix-server -h", "helix-server help"] {
+            let text = parsed(line).expect_err("it prints help").to_string();
+            let mut listed = Vec::new();
+            for (heading, _) in help::HEADINGS {
+                let (_, rest) = text.split_once(&format!("\n\n{heading}:\n")).expect("the heading");
+                let rows = rest.lines().map_while(|row| row.trim().split_once(' '));
+                listed.extend(rows.map(|(name, about)| (name, about.trim())));
+            }
+            assert_eq!(listed.len(), visible().count(), "{text}");
+            for sub in visible() {
+                let about = sub.get_about().expect("a description").to_string();
+                assert!(listed.contains(&(sub.get_name(), about.as_str())), "{sub} is missing: {text}");
+            }
+            assert!(text.contains("--peer-advertise") && text.contains("HELIX_DATA_DIR"), "{text}");
+        }
+    }
+
+    #[test]
+    fn commands_keep_their_own_help_and_suggestions() {
+        let text = |line| parsed(line).expect_err("it runs nothing").to_string();
+        assert!(text("helix-server help topics").contains("delete-records"));
+        assert!(text("helix-server topcis").contains("'topics'"));
     }
 
     #[test]

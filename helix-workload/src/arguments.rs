@@ -167,7 +167,8 @@ pub(crate) struct Bench {
     /// HOST:PORT of each node's /metrics, to count syncs and elections
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub(crate) metrics: Vec<String>,
-    /// Measure the floor in this directory, on the brokers' disk, before and after the load
+    /// Measure the machine's baseline (floor) in this directory, on the brokers' disk, before and after the
+    /// load
     #[arg(long, value_name = "DIR")]
     pub(crate) floor_dir: Option<PathBuf>,
     /// Do not read everything back
@@ -196,7 +197,8 @@ pub(crate) struct Flood {
     /// Process ids of the brokers, for CPU per GB and memory
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub(crate) broker_pids: Vec<u32>,
-    /// Measure the floor in this directory, on the brokers' disk, before and after the load
+    /// Measure the machine's baseline (floor) in this directory, on the brokers' disk, before and after the
+    /// load
     #[arg(long, value_name = "DIR")]
     pub(crate) floor_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -220,7 +222,7 @@ pub(crate) struct Chaos {
     /// The load
     #[arg(long, value_enum, default_value_t = Mode::Plain)]
     pub(crate) mode: Mode,
-    /// Let nodes join and leave, and move partitions, during the faults
+    /// Let nodes join and leave, and reassign partitions, during the faults
     #[arg(long)]
     pub(crate) moves: bool,
     /// Start no new fault after this many minutes
@@ -338,7 +340,7 @@ pub(crate) struct Differential {
     /// APIs to test, by their names in the Kafka protocol [default: all]
     #[arg(long, value_name = "API,...", value_delimiter = ',')]
     pub(crate) apis: Vec<String>,
-    /// Send the requests as a client without rights, to brokers that enforce ACLs
+    /// Send the requests as an unauthorized client, to brokers that enforce ACLs
     #[arg(long)]
     pub(crate) without_rights: bool,
     /// Directory for the data of both brokers; removed at the end
@@ -357,7 +359,7 @@ pub(crate) struct Upgrade {
     /// The helix-server that it is upgraded to [default: this checkout's]
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
-    /// Upgrade once, without going back in between or waiting for leaders to return
+    /// Upgrade once, without downgrading in between or waiting for leaders to return
     #[arg(long)]
     pub(crate) quick: bool,
     /// Messages per second of all producers together; 0 means no limit

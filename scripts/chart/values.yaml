@@ -32,24 +32,26 @@ config: {}
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, for clients, HTTP and the registry.
   secret: ""
-  # The same for connections between nodes, from an authority that signs nothing else.
+  # The same for connections between nodes, from a CA that signs nothing else.
   peerSecret: ""
-  # A running cluster needs one upgrade with `both` between no peerSecret and `tls`.
+  # To add peerSecret to a running cluster, upgrade once with `both`, then with `tls`.
   peerSecurity: tls
-  # Also accepts clients without TLS and login, while they move. Outside clients need external.open too.
+  # Also accepts clients without TLS and authentication, while they migrate.
+  # Outside clients need external.open too.
   alsoPlaintext: false
 
+# Authentication and authorization.
 logins:
-  # A Secret with `users`, a users file, and `password`, that of the administrator without a line break.
+  # A Secret with the keys `users` (a users file) and `password` (the administrator's, without a line break).
   # Needs both Secrets above.
   secret: ""
   admin: admin
   # Whether other users need ACLs.
   acls: true
 
-# An upgrade that removes TLS, logins or ACLs is refused, unless this is the number of its revision.
+# An upgrade that removes TLS, authentication or ACLs is refused, unless this is its Helm revision number.
 lessSecureRevision: 0
-# One that drops a value that protects data is refused, unless this is the code from its message.
+# An upgrade that drops a value that protects data is refused, unless this is the code from the error message.
 acceptDataRisk: ""
 
 # A Service for each node, for clients outside the cluster. {node} stands for the node's number.
@@ -66,7 +68,8 @@ external:
   annotations: {}
   # A Secret with tls.crt and tls.key that these clients see in place of tls.secret.
   tlsSecret: ""
-  # Without logins, everyone who reaches these Services can read and delete all records. This agrees to that.
+  # Without authentication, everyone who reaches these Services can read and delete all records.
+  # Set this to accept that risk.
   open: false
 
 # Spreads the pods over zones, and makes each zone a rack. Needs Kubernetes 1.35.
@@ -76,15 +79,15 @@ racksFromZones: false
 registry:
   enabled: false
 
-# For tiered topics.
+# The object store for tiered storage.
 remoteStore:
   # s3://BUCKET/PREFIX
   url: ""
-  # A Secret with the variables of the store, such as AWS_ACCESS_KEY_ID. For the role of the pod, it holds
+  # A Secret with environment variables, such as AWS_ACCESS_KEY_ID. To use the pod's IAM role, set
   # HELIX_REMOTE_CREDENTIALS=instance.
   secret: ""
 
-# A pod that saves the cluster. url and secret are as above.
+# A pod that backs up the cluster. url and secret are as above.
 backup:
   url: ""
   secret: ""
@@ -100,7 +103,7 @@ monitoring:
   rules: false
   # The labels by which your Prometheus selects both.
   labels: {}
-  # With logins: a Secret with `username` and `password` of a user who may describe the cluster.
+  # With authentication: a Secret with `username` and `password` of a user who may describe the cluster.
   secret: ""
 
 # The user and group of all pods. With null, the cluster chooses them, as OpenShift does.

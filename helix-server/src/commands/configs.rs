@@ -48,7 +48,7 @@ enum Action {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Give configurations their default values again
+    /// Reset configurations to their defaults
     Unset {
         #[command(flatten)]
         of: Of,

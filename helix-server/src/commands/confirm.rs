@@ -10,7 +10,7 @@ use super::output::masked;
 /// The flag of commands that ask first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
 pub(super) struct Confirmation {
-    /// Don't ask first. Without a terminal, the command never asks
+    /// Don't ask for confirmation. Without a terminal, the command never asks
     #[arg(long, short)]
     yes: bool,
 }

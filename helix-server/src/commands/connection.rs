@@ -35,12 +35,12 @@ pub(crate) const VARIABLES: [&str; 8] = [
 /// The cluster that a command is for, and the form of its output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct ConnectionArgs {
-    /// Brokers of the cluster; several make up for one that is down [env: HELIX_BOOTSTRAP] [default:
+    /// The bootstrap servers. List several in case one is down [env: HELIX_BOOTSTRAP] [default:
     /// 127.0.0.1:9092]
     #[arg(long, short, alias = "bootstrap-server", global = true)]
     #[arg(value_name = "HOST:PORT,...", help_heading = HEADING)]
     pub bootstrap: Vec<String>,
-    /// A file with the properties of Kafka's clients, for TLS and logins [env: HELIX_COMMAND_CONFIG]
+    /// A Kafka client properties file, for TLS and authentication [env: HELIX_COMMAND_CONFIG]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     pub command_config: Option<PathBuf>,
     /// Print JSON

@@ -53,19 +53,19 @@ pub enum ClusterCommand {
     Produce(produce::ProduceArgs),
     /// Print the records of topics
     Consume(consume::ConsumeArgs),
-    /// List, describe, move and delete consumer groups
+    /// List, describe and delete consumer groups, and reset their offsets
     Groups(groups::GroupsArgs),
     /// List, describe and abort transactions
     Transactions(transactions::TransactionsArgs),
-    /// Show, set and unset the configurations of topics and brokers
+    /// Show, set and unset the configurations of topics, groups and brokers
     Configs(configs::ConfigsArgs),
-    /// Show nodes, features, and partitions that lack replicas; check health, elect leaders, raise the level
+    /// Describe the cluster, check its health, elect preferred leaders, raise the feature level
     Cluster(cluster::ClusterArgs),
-    /// Show nodes and moving partitions; drain a node, and remove it
+    /// Show nodes and reassignments, rebalance replicas, demote or decommission a node
     Node(node::NodeArgs),
-    /// List, set and delete users who log in with SCRAM
+    /// List, set and delete users for SCRAM authentication
     Users(users::UsersArgs),
-    /// List, set and unset quotas of users, clients and addresses
+    /// List, set and unset quotas of users, clients and IP addresses
     Quotas(quotas::QuotasArgs),
 }
 
@@ -99,11 +99,11 @@ impl Request {
 pub enum Tool {
     /// Copy topics from Kafka or another Helix with the same offsets, and make them writable
     Mirror(mirror::MirrorArgs),
-    /// Save a running cluster to S3 or a folder, and restore it
+    /// Back up a running cluster to S3 or a folder, and restore it
     Backup(backup::BackupArgs),
     /// List, get, register, check and delete schemas; adopt those of another registry
     Schemas(schemas::SchemasArgs),
-    /// List the history of tiered topics in a store, and attach it to a new cluster
+    /// List the topics in tiered storage, and attach them to a new cluster
     Tier(tier::TierArgs),
 }
 

@@ -34,7 +34,7 @@ pub struct QuotasArgs {
 enum Action {
     /// List all quotas
     List,
-    /// Set quotas, which are in force at once
+    /// Set quotas, which take effect at once
     Set {
         #[command(flatten)]
         of: Of,
@@ -62,7 +62,7 @@ struct Of {
     /// The client id, or <default>. With --user, only clients of that user
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// The address of clients, or <default>
+    /// The IP address of clients, or <default>
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "client_id"])]
     ip: Option<String>,
 }

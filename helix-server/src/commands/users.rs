@@ -40,13 +40,13 @@ pub struct UsersArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// List the users that log in with SCRAM
+    /// List the users that authenticate with SCRAM
     List,
     /// Create a user, or change the password. The first line of standard input is the password
     Set {
         /// The user
         user: String,
-        /// How the user logs in [default: both]
+        /// The SASL mechanism [default: both]
         #[arg(long, value_name = "SCRAM-SHA-256|SCRAM-SHA-512", value_parser = scram_hash)]
         mechanism: Option<ScramHash>,
         /// Read the password from the first line of this file

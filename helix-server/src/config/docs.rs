@@ -9,13 +9,16 @@ use super::{BrokerConfig, PROPERTIES, Property, SETTINGS};
 const HEAD: &str = "\
 # Configuration
 
-*Settings* say who a node is and where it listens; each has a flag. *Properties* say how it behaves: `--set name=value`. You can also give both in a
-file (`--config FILE`, either TOML or the `server.properties` of Kafka) or in the environment: `HELIX_` and the name in capitals, for example
-`HELIX_DATA_DIR` or `HELIX_NUM_PARTITIONS` (`helix.shards` is `HELIX_SHARDS`). Flags win over the environment, and the environment over the file. Durations and sizes
-can have units: `7d`, `30s`, `1GiB`. TOML names may have dots: `num.partitions = 3`. `helix-server check` shows every value in force and where it comes from.
+*Settings* say who a node is and where it listens; each has a flag. *Properties* say how it behaves:
+`--set name=value`. You can also give both in a file (`--config FILE`, either TOML or the `server.properties`
+of Kafka) or in the environment: `HELIX_` and the name in capitals, for example `HELIX_DATA_DIR` or
+`HELIX_NUM_PARTITIONS` (`helix.shards` is `HELIX_SHARDS`). Flags win over the environment, and the environment
+over the file. Durations and sizes can have units: `7d`, `30s`, `1GiB`. TOML names may have dots:
+`num.partitions = 3`. `helix-server check` shows every effective value and where it comes from.
 
-*Alterable* properties can also change while nodes run, for one broker or for all (`kafka-configs --alter --entity-type brokers`, with `--entity-name ID` or
-`--entity-default`). The cluster keeps such a change, and it wins over what a node was started with.
+*Alterable* (dynamic) properties can also change while nodes run, for one broker or for all
+(`kafka-configs --alter --entity-type brokers`, with `--entity-name ID` or `--entity-default`). The cluster
+keeps such a change, and it wins over what a node was started with.
 
 <!-- This page is generated: HELIX_REWRITE=1 cargo test -p helix-server --lib up_to_date -->
 ";
@@ -23,24 +26,27 @@ can have units: `7d`, `30s`, `1GiB`. TOML names may have dots: `num.partitions =
 const SHARED_HEAD: &str = "
 ## When nodes differ
 
-A new node [inherits](scaling.md#settings-of-a-new-node) these properties, and `cluster health` warns if nodes differ in them. All others
-concern only their own node. A coordinator keeps the expiry times with which it was elected.
+A new node [inherits](scaling.md#settings-of-a-new-node) these properties, and `cluster health` warns if nodes
+differ in them. All others concern only their own node. A coordinator keeps using the expiry times that
+applied when it was elected.
 
 ";
 
 const TOPICS_HEAD: &str = "
 ## Topic configurations
 
-Set these when you create a topic, or later with `kafka-configs --alter --entity-type topics`; changes take effect at once.
-`kafka-configs --describe` shows the values in force and where they come from. Where the default is a property of the broker, that property sets it
-for all topics.
+Set these when you create a topic, or later with `kafka-configs --alter --entity-type topics`; changes take
+effect at once. `kafka-configs --describe` shows the effective values and where they come from. Where the
+default is a property of the broker, that property sets it for all topics.
 
-Helix accepts, stores and shows every value that is valid for Kafka, so you can copy topics from other clusters.
+Helix accepts, stores and shows the topic configurations of Kafka 4.1, so you can copy topics from other
+clusters. It lacks some newer ones, such as `max.decompressed.message.bytes` and `remote.copy.lag.bytes`. A
+topic can't be both compacted and tiered.
 
 ";
 
 const HELD_HEAD: &str = "
-Helix does what these ask for whatever their value is:
+Helix accepts these, but doesn't need them:
 
 ";
 
@@ -59,9 +65,10 @@ You can use a `server.properties` of Kafka as it is. Properties in the tables ab
 const ACCESS_HEAD: &str = "
 Listeners use Kafka's `ssl.*` and `sasl.*` properties, for all or for one (`listener.name.NAME.ssl.client.auth`). [Security](security.md) lists them.
 
-**Helix never ignores a setting that restricts access.** So a node refuses to start if `principal.builder.class` or a policy class has a value, or if an
-`ssl.*` or `sasl.*` property could restrict clients and no listener uses it.
-Clients that try to alter such a property get `INVALID_CONFIG`.
+**A node refuses to start rather than ignore a security setting.** It does so if `principal.builder.class` or
+a policy class has a value, or if an `ssl.*` or `sasl.*` property could restrict clients and no listener uses
+it. Clients that try to alter such a property get `INVALID_CONFIG`. Quota properties are the exception: Helix
+ignores those in the next table, so set [quotas](security.md#quotas) with `kafka-configs`.
 
 Helix accepts and shows these properties, but they have no effect. The log names them when a node starts:
 
@@ -145,7 +152,7 @@ fn page() -> String {
     out.push_str("\n## Helix's own properties\n\n");
     table(&mut out, &columns, own.into_iter().map(property_row));
     out.push_str(SHARED_HEAD);
-    table(&mut out, &["in force", "properties"], SHARED.iter().map(shared_row));
+    table(&mut out, &["effective value", "properties"], SHARED.iter().map(shared_row));
     out.push_str(TOPICS_HEAD);
     let why = |property: &TopicProperty| match property.effect {
         Effect::NoneNeeded(why) | Effect::NoEffect(why) => Some(why),

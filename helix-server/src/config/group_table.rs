@@ -102,7 +102,7 @@ pub(super) const RENEWALS: GroupProperty =
 pub(super) const COPY_RECORD: GroupProperty = switch(
     "errors.deadletterqueue.copy.record.enable",
     "false",
-    "Whether dead letters have the key and the value.",
+    "Whether dead-letter records include the original key and value.",
 );
 pub(super) const OFFSET_RESET: GroupProperty = GroupProperty {
     name: "share.auto.offset.reset",
@@ -129,7 +129,7 @@ pub(super) const DEAD_LETTER_TOPIC: GroupProperty = GroupProperty {
     values: Values::Text {
         kind: ConfigKind::String,
         default: "",
-        doc: "The topic for the records that a share group gives up.",
+        doc: "The dead-letter topic for the records that a share group archives.",
         is_valid: |text| {
             text.len() < 250
                 && !text.starts_with("__")

@@ -220,8 +220,8 @@ const CORDONED_DIRS: Property = Property {
 
 const LOST_DIRS: Property = Property {
     name: "helix.log.dirs.lost",
-    doc: "The ids of log directories that are [gone for good](disks.md#replace-a-disk). Their replicas start \
-          empty, so records that no other node has are lost.",
+    doc: "The ids of log directories that are [permanently lost](disks.md#replace-a-disk). Their replicas \
+          start empty, so records that no other node has are lost.",
     type_name: "a list of ids",
     unit: "",
     range: None,
@@ -258,7 +258,8 @@ const DIR_FAILURE_TIMEOUT: Property = Property {
 
 const DIR_MOVE_RATE: Property = Property {
     name: "replica.alter.log.dirs.io.max.bytes.per.second",
-    doc: "The most that a node copies between its log directories. By default `helix.move.bytes.per.second`.",
+    doc: "Maximum rate at which a node copies replicas between its log directories. By default \
+          `helix.move.bytes.per.second`.",
     type_name: <Option<i64> as Value>::TYPE,
     unit: "bytes/s",
     range: Some(i64::MIN..=i64::MAX),
@@ -305,8 +306,8 @@ const DEFAULT_ISR_SHRINK: Property = Property {
 const SCRUB_INTERVAL_MS: i64 = 14 * 86_400_000;
 const SCRUB_INTERVAL: Property = Property {
     name: "helix.wal.scrub.interval.ms",
-    doc: "A node reads its whole log once in this time, to [find damage](operations.md#damage-in-the-log) early; \
-          -1 means never.",
+    doc: "A node reads its whole log once in this time, to [detect \
+          corruption](operations.md#corrupt-records) early; -1 means never.",
     type_name: <i64 as Value>::TYPE,
     unit: "ms",
     range: Some(-1..=MAX_MS),
@@ -323,8 +324,8 @@ const SCRUB_INTERVAL: Property = Property {
 const HEAL_AFTER_MS: i64 = 900_000;
 const HEAL_AFTER: Property = Property {
     name: "helix.heal.after.ms",
-    doc: "After a node has been down for this long, its replicas and its vote [move to other nodes](scaling.md#healing); \
-          -1 means never.",
+    doc: "After a node has been down for this long, the cluster [re-replicates](scaling.md#healing) its \
+          partitions and replaces it in the metadata quorum; -1 means never.",
     type_name: <i64 as Value>::TYPE,
     unit: "ms",
     range: Some(-1..=MAX_MS),
@@ -353,7 +354,8 @@ const TRANSACTIONS_MIN_ISR: Property = Property {
 
 const REMOTE_STORE: Property = Property {
     name: tiering::STORE,
-    doc: "The store of [tiered topics](tiering.md), the same for all nodes. `--remote-store` sets it too.",
+    doc: "The object store for [tiered storage](tiering.md), the same for all nodes. `--remote-store` sets \
+          it too.",
     type_name: "a URL",
     unit: "",
     range: None,
@@ -365,7 +367,8 @@ const REMOTE_STORE: Property = Property {
 
 const RESTORED: Property = Property {
     name: tiering::RESTORED_FROM,
-    doc: "`backup restore` notes here what it has restored, so that a repetition brings back no deleted user.",
+    doc: "`backup restore` notes here what it has restored, so that a second restore doesn't bring back \
+          deleted users.",
     type_name: "text",
     unit: "",
     range: None,
@@ -432,7 +435,7 @@ const CONNECTION_RATE: Property = Property {
 
 const LOGIN_DELAY: Property = Property {
     name: connection_limits::LOGIN_DELAY,
-    doc: "A failed SASL login is answered after this time, which slows down guessing.",
+    doc: "Delay of the response to a failed SASL authentication. It slows down password guessing.",
     unit: "ms",
     dynamic: false,
     set: |config, text, range| {
@@ -444,7 +447,8 @@ const LOGIN_DELAY: Property = Property {
 
 const SWEEP_INTERVAL: Property = Property {
     name: "helix.remote.sweep.interval.ms",
-    doc: "Objects leave the store one to two such intervals after their records were deleted.",
+    doc: "Objects are deleted from the object store one to two such intervals after their records were \
+          deleted.",
     type_name: <u64 as Value>::TYPE,
     unit: "ms",
     range: Some(1000..=MAX_MS),
@@ -458,7 +462,7 @@ const SWEEP_INTERVAL: Property = Property {
 
 const UPLOAD_RATE: Property = Property {
     name: "remote.log.manager.copy.max.bytes.per.second",
-    doc: "The most that a node uploads for tiered topics, on average. A value below 1 sets no limit.",
+    doc: "Maximum average rate at which a node uploads to tiered storage. A value below 1 sets no limit.",
     type_name: <i64 as Value>::TYPE,
     unit: "bytes/s",
     range: Some(i64::MIN..=i64::MAX),
@@ -519,7 +523,7 @@ properties! {
     "num.partitions" => num_partitions: i32 = 1, "", Some(1..=100_000);
     /// Number of replicas of a new topic if its creator doesn't give one, and of topics created on first use.
     /// The default is 3 while the cluster has three or more nodes, unless a release without feature level 5
-    /// founded it.
+    /// bootstrapped it.
     "default.replication.factor" => default_replication_factor: i16 = 1, "", Some(1..=1000);
     /// Whether a client's first use of a topic creates it.
     "auto.create.topics.enable" => auto_create_topics_enable: bool = true, "", None;
@@ -554,19 +558,18 @@ properties! {
     /// responses for this long. It is closed earlier if other clients need the memory. `-1` disables the
     /// limit; the minimum is one second.
     "connections.max.idle.ms" => connections_max_idle_ms: i64 = 600_000, "ms", Some(-1..=MAX_MS);
-    /// A client that has logged in has to log in again on the same connection after this time; `0` means
-    /// never.
+    /// A client has to re-authenticate on the same connection after this time; `0` means never.
     "connections.max.reauth.ms" => connections_max_reauth_ms: i64 = 0, "ms", Some(0..=MAX_MS);
-    /// Whether clients need rights (ACLs). If it is empty, every client may do anything.
+    /// Enables authorization with ACLs. If it is empty, every client may do anything.
     "authorizer.class.name" => authorizer: AuthorizerClass = AuthorizerClass::None, "", None;
     /// Users who may do anything, whatever the ACLs say.
     "super.users" => super_users: SuperUsers = SuperUsers::default(), "", None;
     /// Whether everyone may use a resource that has no ACLs. Its first ACL then closes it to all others.
     "allow.everyone.if.no.acl.found" => allow_everyone_if_no_acl_found: bool = false, "", None;
-    /// How long records are kept; `-1` means forever. Overrides the next two properties. Topics can override
-    /// it with `retention.ms`.
+    /// How long records are kept; `-1` means forever. Overrides `log.retention.minutes` and
+    /// `log.retention.hours`. Topics can override it with `retention.ms`.
     "log.retention.ms" => log_retention_ms: Option<i64> = None, "ms", Some(-1..=i64::MAX), dynamic;
-    /// Like `log.retention.ms`, in minutes. Overrides the next property.
+    /// Like `log.retention.ms`, in minutes. Overrides `log.retention.hours`.
     "log.retention.minutes" => log_retention_minutes: Option<i32> = None, "minutes", Some(-1..=I32_MAX);
     /// Like `log.retention.ms`, in hours.
     "log.retention.hours" => log_retention_hours: i32 = 168, "hours", Some(-1..=I32_MAX);
@@ -585,8 +588,9 @@ properties! {
     /// Maximum rate at which compaction reads and writes records, unless the disk is nearly full. The default is no
     /// limit, and so is any value below 1.
     "log.cleaner.io.max.bytes.per.second" => cleaner_rate: ByteRate = ByteRate::UNLIMITED, "bytes per second", Some(-1..=i64::MAX), dynamic;
-    /// So many of the newest bytes of a partition are not compacted, because followers catch up from them. If its
-    /// compacted records are fewer, their size applies. `segment.ms` and `max.compaction.lag.ms` take precedence.
+    /// This many of the newest bytes of a partition are not compacted, because followers catch up from them.
+    /// If the clean (already compacted) section is smaller, its size applies instead. `segment.ms` and
+    /// `max.compaction.lag.ms` take precedence.
     "helix.compaction.least.bytes" => compaction_least_bytes: u64 = 64 << 20, "bytes", Some(0..=1024 * GIB), dynamic;
     /// Whether records keep the producer's timestamp or get the time of the append. Topics can override it
     /// with `message.timestamp.type`.
@@ -615,8 +619,8 @@ properties! {
     /// Number of partitions of `__consumer_offsets`, the topic that stores consumer groups, when it is
     /// created.
     "offsets.topic.num.partitions" => offsets_topic_num_partitions: i32 = 50, "", Some(1..=10_000);
-    /// Least number of replicas of `__consumer_offsets`. By default 3, or the
-    /// [current number of nodes](scaling.md#what-follows-the-nodes) if that is lower.
+    /// Minimum replication factor of `__consumer_offsets`. By default 3, or the [current number of
+    /// nodes](scaling.md#what-follows-the-nodes) if that is lower.
     "offsets.topic.replication.factor" => offsets_topic_replication_factor: Option<i16> = None, "", Some(1..=1000);
     /// How long a group's offsets are kept after its last member has left. If the group never had members,
     /// the time runs from the last commit.
@@ -640,7 +644,7 @@ properties! {
     /// How often such a member sends a heartbeat: at least three times in a session, and every second while it
     /// waits for partitions.
     "group.consumer.heartbeat.interval.ms" => group_consumer_heartbeat_interval_ms: u32 = 5000, "ms", Some(1..=I32_MAX);
-    /// The least time between two assignments of a group. Members that join meanwhile share the next one.
+    /// Minimum time between two assignments of a group. Members that join meanwhile share the next one.
     "group.consumer.assignment.interval.ms" => group_consumer_assignment_interval_ms: u32 = 1000, "ms", Some(0..=I32_MAX);
     /// Shortest `consumer.session.timeout.ms` that can be set for a group.
     "group.consumer.min.session.timeout.ms" => group_consumer_min_session_timeout_ms: u32 = 45_000, "ms", Some(1..=I32_MAX);
@@ -660,17 +664,17 @@ properties! {
         "", None;
     /// Longest timeout that a transactional producer may request. An older transaction counts as hanging.
     "transaction.max.timeout.ms" => transaction_max_timeout_ms: i32 = 900_000, "ms", Some(1..=I32_MAX);
-    /// A transactional id is forgotten after this time without a transaction.
+    /// A transactional id expires after this time without a transaction.
     "transactional.id.expiration.ms" => transactional_id_expiration_ms: i32 = 604_800_000, "ms", Some(1..=I32_MAX);
     /// Number of partitions of `__transaction_state`, the topic that stores transactions, when it is created.
     "transaction.state.log.num.partitions" => transaction_state_log_num_partitions: i32 = 50, "", Some(1..=10_000);
-    /// Least number of replicas of `__transaction_state`. By default 3, or the
-    /// [current number of nodes](scaling.md#what-follows-the-nodes) if that is lower.
+    /// Minimum replication factor of `__transaction_state`. By default 3, or the [current number of
+    /// nodes](scaling.md#what-follows-the-nodes) if that is lower.
     "transaction.state.log.replication.factor" => transaction_state_log_replication_factor: Option<i16> = None, "",
         Some(1..=1000);
 
-    /// Above this number of transactional ids in the cluster, those that have been unused for longest are
-    /// forgotten early. An id with an open transaction never is.
+    /// Above this number of transactional ids in the cluster, those that have been unused for longest expire
+    /// early. An id with an open transaction never expires.
     "helix.transactional.ids.max" => transactional_ids_max: usize = 1_000_000, "", Some(1000..=I32_MAX);
     /// A coordinator's log is compacted only once this much has been added to it.
     "helix.coordinator.log.bytes" => coordinator_log_bytes: u64 = 4 << 20, "bytes", Some(KIB..=GIB);
@@ -681,15 +685,14 @@ properties! {
     "helix.batch.max.bytes" => batch_max_bytes: usize = 4 << 20, "bytes", Some(KIB..=256 * MIB);
     /// A log entry with batches of this many requests is sent without waiting for more.
     "helix.batch.max.requests" => batch_max_requests: usize = 1000, "requests", Some(1..=100_000);
-    /// Memory for requests, responses and replication traffic on their way, for the newest records, and for
-    /// caches. Compaction gets a sixteenth. The rest is the memory budget: the following limits are parts of it
-    /// unless they are set. The process itself needs more. By
-    /// default a sixteenth of the memory of the machine or the container, from 192 MiB to 32 GiB; below
-    /// 768 MiB of memory, a quarter of it.
+    /// Memory for requests, responses and replication traffic in flight, for the newest records, and for
+    /// caches. Compaction gets a sixteenth. The rest is the memory budget: the following limits are parts of
+    /// it unless they are set. The process itself needs more. By default a sixteenth of the memory of the
+    /// machine or the container, from 192 MiB to 32 GiB; below 768 MiB of memory, a quarter of it.
     "helix.memory.bytes" => memory_bytes: usize = 192 << 20, "bytes", Some(16 * MIB..=1024 * GIB);
     /// Maximum number of unanswered produce requests on this node. At the limit the node stops reading
-    /// produce requests: clients wait, and no request fails. By default 2,000 for each GiB of the memory
-    /// budget.
+    /// produce requests, so clients wait. A request that waits too long gets the retriable error
+    /// `NOT_ENOUGH_REPLICAS`. By default 2,000 for each GiB of the memory budget.
     "helix.produce.max.pending.requests" => produce_max_pending_requests: usize = 2000, "requests",
         Some(1..=1_000_000);
     /// Maximum size of all unanswered produce requests on this node. Requests that are still arriving may use
@@ -718,18 +721,18 @@ properties! {
     /// A leader is replaced if the others don't hear from it for this long. At least three heartbeat
     /// intervals.
     "helix.election.timeout.ms" => election_timeout_ms: u64 = 1000, "ms", Some(15..=600_000);
-    /// When replicas and leaders move by themselves: after a node has joined, whenever the nodes are uneven,
-    /// or only away from a node that is drained.
+    /// When the cluster rebalances replicas and leaders automatically: after a node has joined (`joined`),
+    /// whenever the nodes are unbalanced (`always`), or only to decommission a node (`off`).
     "helix.balance" => balance: Balance = Balance::Joined, "", None, dynamic;
-    /// Maximum rate at which this node copies records of moving partitions. A value below 1 sets no limit.
-    /// With a limit, moves slow down while producers wait longer than before.
-    /// Replicas that make up for a lost disk or a restart are never throttled.
+    /// Maximum rate at which this node copies records for partition reassignments. A value below 1 sets no
+    /// limit. With a limit, reassignments also slow down when produce latency rises. Replicas that catch up
+    /// after a lost disk or a restart are never throttled.
     "helix.move.bytes.per.second" => move_rate: i64 = 100 << 20, "bytes per second", Some(-1..=i64::MAX), dynamic;
-    /// Takes the place of `helix.move.bytes.per.second` for what this node sends.
+    /// Overrides `helix.move.bytes.per.second` for the reassignment traffic that this node sends.
     /// `kafka-reassign-partitions --throttle` sets it.
     "leader.replication.throttled.rate" => leader_throttled_rate: Option<i64> = None, "bytes per second", Some(-1..=i64::MAX), dynamic;
-    /// Maximum rate at which this node receives records of moving partitions. Other nodes know it only if it
-    /// is set while the cluster runs, as `kafka-reassign-partitions --throttle` does.
+    /// Maximum rate at which this node receives records for partition reassignments. Other nodes know it only
+    /// if it is set while the cluster runs, as `kafka-reassign-partitions --throttle` does.
     "follower.replication.throttled.rate" => follower_throttled_rate: Option<i64> = None, "bytes per second", Some(-1..=i64::MAX), dynamic;
     /// Leadership returns to a partition's preferred leader once that replica has been in sync, and its node
     /// ready, for this long without a break. A replica that loses the leadership again has to wait longer
@@ -753,10 +756,10 @@ properties! {
     /// yet stays, up to a quarter of the memory. The node releases other pages early, so that the log doesn't
     /// push other data out of memory.
     "helix.wal.page.cache.bytes" => wal_page_cache_bytes: Option<u64> = None, "bytes", Some(0..=16_384 * GIB);
-    /// A partition whose records lie among those of others, in pieces below this size, may be copied together
-    /// once a segment is full. That writes these records twice, and saves a disk request for each piece that is
-    /// read later. Pieces from 8 KiB on, and most of those of a busy node, are copied only after readers have
-    /// needed many such requests. `0` turns it off.
+    /// Once a segment is full, the node may defragment partitions whose records are scattered in fragments
+    /// below this size. That writes these records twice, and saves a disk request for each fragment that is
+    /// read later. Fragments of 8 KiB or more, and most fragments on a busy node, are copied only after
+    /// readers have needed many such requests. `0` turns it off.
     "helix.wal.sort.below.bytes" => wal_sort_below_bytes: u64 = 24 << 10, "bytes", Some(0..=MIB);
     /// How often a node checks for log segments that it can delete or rewrite.
     "helix.wal.reclaim.interval.ms" => wal_reclaim_interval_ms: u64 = 10_000, "ms", Some(100..=86_400_000);
@@ -764,10 +767,11 @@ properties! {
     /// on a full disk.
     "helix.disk.reserve.bytes" => disk_reserve_bytes: u64 = 256 << 20, "bytes", Some(0..=1024 * GIB);
     /// How long every node must have run a release that supports a higher level of `helix.version` before the
-    /// cluster raises it by itself; -1 means never. Until then each node can go back to its previous release.
+    /// cluster raises it by itself; -1 means never. Until then you can downgrade each node to its previous
+    /// release.
     "helix.levels.raise.after.ms" => levels_raise_after_ms: i64 = 86_400_000, "ms", Some(-1..=MAX_MS);
-    /// Whether requests without the right for them are denied, or allowed and logged with the command that
-    /// grants the right.
+    /// Whether unauthorized requests are denied, or allowed and logged with the command that adds the missing
+    /// ACL.
     "helix.authorizer.mode" => authorizer_mode: AuthorizerMode = AuthorizerMode::Enforce, "", None, dynamic;
     /// Whether nodes talk to each other without encryption, with TLS alone, or with TLS wherever the other
     /// node can.
@@ -775,19 +779,20 @@ properties! {
     /// Key and certificate that this node shows to other nodes: a PEM file, or a folder with `tls.key` and
     /// `tls.crt`.
     "helix.peer.ssl.keystore.location" => peer_keystore: Option<PathBuf> = None, "", None;
-    /// The authority that signs the nodes' certificates, and nothing else: a PEM file, or a folder with
-    /// `ca.crt`. Whoever has a certificate of it can act as a node.
+    /// The certificate authority (CA) that signs the nodes' certificates, and nothing else: a PEM file, or a
+    /// folder with `ca.crt`. Anyone with a certificate from this CA can act as a node.
     "helix.peer.ssl.truststore.location" => peer_truststore: Option<PathBuf> = None, "", None;
     /// Key and certificate of the HTTP address, which then uses TLS: a PEM file, or a folder with `tls.key`
     /// and
     /// `tls.crt`.
     "helix.http.ssl.keystore.location" => http_keystore: Option<PathBuf> = None, "", None;
-    /// Whether the HTTP address serves the [console](console.md). It needs a login, except on the addresses of
-    /// listeners that need none.
+    /// Whether the HTTP address serves the [console](console.md). It requires authentication, except on the
+    /// addresses of listeners that need none.
     "helix.console.enable" => console_enable: bool = true, "", None;
-    /// Whether everyone who reaches the HTTP address can read all messages in the console, without a login.
+    /// Whether everyone who reaches the HTTP address can read all messages in the console, without
+    /// authentication.
     "helix.console.open" => console_open: bool = false, "", None;
-    /// Whether users can change topics, messages, consumer groups, users and ACLs in the console.
+    /// Whether users can [make changes](console.md#changes) in the console. Otherwise it is read-only.
     "helix.console.changes" => console_changes: bool = false, "", None;
     /// Further host names under which browsers open the console, for example that of a proxy.
     "helix.console.hosts" => console_hosts: HostNames = HostNames::default(), "", None;
@@ -795,8 +800,8 @@ properties! {
     "helix.console.schema.registry.url" => console_registry_url: Option<RegistryUrl> = None, "", None;
     /// A file with `USER:PASSWORD` for that registry. A change needs no restart.
     "helix.console.schema.registry.credentials.file" => console_registry_credentials: Option<PathBuf> = None, "", None;
-    /// The users who may log in: a file with lines that `helix-server user NAME` prints. A changed file is in
-    /// force after ten seconds.
+    /// The credentials for SASL authentication: a file with lines that `helix-server user NAME` prints. A
+    /// changed file takes effect after ten seconds.
     "helix.users.file" => users_file: Option<PathBuf> = None, "", None;
     /// Maximum number of series per node of each metric that names topics, partitions or consumer groups.
     /// `helix_metrics_series_left_out` shows how many are missing.
@@ -804,12 +809,13 @@ properties! {
 
     limits {
         /// Memory for the members and offsets of all [groups](groups.md#limits) that this node coordinates.
-        /// By default as much again as `helix.memory.bytes`.
+        /// By default the size of `helix.memory.bytes`, and in addition to it.
         "helix.groups.total.max.bytes";
         /// Memory for one group. By default half of `helix.groups.total.max.bytes`.
         "helix.group.max.bytes";
         /// Total length of the transactional ids that this node coordinates. New ids above 255 bytes are
-        /// refused from a quarter of it on. By default 256 bytes for each of `helix.transactional.ids.max`.
+        /// refused once a quarter of it is used. By default 256 bytes for each of
+        /// `helix.transactional.ids.max`.
         "helix.transactional.ids.max.bytes";
         /// Memory for the open transactions that this node coordinates. The last quarter is for those with up
         /// to about 500 partitions. By default half as much as `helix.memory.bytes`.
@@ -834,7 +840,7 @@ properties! {
         "group.share.min.heartbeat.interval.ms" = 5000, "ms", 1..=I32_MAX;
         /// Highest `share.heartbeat.interval.ms` that can be set for a group.
         "group.share.max.heartbeat.interval.ms" = 15_000, "ms", 1..=I32_MAX;
-        /// The least time between two assignments of a share group.
+        /// Minimum time between two assignments of a share group.
         "group.share.assignment.interval.ms" = 1000, "ms", 0..=I32_MAX;
         /// Lowest `share.assignment.interval.ms` that can be set for a group.
         "group.share.min.assignment.interval.ms" = 0, "ms", 0..=I32_MAX;
@@ -846,13 +852,13 @@ properties! {
         "group.share.min.record.lock.duration.ms" = 15_000, "ms", 1000..=3_600_000;
         /// Highest `share.record.lock.duration.ms` that can be set for a group.
         "group.share.max.record.lock.duration.ms" = 60_000, "ms", 1000..=3_600_000;
-        /// A share group gives a record up after so many failed deliveries.
+        /// A share group archives a record after this many failed deliveries.
         "group.share.delivery.count.limit" = 5, "", 2..=25;
         /// Lowest `share.delivery.count.limit` that can be set for a group.
         "group.share.min.delivery.count.limit" = 2, "", 2..=25;
         /// Highest `share.delivery.count.limit` that can be set for a group.
         "group.share.max.delivery.count.limit" = 10, "", 2..=25;
-        /// A share group gets no new records of a partition while so many are delivered and not done.
+        /// A share group gets no new records of a partition while this many are in flight.
         "group.share.partition.max.record.locks" = 2000, "", 100..=10_000;
         /// Lowest `share.partition.max.record.locks` that can be set for a group.
         "group.share.min.partition.max.record.locks" = 100, "", 100..=10_000;

@@ -239,7 +239,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "peer-advertise",
         value_name: "HOST:PORT",
         default: "this node's address in `--peers`, or else that of `--peer-listen`",
-        doc: "Address at which nodes reach this one if their `--peers` lacks it.",
+        doc: "Address to advertise to nodes whose `--peers` does not list this node.",
         set: |raw, text| {
             raw.peer_advertise = read_address(text)?;
             Ok(())
@@ -250,8 +250,8 @@ pub static SETTINGS: &[Setting] = &[
         name: "peers",
         value_name: "ID@HOST:PORT,...",
         default: "none: a single node",
-        doc: "The nodes that found the cluster; they need the same list. A node with a new id joins through any \
-              node of the list.",
+        doc: "The initial voters, which bootstrap the cluster. They need the same list. A node with a new \
+              id joins through any node of the list.",
         set: |raw, text| {
             raw.peers = Some(parse_peers(text).map_err(|error| error.to_string())?);
             Ok(())
@@ -265,8 +265,8 @@ pub static SETTINGS: &[Setting] = &[
         name: "join",
         value_name: "true|false",
         default: "false",
-        doc: "Never found a cluster, even with a blank data directory. Set it once the cluster has nodes that \
-              `--peers` lacks. The flag needs no value.",
+        doc: "Never bootstrap a new cluster, even with a blank data directory. Set it once the cluster has \
+              nodes that `--peers` lacks. The flag needs no value.",
         set: |raw, text| {
             raw.join = read_word(text, &[("true", true), ("false", false)])?;
             Ok(())
@@ -277,7 +277,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "cluster-id",
         value_name: "ID",
         default: "none",
-        doc: "Run only in this cluster, and found none. `helix-server cluster` shows the id.",
+        doc: "Run only in this cluster, and never bootstrap a new one. `helix-server cluster` shows the id.",
         set: |raw, text| {
             raw.cluster_id = Some(text.parse().map_err(|error: ParseClusterIdError| error.to_string())?);
             Ok(())
@@ -322,8 +322,9 @@ pub static SETTINGS: &[Setting] = &[
         name: "replace-disk",
         value_name: "wait|now",
         default: "wait",
-        doc: "What a node with a blank data directory does if it had another one before: `wait` until no partition is changing its \
-              members on other nodes, so that disks that are only missing for a while are not given up, or join `now`.",
+        doc: "When a node with a replaced, empty data directory joins. With `wait`, it joins once no \
+              partition is changing its replicas on other nodes. That keeps the cluster from abandoning \
+              disks that are only missing for a while. With `now`, it joins at once.",
         set: |raw, text| {
             raw.replace_disk = read_word(text, DISK_REPLACEMENTS)?;
             Ok(())

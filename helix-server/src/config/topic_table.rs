@@ -71,7 +71,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Boolean,
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
-        doc: "Whether share groups may write their [dead letters](share-groups.md#dead-letters) here.",
+        doc: "Whether share groups may write their [dead-letter records](share-groups.md#dead-letters) here.",
         effect: Text(|_, _| ()),
     },
     TopicProperty {
@@ -260,7 +260,8 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::Boolean,
         valid: Any,
         default: Literal { value: "false", brokers: Nothing },
-        doc: "Whether old records move to the store of `--remote-store`. Without one, all stay on the disks.",
+        doc: "Whether old records move to tiered storage. Without `--remote-store`, all records stay on the \
+              disks.",
         // `Tiering::of` reads it first.
         effect: Text(|_, _| {}),
     },
@@ -349,7 +350,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::List,
         valid: Any,
         default: Retired,
-        doc: "The [racks for the leaders](scaling.md#traffic-between-racks), the best first.",
+        doc: "The [racks for the leaders](scaling.md#traffic-between-racks), in order of preference.",
         effect: List(|_, _| ()),
     },
     TopicProperty {
@@ -373,7 +374,7 @@ pub static TOPIC_PROPERTIES: &[TopicProperty] = &[
         kind: ConfigKind::String,
         valid: Any,
         default: Retired,
-        doc: "What the copier knew last. Only `helix-server mirror` sets and shows it.",
+        doc: "The last status that `mirror run` reported. Only `helix-server mirror` sets and shows it.",
         effect: Text(|_, _| ()),
     },
     TopicProperty {

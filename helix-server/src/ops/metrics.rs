@@ -567,20 +567,21 @@ impl NodeMetrics {
         self.racks.register(registry);
         let help = "Open client connections by listener";
         registry.register("listener_connections", help, self.listener_connections.clone());
-        let help = "Records that each share group gave up after too many deliveries";
+        let help = "Records that each share group archived at the delivery count limit";
         registry.register("share_group_records_exhausted", help, self.exhausted_by_group.clone());
     }
 
     fn register_moves(&self, registry: &mut Registry) {
-        let help = "Nodes that are down, and whose replicas healing moves or has moved";
+        let help = "Nodes that are down, and whose partitions are being or have been re-replicated";
         registry.register("healing_nodes", help, self.healing_nodes.clone());
-        let help = "Moving partitions that this node leads";
+        let help = "Partitions led by this node that are being reassigned";
         registry.register("partitions_moving", help, self.partitions_moving.clone());
-        let help = "Bytes that this node has yet to send for moves";
+        let help = "Bytes that this node has yet to send for reassignments";
         registry.register("move_bytes_left", help, self.move_bytes_left.clone());
-        let help = "Time that this node still needs for moves at the recent speed; NaN while nothing is sent";
+        let help = "Time that this node needs to finish reassignments at the recent speed; NaN while \
+                    nothing is sent";
         registry.register("move_seconds_left", help, self.move_seconds_left.clone());
-        let help = "Bytes that this node has sent for moves";
+        let help = "Bytes that this node has sent for reassignments";
         registry.register("move_sent_bytes", help, self.move_sent_bytes.clone());
     }
 
@@ -593,7 +594,7 @@ impl NodeMetrics {
         registry.register("groups_changing", help, node.groups_changing.clone());
         node.register_moves(registry);
 
-        let help = "Damaged places of this node's log that are not repaired yet";
+        let help = "Corrupt ranges of this node's log that are not repaired yet";
         registry.register("damaged_places", help, node.damaged_places.clone());
         let counters: [(&str, &str, &Counter); 19] = [
             ("connections_opened", "Client connections accepted", &node.connections_opened),
@@ -602,10 +603,10 @@ impl NodeMetrics {
                 "Client connections refused because of max.connections or max.connections.per.ip",
                 &node.connections_rejected,
             ),
-            ("logins_failed", "Logins refused because of wrong credentials", &node.logins_failed),
+            ("logins_failed", "Failed authentications with wrong credentials", &node.logins_failed),
             (
                 "access_denied",
-                "Requests without a right for them: denied, or only reported",
+                "Requests that failed authorization: denied, or only reported",
                 &node.access_denied,
             ),
             (
@@ -615,7 +616,7 @@ impl NodeMetrics {
             ),
             (
                 "share_records_exhausted",
-                "Records that a share group gave up after too many deliveries",
+                "Records that a share group archived at the delivery count limit",
                 &node.share_records_exhausted,
             ),
             ("bad_requests", "Connections closed because of an invalid request", &node.bad_requests),
@@ -635,13 +636,13 @@ impl NodeMetrics {
             ),
             (
                 "replicas_begun_anew",
-                "Replicas of this node that discarded their log because the other replicas had lost committed \
-                 entries of it",
+                "Diverged replicas on this node that reset their log because the other replicas had lost \
+                 committed entries",
                 &node.begun_anew,
             ),
             (
                 "entries_repaired",
-                "Damaged entries of this node's log that were restored from other nodes",
+                "Corrupt entries of this node's log that were restored from other nodes",
                 &node.entries_repaired,
             ),
             ("panics_caught", "Panics caught, each of them a bug", &node.panics_caught),

@@ -21,13 +21,13 @@ const MATCH: i8 = 2;
 /// The arguments of `acls list`.
 #[derive(Debug, PartialEq, Eq, Args)]
 pub struct ListArgs {
-    /// Only those that apply to this topic
+    /// Only ACLs that apply to this topic
     #[arg(long, value_name = "TOPIC", conflicts_with = "group")]
     topic: Option<String>,
-    /// Only those that apply to this consumer group
+    /// Only ACLs that apply to this consumer group
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only those that name this user
+    /// Only ACLs for this principal
     #[arg(long, value_name = "USER")]
     principal: Option<String>,
 }

@@ -17,10 +17,10 @@ const CONSUMER: [Operation; 2] = [Operation::Read, Operation::Describe];
 #[command(group = at_least_one("who", ["allow_principal", "deny_principal"]))]
 #[command(group = at_least_one("what", ["operation", "producer", "consumer"]))]
 pub struct RulesArgs {
-    /// Allow this user, for instance User:alice, or User:* for everyone; can be repeated
+    /// Allow this principal, for instance User:alice, or User:* for everyone; can be repeated
     #[arg(long, value_name = "USER")]
     allow_principal: Vec<String>,
-    /// Deny this user, whatever other ACLs allow; can be repeated
+    /// Deny this principal, whatever other ACLs allow; can be repeated
     #[arg(long, value_name = "USER")]
     deny_principal: Vec<String>,
     /// The IP address of the client, a range such as 192.0.2.0/24, or * for all
@@ -30,10 +30,10 @@ pub struct RulesArgs {
     /// ClusterAction or All; can be repeated
     #[arg(long, value_name = "NAME", value_parser = operation)]
     operation: Vec<Operation>,
-    /// All that a producer needs for the topics
+    /// The operations that a producer needs for the topics
     #[arg(long, requires = "topic")]
     producer: bool,
-    /// All that a consumer needs for the topics and the groups
+    /// The operations that a consumer needs for the topics and the groups
     #[arg(long, requires = "topic", requires = "group")]
     consumer: bool,
     /// A topic, or * for all; can be repeated
@@ -48,7 +48,7 @@ pub struct RulesArgs {
     /// The cluster itself
     #[arg(long)]
     cluster: bool,
-    /// Names are the beginnings of names
+    /// Match resource names by prefix (the pattern type PREFIXED)
     #[arg(long)]
     prefixed: bool,
     /// The lines of `acls missing` begin with it.

@@ -12,12 +12,13 @@ use crate::commands::time;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Chosen {
-    /// The store: s3://BUCKET/PREFIX or file:///FOLDER
+    /// The backup's location in object storage: s3://BUCKET/PREFIX or file:///FOLDER
     pub(super) url: String,
     /// Only this topic, which may have been deleted; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) topic: Vec<String>,
-    /// The last round up to this time: 2026-03-01T12:00:00Z, or 2h for two hours ago [default: the newest]
+    /// Use the last incremental backup (round) up to this time: 2026-03-01T12:00:00Z, or 2h for two hours ago
+    /// [default: the newest]
     #[arg(long, value_name = "TIME", value_parser = moment)]
     pub(super) at: Option<Moment>,
 }

@@ -29,13 +29,13 @@ pub struct BackupArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// Save topics, offsets of groups, users, ACLs and quotas, until it is stopped
+    /// Continuously back up topics, consumer group offsets, users, ACLs and quotas
     Run(run::RunArgs),
     /// Show the topics of a backup; it needs no cluster
     List(choose::Chosen),
     /// Read and check everything that a restore would; it needs no cluster
     Verify(choose::Chosen),
-    /// Fill a new cluster, or bring back single topics, with the same offsets
+    /// Restore everything into a new cluster, or restore single topics, with the same offsets
     Restore(restore::RestoreArgs),
 }
 

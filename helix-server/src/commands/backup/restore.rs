@@ -52,7 +52,7 @@ pub(super) struct RestoreArgs {
     /// Another name for the topic
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     name: Option<String>,
-    /// A setting for all of these topics, in place of the saved one; can be repeated
+    /// Override a saved configuration for all of these topics; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = own_config)]
     config: Vec<(String, String)>,
     /// The number of replicas [default: as saved]

@@ -32,21 +32,21 @@ const MAX_WARNINGS: usize = 20;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct RunArgs {
-    /// The store: s3://BUCKET/PREFIX or file:///FOLDER
+    /// The backup's location in object storage: s3://BUCKET/PREFIX or file:///FOLDER
     url: String,
-    /// The time from one round to the next
+    /// The interval between incremental backups (rounds)
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = positive_ms)]
     every: i64,
     /// How far back a restore can go [default: as before, or 7d]
     #[arg(long, value_name = "TIME", value_parser = positive_ms)]
     keep: Option<i64>,
-    /// The topics: regular expressions for whole names [default: as before, or .*]
+    /// The topics: regular expressions that match the whole name [default: as before, or .*]
     #[arg(long, value_name = "PATTERN,...")]
     topics: Vec<String>,
-    /// Exit after the first round that has saved everything up to any open transaction
+    /// Exit after the first backup that has saved everything up to any open transaction
     #[arg(long)]
     once: bool,
-    /// Begin a new full copy of every topic
+    /// Start a new full backup of every topic
     #[arg(long)]
     full: bool,
     /// Agree to a shorter --keep, or to --topics that leave out saved topics

@@ -59,7 +59,7 @@ pub struct ConsumeArgs {
     /// What to print of each record, separated by tabs. With --json, records have all fields
     #[arg(long, value_name = "FIELD,...", value_enum, value_delimiter = ',', default_value = "value")]
     print: Vec<Field>,
-    /// What to print for a key or a value that is missing, and not just empty
+    /// What to print for a key or a value that is null
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
     /// Also print the records of aborted and open transactions

@@ -31,7 +31,7 @@ enum Action {
     List,
     /// Show the offsets, the lag and the members of groups
     Describe(describe::DescribeArgs),
-    /// Move a group to other offsets. Shows what would change unless --execute is given
+    /// Reset the offsets of a group. Shows what would change unless --execute is given
     ResetOffsets(reset_offsets::ResetOffsetsArgs),
     /// Delete groups with their offsets
     Delete(delete::DeleteArgs),

@@ -28,7 +28,7 @@ pub(super) struct ResetOffsetsArgs {
     /// a time (2026-03-01T12:00:00Z, or 90m for 90 minutes ago)
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     to: Option<Position>,
-    /// Move by this many records: forwards, or with -N backwards
+    /// Shift the offsets by this many records: forwards, or with -N backwards
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
     /// The topics; TOPIC:0,2 means two of its partitions. Can be repeated

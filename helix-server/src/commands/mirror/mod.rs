@@ -39,15 +39,15 @@ pub struct MirrorArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// Copy topics, their settings and the offsets of groups, until it is stopped
+    /// Continuously replicate topics, their configurations and consumer group offsets
     Run(run::RunArgs),
-    /// Show how far each mirror is, why it waits, and what a failover would lose
+    /// Show the lag of each mirror, why it waits, and what a failover would lose
     Status(status::StatusArgs),
     /// Compare the records of mirrors with those of the source
     Verify(verify::VerifyArgs),
     /// Copy ACLs and quotas, and list the users that are missing
     Access(access::AccessArgs),
-    /// Make mirrors writable, for good
+    /// Make mirrors writable, for a cutover or failover. This can't be undone
     Promote(promote::PromoteArgs),
 }
 

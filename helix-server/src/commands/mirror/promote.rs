@@ -39,16 +39,17 @@ pub(super) struct PromoteArgs {
     /// All mirrors of the source
     #[arg(long)]
     all: bool,
-    /// How long to wait until nothing would be lost
+    /// How long to wait for the mirrors to catch up
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = timeout)]
     timeout: Duration,
-    /// Also promote compacted mirrors that may have missed the deletion of a key
+    /// Also promote compacted mirrors that may have missed a tombstone
     #[arg(long)]
     allow_doubtful: bool,
     /// Promote although retention then deletes records that a group has not read
     #[arg(long)]
     allow_expiry: bool,
-    /// The source is gone: don't ask it. What was not copied is lost, and its offsets are used again
+    /// Fail over without contacting the source. Records that were not copied are lost, and their offsets are
+    /// reused
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -43,7 +43,7 @@ const MAX_WARNINGS: usize = 20;
 #[derive(Debug, PartialEq, Eq, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct RunArgs {
-    /// The topics: regular expressions for whole names
+    /// The topics: regular expressions that match the whole name
     #[arg(long, value_name = "PATTERN,...", default_value = ".*", value_parser = Selection::parse)]
     topics: Vec<Selection>,
     /// The topics to leave out
@@ -52,20 +52,20 @@ pub(super) struct RunArgs {
     /// The groups whose offsets are copied
     #[arg(long, value_name = "PATTERN,...", default_value = ".*", value_parser = Selection::parse)]
     groups: Vec<Selection>,
-    /// A setting for all of these mirrors, in place of the source's; can be repeated
+    /// Override a configuration of the source for all of these mirrors; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = own_config)]
     config: Vec<(String, String)>,
     /// The number of replicas of new mirrors [default: that of the destination]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// Also follow users, ACLs, quotas and all settings, until the promotion. This removes those that the
+    /// Also replicate users, ACLs, quotas and all settings, until the promotion. This removes those that the
     /// source lacks
     #[arg(long)]
     standby: bool,
     /// Change nothing; show what would be copied, and what will not work
     #[arg(long, conflicts_with = "once")]
     dry_run: bool,
-    /// Exit once the mirrors have what the source had at first, up to any open transaction
+    /// Exit once the mirrors have what the source had when the command started, up to any open transaction
     #[arg(long)]
     once: bool,
     /// If the source has deleted records before they were copied, delete the older ones here too, and continue

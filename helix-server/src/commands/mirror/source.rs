@@ -15,10 +15,10 @@ use crate::mirror::survey::Survey;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct Clusters {
-    /// Brokers of the cluster to copy from: Apache Kafka 3.1 or later, or Helix
+    /// The bootstrap servers of the cluster to copy from: Apache Kafka 3.1 or later, or Helix
     #[arg(long, value_name = "HOST:PORT,...", global = true, help_heading = "Source")]
     source: Vec<String>,
-    /// A file with the properties of Kafka's clients, for TLS and the login there. Secrets may be in
+    /// A Kafka client properties file, for TLS and authentication at the source. Secrets may be in
     /// HELIX_SOURCE_PASSWORD or HELIX_SOURCE_TOKEN
     #[arg(long, value_name = "FILE", global = true, help_heading = "Source")]
     source_config: Option<PathBuf>,

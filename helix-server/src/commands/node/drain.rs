@@ -13,10 +13,10 @@ use crate::ops::move_report::{MoveReport, NodeAction};
 pub(super) struct DrainArgs {
     /// The id of the node
     node: i32,
-    /// Keep the node after all. It gets its share of the replicas again
+    /// Cancel the decommissioning. The node gets its share of the replicas again
     #[arg(long)]
     cancel: bool,
-    /// Return once the drain has begun
+    /// Return once the decommissioning has begun
     #[arg(long, conflicts_with = "cancel")]
     no_wait: bool,
     #[command(flatten)]

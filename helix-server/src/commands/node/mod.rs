@@ -23,15 +23,15 @@ pub struct NodeArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// Show what each node holds, and what each moving partition waits for
+    /// Show what each node holds, and what each partition reassignment waits for
     Status(status::StatusArgs),
-    /// Move all replicas off a node, also a dead one, and remove it from the cluster
+    /// Decommission a node, even a dead one: reassign its replicas, and remove it from the cluster
     Drain(drain::DrainArgs),
-    /// Even out the replicas and leaders of the nodes once, and spread them over the racks
+    /// Balance replicas and leaders across the nodes once, and spread them over the racks
     Rebalance(rebalance::RebalanceArgs),
-    /// Take all leaderships off a node, until that is cancelled. It keeps its replicas
+    /// Transfer all leaderships away from a node until you cancel that. The node keeps its replicas
     Demote(demote::DemoteArgs),
-    /// Confirm that the clock of a node is right after a jump, so that data expires by it
+    /// Confirm that the clock of a node is right after a jump, so that retention and expiry use it
     AcceptClock(accept_clock::AcceptClockArgs),
 }
 

@@ -18,13 +18,13 @@ const MAX_MISSES: u32 = 10;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct RebalanceArgs {
-    /// Only show what would move
+    /// Only show the planned reassignments
     #[arg(long)]
     dry_run: bool,
-    /// From now on, also move the partitions of this topic that were placed by hand
+    /// From now on, also rebalance the manually assigned partitions of this topic
     #[arg(long, value_name = "TOPIC")]
     release: Vec<String>,
-    /// Return once the moves have begun
+    /// Return once the reassignments have begun
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
 }

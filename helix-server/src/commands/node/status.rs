@@ -16,7 +16,7 @@ pub(super) const MAX_ROWS: usize = 50;
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct StatusArgs {
-    /// First wait until no node is joining or draining, and no partition moves
+    /// First wait until no node is joining or being decommissioned, and no reassignment is running
     #[arg(long)]
     wait: bool,
 }

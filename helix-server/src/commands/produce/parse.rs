@@ -20,7 +20,7 @@ pub(super) type Parsed = (Record, Option<i32>);
 
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct LineFormat {
-    /// What the lines are
+    /// The format of the input lines
     #[arg(long, value_enum, value_name = "FORMAT", default_value = "text")]
     input: Input,
     /// What separates key and value on each line; \t is a tab, and \x1f a character by its code. Without it,
@@ -30,7 +30,7 @@ pub(super) struct LineFormat {
     /// A header of all records; can be repeated
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = assignment)]
     header: Vec<(String, String)>,
-    /// Where a key or a value is this text, write none at all: a record without a value deletes its key
+    /// Write null for a key or a value that equals this text. A null value is a tombstone
     #[arg(long, value_name = "TEXT")]
     null: Option<String>,
     /// With --input json, write each record to the partition that it came from

@@ -21,8 +21,8 @@ pub(super) struct SubjectArgs {
     /// HELIX_SCHEMA_REGISTRY_USER_INFO
     #[arg(long, value_name = "URL")]
     schema_registry: Option<RegistryUrl>,
-    /// The schema of keys; without a version, the latest one. Without --schema-registry, the built-in one has
-    /// it
+    /// The subject for keys, by default its latest version. Without --schema-registry, the built-in registry
+    /// is used
     #[arg(long, value_name = "SUBJECT[:VERSION]")]
     key_subject: Option<String>,
     /// The same for values [default: TOPIC-value, unless only --key-subject is given]

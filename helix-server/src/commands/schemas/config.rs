@@ -15,16 +15,16 @@ pub(super) struct ConfigArgs {
     /// A subject, or a context as :.NAME: [default: the whole registry]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
-    /// Which versions must be able to read each other
+    /// The compatibility level that new versions must meet
     #[arg(long, value_name = "LEVEL", value_parser = LEVELS, ignore_case = true)]
     compatibility: Option<String>,
-    /// Which changes are accepted
+    /// The mode, which decides what changes the registry accepts
     #[arg(long, value_parser = MODES, ignore_case = true)]
     mode: Option<String>,
     /// Enter the mode IMPORT although there are schemas
     #[arg(long, requires = "mode")]
     force: bool,
-    /// Remove its own settings, so that it inherits them
+    /// Remove the overrides, so that the inherited settings apply
     #[arg(long, conflicts_with_all = ["compatibility", "mode"])]
     reset: bool,
 }

@@ -21,7 +21,7 @@ pub(super) struct DeleteArgs {
     /// Only this version
     #[arg(long, value_name = "N")]
     version: Option<u32>,
-    /// Remove what was deleted before. Records with its ids can't be decoded any more
+    /// Hard-delete what was soft-deleted before. Records with its ids can't be decoded any more
     #[arg(long)]
     permanent: bool,
     #[command(flatten)]

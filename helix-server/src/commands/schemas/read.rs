@@ -17,7 +17,7 @@ pub(super) struct ListArgs {
     /// List the versions of this subject
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
-    /// Also those that are deleted, but not permanently
+    /// Include soft-deleted subjects and versions
     #[arg(long)]
     deleted: bool,
 }
@@ -45,10 +45,10 @@ pub(super) struct GetArgs {
     /// The subject
     #[arg(required_unless_present = "id", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
-    /// This version, also if it is deleted [default: the latest]
+    /// This version, even if it is soft-deleted [default: the latest]
     #[arg(long, value_name = "N", conflicts_with = "id")]
     version: Option<u32>,
-    /// The schema with this id. A subject only tells its context
+    /// The schema with this id. The subject then only selects the context
     #[arg(long, value_name = "N")]
     id: Option<u32>,
 }

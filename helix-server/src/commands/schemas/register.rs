@@ -20,10 +20,10 @@ pub(super) struct SchemaArgs {
     subject: String,
     /// The schema
     file: PathBuf,
-    /// Its format [default: by the ending .avsc, .proto or .json]
+    /// Its format [default: by the file extension .avsc, .proto or .json]
     #[arg(long = "type", value_name = "FORMAT", value_enum, ignore_case = true)]
     kind: Option<Kind>,
-    /// A type, import or $ref that another subject has; can be repeated
+    /// A schema reference: a type, import or $ref that another subject defines; can be repeated
     #[arg(long, value_name = "NAME=SUBJECT:VERSION", value_parser = reference)]
     reference: Vec<Value>,
     /// Send normalize=true. Protobuf producers in JavaScript, or in Java with normalize.schemas, need that

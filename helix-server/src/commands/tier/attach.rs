@@ -36,7 +36,7 @@ const EXISTS: &str = "the cluster has a topic of this name. If you have just att
 pub(super) struct AttachArgs {
     #[command(flatten)]
     chosen: Chosen,
-    /// A setting for all of these topics, in place of the described one; can be repeated
+    /// Override a saved configuration for all of these topics; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = own_config)]
     config: Vec<(String, String)>,
     /// The number of replicas [default: as before]
@@ -45,14 +45,14 @@ pub(super) struct AttachArgs {
     /// Change nothing; show what would be attached
     #[arg(long)]
     dry_run: bool,
-    /// Let partitions without a description start empty
+    /// Let partitions without metadata in the object store start empty
     #[arg(long)]
     allow_missing: bool,
     /// Attach topics although their retention then deletes all their records
     #[arg(long)]
     allow_expiry: bool,
-    /// Also take over the right to delete all history of its cluster. Do that only if that cluster is gone
-    /// for good
+    /// Also let this cluster delete all tiered data of the original cluster. Use it only if that cluster is
+    /// permanently gone
     #[arg(long)]
     take_over: bool,
 }

@@ -22,7 +22,7 @@ pub(super) struct Chosen {
     /// Only this topic; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) topic: Vec<String>,
-    /// Only the history of the cluster with this id
+    /// Only the tiered data of the cluster with this id
     #[arg(long, value_name = "ID")]
     pub(super) cluster: Option<ClusterId>,
 }

@@ -22,11 +22,11 @@ pub struct TierArgs {
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 enum Action {
-    /// Show where the history of each partition begins and ends; it needs no cluster
+    /// Show where the tiered data of each partition begins and ends; it needs no cluster
     List(catalog::Chosen),
-    /// Create the tiered topics of a lost cluster, with their history and offsets, without copying
+    /// Create the tiered topics of a lost cluster, with their records and offsets, without copying
     Attach(attach::AttachArgs),
-    /// Make this cluster the one that may delete a history
+    /// Make this cluster the owner of a cluster's tiered data. Only the owner may delete it
     TakeOver(take_over::TakeOverArgs),
 }
 

@@ -20,7 +20,7 @@ use crate::versioned;
 pub(super) struct TakeOverArgs {
     /// The --remote-store of the nodes: s3://BUCKET/PREFIX or file:///FOLDER
     url: String,
-    /// The cluster that has written the history [default: this one, after all its addresses have changed]
+    /// The cluster that wrote the tiered data [default: this one, after all its addresses have changed]
     #[arg(long, value_name = "ID")]
     cluster: Option<ClusterId>,
     #[command(flatten)]

@@ -31,13 +31,13 @@ pub(super) struct AlterArgs {
     /// Give each partition this many replicas, and wait until it has them
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
-    /// Return once the replicas have begun to move
+    /// Return once the reassignment has begun
     #[arg(long, requires = "replication_factor")]
     no_wait: bool,
     /// Set a configuration, for instance retention.ms=7d; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = configuration)]
     config: Vec<(String, String)>,
-    /// Give a configuration its default value again; can be repeated
+    /// Reset a configuration to its default; can be repeated
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
     #[command(flatten)]

@@ -26,7 +26,7 @@ pub(super) struct DescribeArgs {
     /// The topics [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Only partitions without a leader, or of which a replica is down or lacks records
+    /// Only offline and under-replicated partitions
     #[arg(long)]
     under_replicated: bool,
 }

@@ -20,7 +20,7 @@ pub(super) struct DropDamagedArgs {
     /// Only this partition; can be repeated
     #[arg(long, value_name = "N")]
     partition: Vec<i32>,
-    /// Only show the damaged offsets
+    /// Only show the offsets of the corrupt records
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -33,13 +33,13 @@ enum Action {
     Describe(describe::DescribeArgs),
     /// Create topics
     Create(create::CreateArgs),
-    /// Add partitions, and change the number of replicas or configurations
+    /// Add partitions, and change the replication factor or configurations
     Alter(alter::AlterArgs),
     /// Delete topics with all their records
     Delete(delete::DeleteArgs),
     /// Delete the records before an offset
     DeleteRecords(delete_records::DeleteRecordsArgs),
-    /// Give up the records of a compacted partition that are damaged on all replicas, and keep the rest
+    /// Delete the records of a compacted partition that are corrupt on all replicas, and keep the rest
     DropDamaged(drop_damaged::DropDamagedArgs),
 }
 

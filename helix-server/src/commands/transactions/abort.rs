@@ -27,8 +27,8 @@ pub(super) struct AbortArgs {
     /// The offset of its first record
     #[arg(long, value_name = "N")]
     start_offset: Option<i64>,
-    /// Go on although coordinators are missing. If one has committed the transaction, other partitions keep
-    /// their part of it
+    /// Abort even if coordinators are unavailable. If one has committed the transaction, other partitions
+    /// keep their part of it
     #[arg(long)]
     force: bool,
     #[command(flatten)]

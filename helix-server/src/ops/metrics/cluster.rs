@@ -235,7 +235,7 @@ impl ClusterSample {
     fn totals(&self, series: &mut Series<'_, '_>) -> fmt::Result {
         series.gauge(
             "kafka_controller_kafkacontroller_activecontrollercount",
-            "1 on the node that leads the cluster's metadata, 0 on the others",
+            "1 on the active controller, 0 on the others",
             u64::from(self.is_controller),
         )?;
         series.gauge(
@@ -360,7 +360,7 @@ impl ClusterSample {
         let states = all().map(|(labels, report)| ((labels, [("state", report.state.as_str())]), gauge(1)));
         series.family(
             "helix_compaction_state",
-            "1, with what a replica's compaction does or waits for",
+            "Always 1; the label state says what a replica's compaction does or waits for",
             states,
         )
     }
@@ -386,7 +386,7 @@ impl ClusterSample {
             ),
             (
                 "helix_transactions_held_back_records",
-                "Records behind the last stable offset in the partitions led by this node",
+                "Records after the last stable offset in the partitions led by this node",
                 *held_back_records,
             ),
             (

@@ -21,7 +21,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ("kafka_server_replicamanager_underreplicatedpartitions", ""),
             ("helix_unclean_recoveries_total", ""),
             ("helix_replicas_begun_anew_total", "Look for the unclean recovery that caused it."),
-            ("helix_groups", "Compare nodes: it counts their partitions, and the metadata."),
+            ("helix_groups", "Compare nodes. Each partition is a Raft group, and so is the metadata."),
             (
                 "helix_leaders",
                 "A restarted node gets its share back after `helix.leader.return.delay.ms`. If it doesn't, \
@@ -73,8 +73,8 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "The limit of `HelixConsumersLate` depends on your application. Missing if no record's age \
                  is known.",
             ),
-            ("kafka_consumergroup_lag_seconds", "Shows which partitions are late."),
-            ("kafka_consumergroup_lag", "Shows which partitions are late. See [Lag](#lag)."),
+            ("kafka_consumergroup_lag_seconds", "Shows which partitions lag."),
+            ("kafka_consumergroup_lag", "Shows which partitions lag. See [Lag](#lag)."),
             ("helix_share_records_exhausted_total", ""),
             (
                 "helix_share_group_records_exhausted_total",
@@ -100,7 +100,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "Names what holds up consumers. See [Transactions](#transactions).",
             ),
             ("helix_transactions_hanging", "Should be 0. `HelixTransactionHangs` names them."),
-            ("helix_transactions_oldest_seconds", "Consumers with `read_committed` are at least this late."),
+            ("helix_transactions_oldest_seconds", "Consumers with `read_committed` lag at least this much."),
             (
                 "helix_transactions_held_back_records",
                 "Consumers with `read_committed` get them when the transactions end.",
@@ -127,7 +127,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ("helix_compaction_last_pass_seconds", "If it is long ago, `helix_compaction_state` says why."),
             (
                 "helix_compaction_freed_bytes_total",
-                "If passes free little, raise `min.cleanable.dirty.ratio`.",
+                "If cleaner runs free little, raise `min.cleanable.dirty.ratio`.",
             ),
             (
                 "helix_compaction_keyless_records_total",
@@ -136,18 +136,18 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
         ],
     ),
     (
-        "Moves",
+        "Reassignments",
         &[
             (
                 "helix_groups_changing",
-                "Above 0 while a replaced disk is filled, or partitions move. Before a restart, ask \
-                 `/health/can-stop`.",
+                "Above 0 while a replaced disk catches up, or partitions are reassigned. Before a restart, \
+                 ask `/health/can-stop`.",
             ),
             (
                 "helix_partitions_moving",
-                "If it doesn't fall, `helix-server node status` says what moves wait for.",
+                "If it doesn't fall, `helix-server node status` says what reassignments wait for.",
             ),
-            ("helix_healing_nodes", "Start or drain the node."),
+            ("helix_healing_nodes", "Start the node, or decommission it with `helix-server node drain`."),
             ("helix_move_bytes_left", "If it doesn't fall, run `helix-server node status`."),
             ("helix_move_seconds_left", "To finish sooner, raise `helix.move.bytes.per.second`."),
             ("helix_move_sent_bytes_total", "Compare its rate with `helix.move.bytes.per.second`."),
@@ -164,7 +164,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "helix_fetch_processing_duration_seconds",
                 "If it rises, consumers read from disk, or the node is overloaded.",
             ),
-            ("helix_fetch_partitions_total", "A fetch session passes over partitions without news."),
+            ("helix_fetch_partitions_total", "A fetch session skips partitions that have not changed."),
             (
                 "helix_request_errors_total",
                 "Look up an error that rises steeply. Single errors are normal during elections.",
@@ -235,7 +235,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ),
             (
                 "process_resident_memory_bytes",
-                "If it grows beyond the sum of `helix_budget_limit`, report a bug.",
+                "It can exceed `helix.memory.bytes`. See [Memory](operations.md#memory).",
             ),
             (
                 "helix_budget_used",
@@ -248,7 +248,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
         ],
     ),
     (
-        "Disk space and damage",
+        "Disk space and corruption",
         &[
             ("helix_disk_free_bytes", ""),
             ("helix_disk_total_bytes", "See `HelixDiskNearlyFull`."),
@@ -272,7 +272,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
                 "helix_wal_scrubbed_bytes_total",
                 "Should grow by the size of the log in `helix.wal.scrub.interval.ms`.",
             ),
-            ("helix_tier_remote_bytes", "The sum of all nodes is the size of the store."),
+            ("helix_tier_remote_bytes", "The sum of all nodes is the total size in tiered storage."),
             ("helix_tier_requests_total", "S3 charges for each. Larger segments need fewer."),
             ("helix_tier_errors", ""),
             ("helix_node_condition", ""),

@@ -107,7 +107,7 @@ impl Collector for NodeCollector {
         gauge(sample.groups).encode(groups)?;
         let level = encoder.encode_descriptor(
             "version_level",
-            "The feature level in force (helix.version)",
+            "The finalized feature level (helix.version)",
             None,
             MetricType::Gauge,
         )?;
@@ -119,7 +119,8 @@ impl Collector for NodeCollector {
             MetricType::Counter,
         )?;
         ConstCounter::new(sample.unknown_messages).encode(unknown)?;
-        let help = "1 if this endpoint is open to every caller, 0 if it checks identity and rights";
+        let help = "1 if this endpoint is open to every caller, 0 if it requires authentication and \
+                    authorization";
         let mut family = encoder.encode_descriptor("open", help, None, MetricType::Gauge)?;
         for (what, is_open) in &sample.open {
             gauge((*is_open).into()).encode(family.encode_family(&[("what", *what)])?)?;
@@ -157,13 +158,14 @@ impl Collector for HistoryCollector {
             ("wal_unsorted_segments", "Segments that wait for sorting", None, sample.unsorted_segments),
             (
                 "tier_remote",
-                "What the partitions that this node leads have in the store",
+                "Bytes in tiered storage of the partitions led by this node",
                 bytes,
                 sample.tier.remote_bytes,
             ),
             (
                 "tier_errors",
-                "Replicas with a problem with the store, plus one each if the sweep or the whole store fails",
+                "Replicas with a tiered storage error, plus one each if object deletion or the whole object \
+                 store fails",
                 None,
                 sample.tier.errors,
             ),
@@ -171,7 +173,7 @@ impl Collector for HistoryCollector {
         for (name, help, unit, value) in gauges {
             gauge(value).encode(encoder.encode_descriptor(name, help, unit, MetricType::Gauge)?)?;
         }
-        let help = "Operations sent to the store of tiered topics";
+        let help = "Operations sent to the object store of tiered topics";
         ConstCounter::new(sample.tier.requests).encode(encoder.encode_descriptor(
             "tier_requests",
             help,
@@ -185,7 +187,7 @@ impl Collector for HistoryCollector {
             None,
             MetricType::Counter,
         )?)?;
-        let help = "Bytes of the log checked for damage in the background";
+        let help = "Bytes of the log checked for corruption in the background";
         ConstCounter::new(sample.scrubbed_bytes).encode(encoder.encode_descriptor(
             "wal_scrubbed",
             help,
@@ -246,8 +248,8 @@ impl Collector for WalCollector {
             ("wal_payload", "Bytes of payload written to the log", bytes, stats.payload_bytes),
             ("wal_frames", "Frames written to the log", None, stats.frames),
             ("wal_appends", "Entries and other units appended to the log", None, stats.appends),
-            ("wal_appends_synced", "Appended units that waited for a sync", None, stats.appends_synced),
-            ("wal_appends_failed", "Appended units that failed", None, stats.appends_failed),
+            ("wal_appends_synced", "Appends to the log that waited for a sync", None, stats.appends_synced),
+            ("wal_appends_failed", "Appends to the log that failed", None, stats.appends_failed),
             (
                 "wal_syncs",
                 "Calls of fdatasync; helix_wal_appends_synced_total per call is the size of group commits",
@@ -276,7 +278,7 @@ impl Collector for WalCollector {
         }
         let gauges = [
             ("wal_queue", "Bytes waiting to be written to the log", bytes, stats.queue_bytes),
-            ("wal_queue_units", "Units waiting to be written to the log", None, stats.queue_units),
+            ("wal_queue_units", "Appends waiting to be written to the log", None, stats.queue_units),
             ("wal_unsynced", "Bytes written but not synced yet", bytes, stats.unsynced_bytes),
             ("wal_segments", "Segments with data", None, stats.segments),
             ("wal_disk", "Size of all files of the log on disk", bytes, stats.disk_bytes),
