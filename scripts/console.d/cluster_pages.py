@@ -50,7 +50,6 @@ def task_see_what_changed_in_a_schema(user: User) -> None:
     expect(user.page.locator("ins")).to_have_text(['+ "doc": "<b>new</b>"'])
     user.field("Compare with").select_option("1")
     expect(user.page.locator("del")).to_have_text(['- "type": "int"', '- "doc": "old"'])
-    user.keep("schemas", 620)
 
 
 def sort_topics_by_size_and_traffic(user: User) -> None:
