@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::super::case::{Case, call, call_bytes, call_with};
-use super::common::{Timestamps, text, topic, topic_metadata, unknown_id};
+use super::common::{Timestamps, await_logs, text, topic, topic_metadata, unknown_id};
 
 /// The first version that names the client.
 const SOFTWARE_FROM: i16 = 3;
@@ -86,6 +86,7 @@ pub(super) fn metadata(version: i16, _: &Timestamps) -> Vec<Case> {
             .until(&format!("topics[{new}].partitions[0].error_code"), "0")
             .save(&format!("id of {new}"), &format!("topics[{new}].topic_id")),
     );
+    cases.push(await_logs(&new, 1));
     cases
 }
 

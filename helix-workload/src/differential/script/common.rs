@@ -43,17 +43,24 @@ pub(super) fn create_topic(name: &str, partitions: i32, configs: &[(&str, &str)]
     let new =
         new_topic(name, partitions).with_configs(configs.iter().map(|(k, v)| config(k, Some(v))).collect());
     let request = CreateTopicsRequest::default().with_topics(vec![new]).with_timeout_ms(30_000);
+    vec![
+        call(&format!("create {name}"), 4, request),
+        await_leaders(name, partitions),
+        await_logs(name, partitions),
+    ]
+}
+
+/// A broker may know partitions before it leads them.
+pub(super) fn await_logs(name: &str, partitions: i32) -> Case {
     let last = |number| ListOffsetsPartition::default().with_partition_index(number).with_timestamp(-1);
     let all = ListOffsetsTopic::default()
         .with_name(topic(name))
         .with_partitions((0..partitions).map(last).collect());
     let latest = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![all]);
-    // A broker may know partitions before it leads them.
     let available = call(&format!("until {name} is available"), 1, latest);
-    let available = (0..partitions).fold(available, |available, number| {
+    (0..partitions).fold(available, |available, number| {
         available.until(&format!("topics[{name}].partitions[{number}].error_code"), "0")
-    });
-    vec![call(&format!("create {name}"), 4, request), await_leaders(name, partitions), available]
+    })
 }
 
 /// A case that waits until the partitions of a topic have leaders.
