@@ -773,12 +773,14 @@ impl Inner {
     ) -> bool {
         let (log, disks) = (&self.replicas[&(place, group)].log, self.holdings.disks(nodes));
         let all = self.configurations.get(&group).into_iter().flatten();
+        // A follower may show a commit before its leader, and still lack that leader's next configuration.
+        let of_leader = all.clone().find(|it| it.0 >= index && it.1.term == logged_term);
         let in_log = all.filter(|(at, logged, _)| log.has(*at, *logged));
         let around = [in_log.clone().rfind(|it| it.0 <= index), in_log.clone().find(|it| it.0 >= index)];
         // The winner of the metadata's vote may inherit a change that is not committed.
         let shrunk =
             in_log.clone().find(|it| it.0 >= index && it.1.term > logged_term && it.2.lone_voter().is_some());
-        around.into_iter().chain([shrunk]).flatten().any(|(.., members)| {
+        around.into_iter().chain([of_leader, shrunk]).flatten().any(|(.., members)| {
             let mut halves = [&members.voters, &members.outgoing].into_iter().filter(|half| !half.is_empty());
             halves.all(|half| half.iter().filter(|voter| disks.contains(voter)).count() > half.len() / 2)
         })
