@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -42,20 +43,20 @@ pub(super) async fn handle(context: &mut Context, mut request: MetadataRequest) 
     }
     request.topics = request.topics.map(distinct);
     let auto_create = request.allow_auto_topic_creation && broker.config().auto_create_topics_enable;
-    let requested = requested_topics(broker, request.topics.as_deref(), version);
-    broker.wait_for_first_leaders(&requested).await;
-    broker.wait_for_failover(&requested).await;
+    let image = image_with_leaders(broker, request.topics.as_deref(), version).await;
     let topics = match request.topics {
         // Version 0 has no null: an empty list means all topics.
-        None => all_topics(context),
-        Some(requested) if version == 0 && requested.is_empty() => all_topics(context),
+        None => all_topics(context, &image),
+        Some(requested) if version == 0 && requested.is_empty() => all_topics(context, &image),
         Some(requested) => {
             let mut missing =
                 if auto_create { create_missing(context, &requested).await } else { HashMap::new() };
-            let image = broker.image();
+            let with_created = broker.image();
             let answer = |topic: MetadataRequestTopic| {
                 let error = topic.name.as_ref().and_then(|name| missing.remove(name));
-                one_topic(context, &image, topic, error)
+                let is_new =
+                    auto_create && topic.name.as_ref().is_some_and(|name| image.topic_named(name).is_none());
+                one_topic(context, if is_new { &with_created } else { &image }, topic, error)
             };
             requested.into_iter().map(answer).collect()
         }
@@ -148,11 +149,10 @@ fn visible_brokers<'a>(broker: &Broker, image: &'a ClusterImage) -> Vec<&'a Brok
 
 /// The requested topics that exist.
 fn requested_topics(
-    broker: &Broker,
+    image: &ClusterImage,
     requested: Option<&[MetadataRequestTopic]>,
     version: i16,
 ) -> Vec<Arc<TopicImage>> {
-    let image = broker.image();
     let found = |topic: &MetadataRequestTopic| match &topic.name {
         Some(name) if topic.topic_id.is_nil() => image.topic_named(name).cloned(),
         _ => image.topic(topic.topic_id).cloned(),
@@ -165,9 +165,25 @@ fn requested_topics(
     }
 }
 
-fn all_topics(context: &Context) -> Vec<MetadataResponseTopic> {
-    let image = context.broker().image();
-    let mut topics: Vec<_> = image.topics().map(|topic| describe(context, &image, topic)).collect();
+/// Waits briefly for leaders. A later image could have new partitions, which have none yet.
+async fn image_with_leaders(
+    broker: &Broker,
+    topics: Option<&[MetadataRequestTopic]>,
+    version: i16,
+) -> Arc<ClusterImage> {
+    let before = broker.image();
+    let requested = requested_topics(&before, topics, version);
+    broker.wait_for_first_leaders(&requested).await;
+    broker.wait_for_failover(&requested).await;
+    let image = broker.image();
+    if !Arc::ptr_eq(&before, &image) && !planted("new-partitions-not-awaited") {
+        broker.wait_for_first_leaders(&requested_topics(&image, topics, version)).await;
+    }
+    image
+}
+
+fn all_topics(context: &Context, image: &ClusterImage) -> Vec<MetadataResponseTopic> {
+    let mut topics: Vec<_> = image.topics().map(|topic| describe(context, image, topic)).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     topics
 }
