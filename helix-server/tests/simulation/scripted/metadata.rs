@@ -20,6 +20,7 @@ fn added_partitions_appear_only_with_their_leaders() {
             let node = world.nodes.connect(client % 3).unwrap();
             let request = MetadataRequest::default().with_topics(named.clone().filter(|_| client < 3));
             loop {
+                // Simulated time passes only while all tasks wait.
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 let response = node.ask::<MetadataResponse>(ApiKey::Metadata, 12, &request).await;
                 let Some(topic) = response.and_then(|mut it| it.topics.pop()) else { continue };
