@@ -7,6 +7,7 @@ mod coordinators;
 mod costs;
 mod disks;
 mod log_dirs;
+mod many_topics;
 mod metadata;
 mod missing_data;
 mod moves;

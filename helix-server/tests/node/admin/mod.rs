@@ -6,8 +6,8 @@ mod cluster;
 mod configs;
 mod features;
 mod limits;
-mod many;
 mod moves;
+mod names;
 mod nothing;
 mod placement;
 
