@@ -43,7 +43,8 @@ is_small() { [ "$(du -sm "$1" 2>/dev/null | cut -f 1)" -lt "$2" ]; }
 
 # remove CLUSTER ADDRESS TOPIC: returns once its files are gone. Each node of Helix keeps a reserve and spare files.
 remove() {
-    "$server" topics delete "$3" --yes -b "$2" >/dev/null
+    # A busy Kafka sometimes responds that the topic is unknown. Its files tell whether it is deleted.
+    "$server" topics delete "$3" --yes -b "$2" >/dev/null || [ "$1" != helix ]
     if [ "$1" = helix ]; then await is_small helix 4500; else await is_small "$1" 100; fi
     sync
 }
