@@ -257,12 +257,15 @@ fn config(place: Place, plan: &Plan) -> ServerConfig {
         "group.consumer.assignment.interval.ms=200",
         "helix.coordinator.log.bytes=3000",
         &groups_partitions,
-        &groups_replicas,
         &retention,
         &returns,
         &return_delay,
     ] {
         words.extend(["--set", setting]);
+    }
+    // Such a cluster may be drained to two nodes before the topic exists. Only the default follows the nodes.
+    if plan.shrinking != Shrinking::Main {
+        words.extend(["--set", &groups_replicas]);
     }
     if plan.extras.acls {
         words.extend([
