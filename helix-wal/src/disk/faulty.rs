@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
+use super::sparse_file::{PAGE_BYTES, SparseFile};
 use super::traits::{Disk, DiskFile, DiskLock};
 
-const PAGE_BYTES: usize = 4096;
 const SECTOR_BYTES: usize = 512;
 
 /// What crashes.
@@ -57,8 +57,8 @@ struct State {
 
 #[derive(Clone, Default)]
 struct Inode {
-    cached: Vec<u8>,
-    durable: Vec<u8>,
+    cached: SparseFile,
+    durable: SparseFile,
     dirty_pages: BTreeSet<usize>,
 }
 
@@ -210,11 +210,10 @@ impl FaultyDisk {
         let Ok(at) = usize::try_from(position) else { return false };
         let mask = 1 << (bit % 8);
         let file = &mut state.inodes[inode];
-        let Some(byte) = file.cached.get_mut(at) else { return false };
-        *byte ^= mask;
-        if let Some(byte) = file.durable.get_mut(at) {
-            *byte ^= mask;
+        if !file.cached.flip(at, mask) {
+            return false;
         }
+        file.durable.flip(at, mask);
         true
     }
 
@@ -222,7 +221,7 @@ impl FaultyDisk {
     #[must_use]
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.state.lock();
-        state.names.get(name).map(|&inode| state.inodes[inode].cached.clone())
+        state.names.get(name).map(|&inode| state.inodes[inode].cached.to_vec())
     }
 
     /// A copy with the same files (all durable) and no faults.
@@ -392,23 +391,25 @@ impl DiskFile for FaultyFile {
         let mut state = self.disk.state.lock();
         state.check(Some(self.epoch))?;
         let inode = self.keep(&state)?;
-        let mut bytes = slices.iter().map(|slice| &**slice).collect::<Vec<&[u8]>>().concat();
+        let mut len = slices.iter().map(|slice| slice.len()).sum::<usize>();
         let stop = state.stop_now();
         if stop {
             // A process killed during a write leaves a prefix of it.
-            let keep = state.below(bytes.len() as u64 + 1);
-            bytes.truncate(to_usize(keep)?);
+            len = to_usize(state.below(len as u64 + 1))?;
         }
         state.operations += 1;
         let at = to_usize(position)?;
-        let end = at + bytes.len();
+        let end = at + len;
         let grows = end.saturating_sub(state.inodes[inode].cached.len());
         state.reserve(grows as u64)?;
         let file = &mut state.inodes[inode];
-        if end > file.cached.len() {
-            resize_with_zeros(&mut file.cached, end);
+        file.cached.resize(file.cached.len() + grows);
+        let mut next = at;
+        for slice in slices {
+            let part = &slice[..slice.len().min(end - next)];
+            file.cached.write(next, part);
+            next += part.len();
         }
-        file.cached[at..end].copy_from_slice(&bytes);
         file.touch(at, end);
         if stop { Err(stopped()) } else { Ok(()) }
     }
@@ -419,10 +420,7 @@ impl DiskFile for FaultyFile {
         if state.unreadable.contains(&self.inode(&state)?) {
             return Err(rustix::io::Errno::IO.into());
         }
-        let file = &state.inodes[self.inode(&state)?].cached;
-        let at = to_usize(position)?.min(file.len());
-        let count = buffer.len().min(file.len() - at);
-        buffer[..count].copy_from_slice(&file[at..at + count]);
+        let count = state.inodes[self.inode(&state)?].cached.read(to_usize(position)?, buffer);
         state.bytes_read += count as u64;
         Ok(count)
     }
@@ -482,11 +480,11 @@ impl DiskFile for FaultyFile {
 impl Inode {
     /// Writes only dirty pages. A page whose sync failed is not dirty any more, and stays as it was on disk.
     fn sync(&mut self) {
-        resize_with_zeros(&mut self.durable, self.cached.len());
+        self.durable.resize(self.cached.len());
         for page in std::mem::take(&mut self.dirty_pages) {
             let from = (page * PAGE_BYTES).min(self.cached.len());
             let to = (from + PAGE_BYTES).min(self.cached.len());
-            self.durable[from..to].copy_from_slice(&self.cached[from..to]);
+            self.durable.copy_from(&self.cached, from..to);
         }
     }
 
@@ -498,15 +496,9 @@ impl Inode {
 
     fn resize(&mut self, len: usize) {
         let before = self.cached.len();
-        resize_with_zeros(&mut self.cached, len);
+        self.cached.resize(len);
         self.touch(before.min(len), before.max(len));
     }
-}
-
-/// In a debug build, `Vec::resize` writes byte by byte.
-fn resize_with_zeros(bytes: &mut Vec<u8>, len: usize) {
-    bytes.truncate(len);
-    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
 }
 
 impl State {
@@ -574,7 +566,7 @@ impl State {
 
     fn lose_pages(&mut self, file: &mut Inode) {
         if file.durable.len() != file.cached.len() && self.below(2) == 0 {
-            resize_with_zeros(&mut file.durable, file.cached.len());
+            file.durable.resize(file.cached.len());
         }
         for page in std::mem::take(&mut file.dirty_pages) {
             let from = page * PAGE_BYTES;
@@ -592,7 +584,7 @@ impl State {
             };
             let kept_from = (from + kept_sectors.start * SECTOR_BYTES).min(to);
             let kept_to = (from + kept_sectors.end * SECTOR_BYTES).min(to);
-            file.durable[kept_from..kept_to].copy_from_slice(&file.cached[kept_from..kept_to]);
+            file.durable.copy_from(&file.cached, kept_from..kept_to);
         }
         file.cached.clone_from(&file.durable);
     }

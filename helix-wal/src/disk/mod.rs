@@ -9,6 +9,7 @@ mod faulty;
 mod note;
 mod open_files;
 mod real;
+mod sparse_file;
 mod traits;
 
 pub use faulty::{Crash, FaultyDisk};
