@@ -18,6 +18,11 @@ impl ClusterImage {
         self.settings.get(&node)
     }
 
+    /// Whether both images have the same settings of nodes, and the same altered broker configurations.
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        self.settings == other.settings && self.broker_configs == other.broker_configs
+    }
+
     /// Lacks the nodes that have been down since level 10 began.
     pub(crate) fn all_settings(&self) -> AllSettings {
         let nodes = self.settings.iter().filter(|_| !planted("own-defaults-count"));

@@ -49,13 +49,20 @@ impl Sum for BrokerLoad {
     }
 }
 
+/// The list is shared too, because most changes of the metadata concern no topic.
+type Parts<K, V> = Arc<Vec<Arc<BTreeMap<K, V>>>>;
+
+fn part_mut<K: Clone, V: Clone>(parts: &mut Parts<K, V>, number: usize) -> &mut BTreeMap<K, V> {
+    Arc::make_mut(&mut Arc::make_mut(parts)[number])
+}
+
 /// All topics, by id and by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Topics {
     /// By the first byte of the id, so that iteration is in the order of ids.
-    by_id: Vec<Arc<BTreeMap<Uuid, Arc<TopicImage>>>>,
+    by_id: Parts<Uuid, Arc<TopicImage>>,
     /// By a hash in which '.' equals '_', so that colliding names are in the same part.
-    by_name: Vec<Arc<BTreeMap<String, Uuid>>>,
+    by_name: Parts<String, Uuid>,
     len: usize,
     loads: BTreeMap<NodeId, BrokerLoad>,
 }
@@ -72,8 +79,8 @@ pub struct TopicChange {
 impl Default for Topics {
     fn default() -> Self {
         Self {
-            by_id: vec![Arc::default(); PARTS],
-            by_name: vec![Arc::default(); PARTS],
+            by_id: Arc::new(vec![Arc::default(); PARTS]),
+            by_name: Arc::new(vec![Arc::default(); PARTS]),
             len: 0,
             loads: BTreeMap::new(),
         }
@@ -134,15 +141,15 @@ impl Topics {
             self.loads.entry(node).or_default().add_replica(is_first);
         }
         self.len += 1;
-        let names = Arc::make_mut(&mut self.by_name[part_of_name(&topic.name)]);
+        let names = part_mut(&mut self.by_name, part_of_name(&topic.name));
         names.insert(topic.name.clone(), topic.topic_id);
-        Arc::make_mut(&mut self.by_id[part_of_id(topic.topic_id)]).insert(topic.topic_id, topic);
+        part_mut(&mut self.by_id, part_of_id(topic.topic_id)).insert(topic.topic_id, topic);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<TopicImage>> {
         self.get(id)?;
-        let topic = Arc::make_mut(&mut self.by_id[part_of_id(id)]).remove(&id)?;
-        Arc::make_mut(&mut self.by_name[part_of_name(&topic.name)]).remove(&topic.name);
+        let topic = part_mut(&mut self.by_id, part_of_id(id)).remove(&id)?;
+        part_mut(&mut self.by_name, part_of_name(&topic.name)).remove(&topic.name);
         self.len -= 1;
         for (node, is_first) in replicas(&topic) {
             self.loads.entry(node).or_default().remove_replica(is_first);
@@ -154,7 +161,7 @@ impl Topics {
     /// The topics that differ from `before`. The cost depends on the number of changes, not on the number of
     /// topics.
     pub(super) fn changes_since(&self, before: &Self) -> Vec<TopicChange> {
-        let parts = before.by_id.iter().zip(&self.by_id).filter(|(before, now)| !Arc::ptr_eq(before, now));
+        let parts = before.by_id.iter().zip(&*self.by_id).filter(|(before, now)| !Arc::ptr_eq(before, now));
         parts.flat_map(|(before, now)| changes_of_part(before, now)).collect()
     }
 }
@@ -241,8 +248,8 @@ mod tests {
         let mut now = before.clone();
         now.insert(topic(10_000, "new", &[1]));
         let shared = |a: &Topics, b: &Topics| {
-            let same = a.by_id.iter().zip(&b.by_id).filter(|(a, b)| Arc::ptr_eq(a, b)).count();
-            same + a.by_name.iter().zip(&b.by_name).filter(|(a, b)| Arc::ptr_eq(a, b)).count()
+            let same = a.by_id.iter().zip(&*b.by_id).filter(|(a, b)| Arc::ptr_eq(a, b)).count();
+            same + a.by_name.iter().zip(&*b.by_name).filter(|(a, b)| Arc::ptr_eq(a, b)).count()
         };
         assert_eq!(shared(&before, &now), 2 * PARTS - 2);
         let largest =

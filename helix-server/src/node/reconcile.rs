@@ -113,6 +113,8 @@ struct Present {
     /// The last image that was compared, and the broker's configuration at that time.
     compared: Arc<ClusterImage>,
     broker: Arc<BrokerConfig>,
+    /// The size of the cluster for which that configuration was computed.
+    configured_nodes: Option<usize>,
     /// Groups that the shards were asked to create.
     created: BTreeMap<GroupId, Requested>,
     /// Effective configurations of topics with replicas on this node.
@@ -193,7 +195,7 @@ pub(crate) async fn run(
         let image = reconciler.image.load_full();
         reconciler.follow_nodes(&image, &present.compared);
         reconciler.note_registration(&image, &mut present);
-        reconciler.apply_broker_configs(&image);
+        reconciler.apply_broker_configs(&image, &mut present);
         let difference = reconciler.compare(&image, &mut present);
         reconciler.apply(difference, &mut present);
         if present.at_registration.is_some() && !reconciler.is_current.get() {
@@ -243,6 +245,7 @@ impl Reconciler {
         Present {
             compared: Arc::default(),
             broker: self.config.get(),
+            configured_nodes: None,
             created: [(METADATA_GROUP, metadata)].into(),
             configs: HashMap::new(),
             unlisted: stored.clone(),
@@ -255,7 +258,7 @@ impl Reconciler {
         }
     }
 
-    /// Tells the connections, and the defaults that depend on the cluster's size, of its nodes.
+    /// Tells the connections of the cluster's nodes.
     fn follow_nodes(&self, image: &ClusterImage, before: &ClusterImage) {
         for (disk, incarnation) in image.disks() {
             self.cluster.note_incarnation(disk, incarnation);
@@ -267,7 +270,6 @@ impl Reconciler {
             RegisteredNode { node: broker.node, disk: broker.replica, address }
         };
         self.cluster.follow(&image.brokers().map(registered).collect::<Vec<_>>(), image.removed_disks());
-        self.config.resize(cluster_size(&self.founded, image), self.founded.cluster.has_newer_defaults());
         if image.removed_disks().contains_key(&self.me) {
             self.has_left.send_replace(true);
         }
@@ -295,8 +297,14 @@ impl Reconciler {
         present.at_registration = Some(hosted);
     }
 
-    /// Applies changes of this broker's configuration.
-    fn apply_broker_configs(&self, image: &ClusterImage) {
+    /// Applies changes of this broker's configuration, and of the defaults that depend on the cluster's size.
+    fn apply_broker_configs(&self, image: &ClusterImage, present: &mut Present) {
+        let nodes = cluster_size(&self.founded, image);
+        let has_same_size = present.configured_nodes.replace(nodes) == Some(nodes);
+        if has_same_size && image.has_settings_of(&present.compared) {
+            return;
+        }
+        self.config.resize(nodes, self.founded.cluster.has_newer_defaults());
         let (everywhere, here) = (image.broker_configs(None), image.broker_configs(Some(self.node)));
         self.config.follow(image.all_settings());
         if self.config.alter(Altered { everywhere, here }) {
