@@ -104,18 +104,29 @@ available_mb() {
     } | awk '/^[0-9]+$/ && (least == "" || $1 < least) { least = $1 } END { if (least != "") printf "%.0f", least / 1e6 }'
 } 2>/dev/null
 
-# Says what the build costs, unless the broker is newer than its sources. docs/development.md has the measurements.
+# Lets rustc's allocator use huge pages, if there is memory to spare. It then takes a sixth less time, and a fifth more memory.
+speed_up_rustc() {
+    local free_mb
+    free_mb=$(available_mb)
+    [ "${free_mb:-0}" -lt 14000 ] || export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
+}
+
+release_server=$target/release/helix-server
+quick_server=$target/quick/debug/helix-server
+
+# announce_build PROGRAM MINUTES MEMORY-MB [ADVICE]
+# Says what the build costs, unless the program is newer than its sources. docs/development.md has the measurements.
 announce_build() {
-    local program=$target/release/helix-server minutes=20 needed_mb=4000 free_mb
+    local program=$1 minutes=$2 needed_mb=$3 advice=${4:-} free_mb
     if [ -x "$program" ] && [ -z "$(find "$root"/Cargo.* "$root"/helix-{server,raft,wal}/src -newer "$program")" ]; then
         return
     fi
-    echo "Building the broker. The first build takes about $minutes minutes on 2 cores, and up to $((needed_mb / 1000)) GB of memory."
-    echo "Most of that time passes at 'Compiling helix-server'."
+    echo "Building the broker. The first build takes about $minutes minutes on 2 cores, and up to $needed_mb MB of memory."
+    echo "Much of that time passes at 'Compiling helix-server'.${advice:+ $advice}"
     free_mb=$(available_mb)
     if [ -z "$free_mb" ]; then
         echo "warning: the available memory is unknown. If the compiler is killed, it had too little."
-    elif [ "$free_mb" -lt $needed_mb ]; then
+    elif [ "$free_mb" -lt "$needed_mb" ]; then
         echo "warning: only $free_mb MB of memory are available, so the compiler may be killed (SIGKILL)."
         echo "Free some memory or add swap, or build a package on a larger machine with scripts/package."
     fi
@@ -123,10 +134,10 @@ announce_build() {
 
 # Sets server to the broker that users get, built if needed.
 build_server() {
-    server=${HELIX_SERVER_BIN:-$target/release/helix-server}
+    server=${HELIX_SERVER_BIN:-$release_server}
     if [ -z "${HELIX_SERVER_BIN:-}" ]; then
         need_server_build
-        announce_build
+        announce_build "$server" 17 4500 "To only try Helix, scripts/run --quick is ready in less than half the time."
         (cd "$root" && cargo build --release --package helix-server --bin helix-server)
     fi
     [ -x "$server" ] || fail "there is no $server"
@@ -150,6 +161,28 @@ cargo_test() (cd "$root" && cargo test "$test_profile" --workspace --locked "$@"
 # With an example, cargo gives the dependencies the features that they have in the tests.
 cargo_build() (cd "$root" && cargo build "$test_profile" --workspace --locked --examples "$@")
 
+# Makes a build behave like the release build: without assertions, and so without the planted bugs.
+without_assertions=("--config=profile.dev.package.helix-"{raft,wal,server}.{debug-assertions,overflow-checks}"=false")
+
+# Below this level, the log fills its buffers byte by byte.
+optimised_wal=--config=profile.dev.package.helix-wal.opt-level=2
+
+# Sets server to a complete broker that is mostly unoptimised, built if needed. It has the dependencies of the tests.
+build_quick_server() {
+    [ -z "${HELIX_SERVER_BIN:-}" ] || { build_server && return; }
+    server=$quick_server
+    need_server_build
+    announce_build "$server" 7 4000
+    # Incremental state would cost memory.
+    CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/quick \
+        cargo_build --bin helix-server "${without_assertions[@]}" "$optimised_wal"
+    [ -x "$server" ] || fail "there is no $server"
+    echo "This is the quick build, $server. It is complete, but slow: don't use it for measurements or in production." >&2
+    echo "For the optimised build, leave out --quick. Both use the same data." >&2
+}
+
+gate_programs=$target/optimised/debug
+
 # optimised FUNCTION CARGO-ARGUMENT...
 # Builds as for the gates: with assertions, and with the dependencies of the tests. The programs go to a directory of
 # their own, so that no debug build replaces them.
@@ -158,13 +191,14 @@ optimised() {
     # quicker with few units.
     local units=8192
     [ "${CARGO_INCREMENTAL:-}" != 0 ] || units=4
+    speed_up_rustc
     CARGO_BUILD_BUILD_DIR=$target CARGO_TARGET_DIR=$target/optimised "$@" \
-        --config=profile.dev.package.helix-{wal,server}.{opt-level=1,codegen-units=$units}
+        "$optimised_wal" --config=profile.dev.package.helix-{server.opt-level=1,{wal,server}.codegen-units=$units}
 }
 
 # Sets server and HELIX_SERVER_BIN to the broker that all gates share, built if needed.
 build_gate_server() {
-    server=${HELIX_SERVER_BIN:-$target/optimised/debug/helix-server}
+    server=${HELIX_SERVER_BIN:-$gate_programs/helix-server}
     if [ -z "${HELIX_SERVER_BIN:-}" ]; then
         need_server_build
         optimised cargo_build --bin helix-server
@@ -184,16 +218,25 @@ build_gate_workload() {
     export HELIX_WORKLOAD_BIN=$workload
 }
 
+short_simulator() { optimised cargo_test --test simulate --no-run "$@"; }
+
+# Cargo also builds the broker for each test. With LTO in the profile, it would optimise everything a second time for that.
+long_simulator() {
+    RUSTFLAGS="${RUSTFLAGS:-} -C embed-bitcode=yes" RUSTC_WORKSPACE_WRAPPER=$root/scripts/simulate.d/rustc \
+        cargo rustc --locked --profile simulate --package helix-server --test simulate "$@" -- -C lto=thin
+}
+
 # build_simulator short|long
 # Sets simulator to the program that runs simulated schedules, built if needed. For short runs it shares the library
 # with the broker of the gates.
 build_simulator() {
-    local build=(optimised cargo_test)
-    [ "$1" = short ] || build=(cargo test --locked --profile simulate --package helix-server)
     need_server_build
-    simulator=$(cd "$root" && "${build[@]}" --test simulate --no-run --message-format json-render-diagnostics |
+    speed_up_rustc
+    simulator=$(cd "$root" && "$1_simulator" --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\/simulate-[^"/]*\)".*/\1/p')
     [ -x "$simulator" ] || fail "the simulator was not built"
+    # The next schedule needs the memory of the last one, so the allocator keeps it.
+    export MIMALLOC_PURGE_DELAY=-1
 }
 
 # Sets kafka_libs to Apache Kafka's published artifacts: its clients, and a broker to compare with.
