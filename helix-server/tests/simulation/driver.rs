@@ -29,10 +29,6 @@ use rand::Rng;
 use explore::Summary;
 use world::Outcome;
 
-/// Schedules spend a tenth of their time in the system's allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Without a terminal, a line reports the progress this often.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 

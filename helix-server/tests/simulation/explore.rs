@@ -12,6 +12,10 @@ use crate::plan::Plan;
 use crate::witness::Seen;
 use crate::world::{self, Outcome};
 
+/// Schedules spend a tenth of their time in the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The default length of a schedule.
 pub(crate) const STEPS: u64 = 10_000;
 

@@ -433,8 +433,7 @@ impl AsyncRead for SimStream {
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let incoming = Arc::clone(&this.incoming);
-        let mut pipe = incoming.lock();
+        let mut pipe = this.incoming.lock();
         loop {
             if pipe.broken {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
@@ -448,7 +447,9 @@ impl AsyncRead for SimStream {
                 }
                 return Poll::Ready(Ok(()));
             }
-            pipe.reader = Some(cx.waker().clone());
+            if !pipe.reader.as_ref().is_some_and(|reader| reader.will_wake(cx.waker())) {
+                pipe.reader = Some(cx.waker().clone());
+            }
             if this.network.state.lock().cut.contains(&(pipe.from, pipe.to)) {
                 return Poll::Pending;
             }

@@ -7,6 +7,8 @@ use kafka_protocol::records::RecordBatchDecoder;
 const HEADER_BYTES: usize = 61;
 /// Bytes before the part that the checksum covers.
 const UNCHECKED_BYTES: usize = 21;
+/// About the bytes of a record besides its filling.
+const RECORD_OVERHEAD_BYTES: usize = 32;
 
 /// The producer of a message, and the message's number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -27,9 +29,10 @@ pub(crate) const NOT_IDEMPOTENT: Producer = Producer { id: -1, epoch: -1 };
 
 /// A batch of `count` messages, each `bytes` long.
 pub(crate) fn batch(first: MessageId, count: u32, bytes: usize, producer: Producer, sequence: i32) -> Bytes {
-    let mut records = BytesMut::new();
+    let mut records = BytesMut::with_capacity(count as usize * (RECORD_OVERHEAD_BYTES + bytes));
+    let mut record = BytesMut::with_capacity(RECORD_OVERHEAD_BYTES + bytes);
     for ordinal in 0..count {
-        let mut record = BytesMut::new();
+        record.clear();
         record.put_u8(0);
         put_varint(&mut record, 0);
         put_varint(&mut record, i64::from(ordinal));
