@@ -24,25 +24,32 @@ jobs:
       fail-fast: false
       matrix:
         stages:
-          - format scripts clippy doc
-          - prerequisites build tests examples models planted
-          - broker all-schedules stored-data chaos measurements
-          - upgrade libraries
+          - format scripts clippy
+          - prerequisites build tests examples models
+          - broker all-schedules stored-data chaos
+          - libraries
           - licences
           - msrv
     steps:
       - uses: actions/checkout@v5
         with:
-          # The upgrade builds the last release from the history; 0 fetches all of it.
-          fetch-depth: ${{ startsWith(matrix.stages, 'upgrade') && '0' || '1' }}
+          # That stage takes the last release from the history; 0 fetches all of it.
+          fetch-depth: ${{ matrix.stages == 'libraries' && '0' || '1' }}
           persist-credentials: false
       - run: scripts/test ${{ matrix.stages }}
 
-  # These stages install Debian's packages, and two of them create namespaces.
+  # These stages install Debian's packages, and some create namespaces.
   debian:
-    name: manual browser packages clients
+    name: ${{ matrix.stages }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        stages:
+          - manual browser clients secure-clients
+          # The stages of the night whose files have changed.
+          - --changed
     container:
       image: rust:1-bookworm
       # Without an init process, a stopped node would remain as a zombie.
@@ -50,7 +57,9 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The upgrade builds the last release from the history.
+          fetch-depth: 0
           persist-credentials: false
       # The clone belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: scripts/test manual browser packages clients secure-clients
+      - run: scripts/test ${{ matrix.stages }}

@@ -17,7 +17,21 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [long-simulation, all-planted, all-models, old-upgrade, release, chart, arm]
+        # Each stage that `scripts/test --list` marks with "changed" or "night". all-planted includes planted.
+        stage:
+          - doc
+          - measurements
+          - packages
+          - quick-broker
+          - upgrade
+          - semver
+          - release
+          - chart
+          - arm
+          - long-simulation
+          - all-planted
+          - all-models
+          - old-upgrade
     steps:
       - uses: actions/checkout@v5
         with:

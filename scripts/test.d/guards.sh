@@ -1,0 +1,95 @@
+#!/usr/bin/env bash
+# Sourced by scripts/test: decides which slow checks a change needs. The night runs them all.
+#
+# Each such check guards some files. Once it has passed, scripts/test.d/passed/NAME has the checksum of those files.
+# CI runs the check whenever they have another one.
+
+passed_checks=scripts/test.d/passed
+
+files_in() { find "$@" -type f; }
+# files_with PATTERN DIRECTORY...
+files_with() { grep -rlE --include '*.rs' "$@"; }
+
+# The formats on disk and between nodes. The pattern also finds a format in a new place.
+guarded_by_upgrade() {
+    files_in helix-{raft,wal}/src helix-server/src/{controller,durable,founding,peers} \
+        helix-server/src/{entry,founding,ids,levels,pieces,varint,versioned}.rs \
+        Cargo.lock scripts/{cluster,upgrade} helix-workload/src/upgrade.rs
+    files_with 'Serialize|Deserialize|postcard|versioned|\b(Level|Protocol)::|put_[iu][0-9]|to_[bl]e_bytes' helix-server/src
+}
+
+# The bugs, and the tests that catch them.
+guarded_by_planted() {
+    local unit_tests
+    unit_tests=$(sed -nE 's/.*="--(lib|test node) (.*::)?([a-z_]+)"$/fn \3/p' scripts/planted | paste -sd '|')
+    files_with "\\bplanted\\(|$unit_tests" helix-*/{src,tests}
+    files_in scripts/planted helix-raft/tests/scenarios helix-server/tests/simulation helix-wal/tests/faults \
+        helix-server/src/coordinator/groups/{share/model,tests/later}.rs
+}
+
+# Only comments with a link, a tag or an example can cause a warning.
+guarded_by_doc() {
+    files_with '^\s*//[/!].*(\[|<|://|```)' helix-*/src
+    files_in Cargo.toml helix-*/src/lib.rs
+}
+
+# The benchmark, and the metrics that it reads.
+guarded_by_measurements() {
+    files_in helix-workload/src/compare helix-workload/src/*.rs helix-workload/src/{flood,groups,transactions} \
+        helix-workload/tests/{cluster/compare.rs,cluster/idle_cost.rs,steady_state_throughput.rs,support} \
+        helix-server/src/ops/metrics{,.rs}
+}
+
+# The packages' scripts and files, and the settings, start-up and metrics that these rely on.
+guarded_by_packages() {
+    files_in scripts/package scripts/package.d Containerfile docs/{compose,kubernetes.yml,monitoring,start.md} \
+        helix-server/src/{cli,cli.rs,config,founding,founding.rs,main.rs,ops}
+}
+
+guarded_by_quick_broker() {
+    files_in scripts/{cluster,helix-server,lib.sh,run} scripts/test.d/{profile.toml,quick-broker} Cargo.toml \
+        helix-*/{Cargo.toml,src/planted.rs} helix-server/build.rs
+    files_with 'debug_assertions|HELIX_PLANTED' helix-*/src
+}
+
+# guarded_files NAME
+guarded_files() {
+    case $1 in
+        # The models import no code of Helix, so only their own changes can fail them.
+        *model) files_in "helix-raft/tests/$1" ;;
+        *) "guarded_by_${1//-/_}" ;;
+    esac
+}
+
+# Sets checksum to that of the files that a check guards.
+take_checksum() {
+    local files
+    files=$(set -e && guarded_files "$1")
+    checksum=$(LC_ALL=C sort -u <<<"$files" | xargs -d '\n' sha256sum | sha256sum | cut -c 1-16)
+}
+
+# Sets due to those of the named checks whose files have changed since they passed.
+find_due() {
+    local name
+    due=()
+    for name in "$@"; do
+        take_checksum "$name"
+        [ "$checksum" = "$(cat "$passed_checks/$name" 2>/dev/null)" ] || due+=("$name")
+    done
+}
+
+# recording NAME COMMAND...
+# Runs a check, and records that it has passed. That proves nothing about this checkout if the check has skipped a
+# part, or has tested programs that the user has named.
+recording() {
+    local checksum all_skipped=$SKIPPED_CHECKS_FILE
+    local -x SKIPPED_CHECKS_FILE=${logs:?}/skipped-by-$1
+    take_checksum "$1"
+    : >"$SKIPPED_CHECKS_FILE"
+    "${@:2}"
+    cat "$SKIPPED_CHECKS_FILE" >>"$all_skipped"
+    [[ ! -s $SKIPPED_CHECKS_FILE && -z ${given_programs?} ]] || return 0
+    [ "$checksum" != "$(cat "$passed_checks/$1" 2>/dev/null)" ] || return 0
+    echo "$checksum" >"$passed_checks/$1"
+    echo "Commit $passed_checks/$1, or CI runs that check each time." | tee -a "$all_skipped"
+}
