@@ -137,7 +137,7 @@ build_server() {
     server=${HELIX_SERVER_BIN:-$release_server}
     if [ -z "${HELIX_SERVER_BIN:-}" ]; then
         need_server_build
-        announce_build "$server" 17 4500 "To only try Helix, scripts/run --quick is ready in less than half the time."
+        announce_build "$server" 17 4500 "With --quick, scripts/run and scripts/cluster start need less than half of it."
         (cd "$root" && cargo build --release --package helix-server --bin helix-server)
     fi
     [ -x "$server" ] || fail "there is no $server"

@@ -26,7 +26,7 @@ jobs:
         stages:
           - format scripts clippy
           - prerequisites build tests examples models
-          - broker all-schedules stored-data chaos
+          - broker all-schedules stored-data chaos planted
           - libraries
           - licences
           - msrv

@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Each stage that `scripts/test --list` marks with "changed" or "night". all-planted includes planted.
+        # Each stage that `scripts/test --list` marks with "changed" or "night".
         stage:
           - doc
           - measurements

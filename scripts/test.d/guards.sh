@@ -6,25 +6,22 @@
 
 passed_checks=scripts/test.d/passed
 
-files_in() { find "$@" -type f; }
+# Leaves out what editors, Python and failed tests put beside the sources.
+files_in() {
+    find "$@" -type f ! -name '.*.sw?' ! -name '*~' ! -name '*.orig' ! -name '*.pyc' ! -name '*.proptest-regressions' ||
+        fail "a guarded file has moved; correct scripts/test.d/guards.sh"
+}
+
 # files_with PATTERN DIRECTORY...
 files_with() { grep -rlE --include '*.rs' "$@"; }
 
-# The formats on disk and between nodes. The pattern also finds a format in a new place.
+# The formats on disk and between nodes. They are spread over the broker, so this names the parts that have none. Even
+# there, a file counts once it encodes something or asks for the feature level.
 guarded_by_upgrade() {
-    files_in helix-{raft,wal}/src helix-server/src/{controller,durable,founding,peers} \
-        helix-server/src/{entry,founding,ids,levels,pieces,varint,versioned}.rs \
-        Cargo.lock scripts/{cluster,upgrade} helix-workload/src/upgrade.rs
-    files_with 'Serialize|Deserialize|postcard|versioned|\b(Level|Protocol)::|put_[iu][0-9]|to_[bl]e_bytes' helix-server/src
-}
-
-# The bugs, and the tests that catch them.
-guarded_by_planted() {
-    local unit_tests
-    unit_tests=$(sed -nE 's/.*="--(lib|test node) (.*::)?([a-z_]+)"$/fn \3/p' scripts/planted | paste -sd '|')
-    files_with "\\bplanted\\(|$unit_tests" helix-*/{src,tests}
-    files_in scripts/planted helix-raft/tests/scenarios helix-server/tests/simulation helix-wal/tests/faults \
-        helix-server/src/coordinator/groups/{share/model,tests/later}.rs
+    local without_formats='^helix-server/src/(api|cli|client|commands|console|decoding|ops|pattern|schemas)[/.]'
+    files_in helix-{raft,server,wal}/src | grep -vE "$without_formats"
+    files_with 'postcard|versioned|\b(Level|Protocol)::' helix-server/src
+    files_in Cargo.lock scripts/{cluster,upgrade} helix-workload/src/*.rs
 }
 
 # Only comments with a link, a tag or an example can cause a warning.
@@ -36,13 +33,13 @@ guarded_by_doc() {
 # The benchmark, and the metrics that it reads.
 guarded_by_measurements() {
     files_in helix-workload/src/compare helix-workload/src/*.rs helix-workload/src/{flood,groups,transactions} \
-        helix-workload/tests/{cluster/compare.rs,cluster/idle_cost.rs,steady_state_throughput.rs,support} \
+        helix-workload/tests/{benchmark.rs,cluster/compare.rs,cluster/idle_cost.rs,steady_state_throughput.rs,support} \
         helix-server/src/ops/metrics{,.rs}
 }
 
 # The packages' scripts and files, and the settings, start-up and metrics that these rely on.
 guarded_by_packages() {
-    files_in scripts/package scripts/package.d Containerfile docs/{compose,kubernetes.yml,monitoring,start.md} \
+    files_in scripts/package scripts/package.d .dockerignore Containerfile docs/{compose,kubernetes.yml,monitoring,start.md} \
         helix-server/src/{cli,cli.rs,config,founding,founding.rs,main.rs,ops}
 }
 
@@ -90,6 +87,7 @@ recording() {
     cat "$SKIPPED_CHECKS_FILE" >>"$all_skipped"
     [[ ! -s $SKIPPED_CHECKS_FILE && -z ${given_programs?} ]] || return 0
     [ "$checksum" != "$(cat "$passed_checks/$1" 2>/dev/null)" ] || return 0
+    mkdir -p $passed_checks
     echo "$checksum" >"$passed_checks/$1"
     echo "Commit $passed_checks/$1, or CI runs that check each time." | tee -a "$all_skipped"
 }
