@@ -24,6 +24,7 @@ pub mod entry;
 pub mod env;
 pub mod founding;
 pub mod ids;
+mod invariant;
 pub mod levels;
 pub mod log_dirs;
 mod log_limit;

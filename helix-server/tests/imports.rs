@@ -37,6 +37,7 @@ const LAYERS: &[&[&str]] = &[
         "budget",
         "entry",
         "ids",
+        "invariant",
         "levels",
         "log_limit",
         "cpu_time",
