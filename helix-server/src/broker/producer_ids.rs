@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::broker::controller::Controller;
 use crate::controller::commands::{CommandOutcome, MetadataCommand};
 use crate::controller::image::ClusterImage;
-use crate::env::{Env, Task};
+use crate::env::{Env, Job, Task};
 
 /// The number of ids per block, which takes one command of the metadata group.
 const BLOCK: u32 = 1000;
@@ -41,7 +41,7 @@ impl ProducerIds {
         image: &Arc<ArcSwap<ClusterImage>>,
     ) -> (Self, Task<()>) {
         let (requests, queue) = mpsc::channel(MAX_WAITING);
-        (Self { requests }, env.spawn(hand_out(queue, controller, Arc::clone(image))))
+        (Self { requests }, env.start_job(Job::ProducerIds, hand_out(queue, controller, Arc::clone(image))))
     }
 
     /// Allocates an id; `None` if no block is available at the moment.

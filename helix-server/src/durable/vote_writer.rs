@@ -45,12 +45,20 @@ impl VoteWriter {
     ///
     /// # Errors
     /// If the system can't start another thread.
-    #[expect(clippy::disallowed_methods, reason = "`Env` calls this in production alone")]
     pub fn start(store: VoteStore) -> io::Result<Self> {
+        Self::start_within(store, |work| work())
+    }
+
+    /// Like [`Self::start`]. The thread passes all its work to `watch`, which runs it and may report a panic.
+    #[expect(clippy::disallowed_methods, reason = "`Env` calls this in production alone")]
+    pub(crate) fn start_within(
+        store: VoteStore,
+        watch: impl FnOnce(Box<dyn FnOnce()>) + Send + 'static,
+    ) -> io::Result<Self> {
         let (sender, requests) = channel();
         let batches = Batches { store, requests, waiting: Vec::new() };
-        let thread =
-            std::thread::Builder::new().name("helix-votes".to_owned()).spawn(move || batches.run())?;
+        let run = move || watch(Box::new(move || batches.run()));
+        let thread = std::thread::Builder::new().name("helix-votes".to_owned()).spawn(run)?;
         Ok(Self { requests: Mutex::new(Some(sender)), engine: Engine::Thread(Mutex::new(Some(thread))) })
     }
 

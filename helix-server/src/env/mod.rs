@@ -12,21 +12,24 @@
 
 pub(crate) mod clock;
 pub(crate) mod disk_meter;
+mod job;
 pub(crate) mod memory;
 mod metered_disk;
 mod observe;
 pub mod open_files;
+mod panics;
 mod real;
 pub(crate) mod relay;
+mod start_job;
 mod stepped;
 mod task;
 mod transport;
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle as ThreadHandle;
 use std::time::Duration;
 
@@ -44,6 +47,7 @@ use uuid::{Builder, Uuid, Version};
 use self::clock::Clock;
 use self::disk_meter::DiskMeter;
 use self::metered_disk::Metered;
+use self::panics::Reporter;
 use crate::config::HostPort;
 use crate::durable::layout::{DataDir, OpenDataDirError};
 use crate::durable::state::BootId;
@@ -52,14 +56,17 @@ use crate::durable::votes::VoteStore;
 use crate::ids::ClusterId;
 use crate::levels::Level;
 
+#[doc(hidden)]
+pub use job::Job;
 pub use observe::{Event, Observer};
+pub(crate) use panics::Supervisor;
 pub use real::OperatingSystem;
 pub use stepped::while_running;
 pub(crate) use task::Task;
 use task::{AnyOutput, boxed};
 pub use transport::{PeerConnection, PeerListener, PeerStream, tcp_listener};
 
-/// An eighth of the runtime's.
+/// The blocking threads that one secondary log directory may use: an eighth of the runtime's.
 const DIR_THREADS: usize = 64;
 
 /// The platform that a node runs on.
@@ -84,7 +91,7 @@ pub trait Platform: Send + Sync + 'static {
     /// If it can't be used.
     fn open_data_dir(&self, path: &Path) -> Result<DataDir, OpenDataDirError>;
 
-    /// The same for one of `count` log directories.
+    /// Opens and locks one of `count` log directories.
     ///
     /// # Errors
     /// If it can't be used.
@@ -161,6 +168,11 @@ pub trait Stepper: Send + Sync + 'static {
         Poll::Ready(())
     }
 
+    /// Called within a job before each of its turns, so that a simulation can make the job panic. `waker`
+    /// causes another turn.
+    #[doc(hidden)]
+    fn before_turn_of(&self, _job: Job, _waker: &Waker) {}
+
     /// Chooses sizes of the WAL that no property can set as low as simulated records need.
     fn tune_wal(&self, _options: &mut WalOptions) {}
 }
@@ -171,12 +183,13 @@ pub struct Env {
     platform: Arc<dyn Platform>,
     stepper: Option<Arc<dyn Stepper>>,
     observer: Option<Arc<dyn Observer>>,
+    reporter: Reporter,
     newest: Level,
     clock: Arc<Clock>,
     disk_meter: Arc<DiskMeter>,
     /// The secondary log directory that the work is for.
     dir: Option<Arc<Path>>,
-    /// Its share of the threads that may block, so that its hang leaves some to the others.
+    /// That directory's share of the blocking threads, so that a hung disk leaves some to the others.
     dir_threads: Option<Arc<Semaphore>>,
 }
 
@@ -200,6 +213,7 @@ impl Env {
             platform,
             stepper: None,
             observer: None,
+            reporter: Reporter::default(),
             newest: Level::NEWEST,
             clock,
             disk_meter,
@@ -216,6 +230,11 @@ impl Env {
         observer: Arc<dyn Observer>,
     ) -> Self {
         Self { stepper: Some(stepper), observer: Some(observer), ..Self::on(platform) }
+    }
+
+    /// An environment that reports the panics of all its tasks to `supervisor`.
+    pub(crate) fn supervised_by(self, supervisor: Arc<dyn Supervisor>) -> Self {
+        Self { reporter: Reporter::to(supervisor), ..self }
     }
 
     pub(crate) fn is_simulated(&self) -> bool {
@@ -250,7 +269,7 @@ impl Env {
         &self.disk_meter
     }
 
-    /// The same for a secondary log directory, with its own meter.
+    /// The environment of a secondary log directory, with its own meter.
     pub(crate) fn of_directory(&self, path: &Path) -> Self {
         Self {
             disk_meter: Arc::default(),
@@ -271,7 +290,7 @@ impl Env {
         self.dir_threads.iter().for_each(|it| it.close());
     }
 
-    /// The same directory, with its operations measured.
+    /// Wraps a directory, so that this environment's meter measures its operations.
     pub(crate) fn metered(&self, inner: Arc<dyn Disk>) -> Arc<dyn Disk> {
         Arc::new(Metered { inner, meter: Arc::clone(&self.disk_meter) })
     }
@@ -287,7 +306,7 @@ impl Env {
         Builder::from_random_bytes((high << 64 | low).to_be_bytes()).into_uuid()
     }
 
-    /// The same for one node, with its own clock and meter. Tests of upgrades give it a lower newest level.
+    /// The environment of one node, with its own clock and meter. Tests of upgrades lower `newest`.
     pub(crate) fn of_release(self, newest: Level) -> Self {
         Self { newest, stepper: self.stepper, observer: self.observer, ..Self::on(self.platform) }
     }
@@ -318,7 +337,7 @@ impl Env {
         relay::Relayed::new(Arc::as_ptr(&self.clock).addr(), Box::pin(task))
     }
 
-    /// Runs a task on the current runtime.
+    /// Runs a task on the current runtime. A task that lives as long as the node is a [`Job`] instead.
     pub(crate) fn spawn<F>(&self, task: F) -> Task<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
@@ -334,7 +353,20 @@ impl Env {
         Task::new(self.spawn_boxed(runtime, Box::pin(task.map(boxed))))
     }
 
-    fn spawn_boxed(&self, runtime: &Handle, task: BoxFuture<'static, AnyOutput>) -> JoinHandle<AnyOutput> {
+    fn spawn_boxed(
+        &self,
+        runtime: &Handle,
+        mut task: BoxFuture<'static, AnyOutput>,
+    ) -> JoinHandle<AnyOutput> {
+        let reporter = self.reporter.clone();
+        self.launch(runtime, poll_fn(move |context| reporter.run(None, || task.as_mut().poll(context))))
+    }
+
+    /// Spawns a task that reports its own panics.
+    fn launch<F>(&self, runtime: &Handle, task: F) -> JoinHandle<AnyOutput>
+    where
+        F: Future<Output = AnyOutput> + Unpin + Send + 'static,
+    {
         let Some(stepper) = &self.stepper else { return runtime.spawn(task) };
         // The span names the node in the log, because simulated nodes share one thread.
         let handle = runtime.spawn(while_running(Arc::clone(stepper), task).in_current_span().boxed());
@@ -353,12 +385,16 @@ impl Env {
     #[expect(clippy::disallowed_methods, reason = "this is the production side")]
     fn spawn_blocking_boxed(&self, work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
         match &self.stepper {
-            None if self.dir.is_none() => tokio::task::spawn_blocking(work),
+            None if self.dir.is_none() => {
+                let reporter = self.reporter.clone();
+                tokio::task::spawn_blocking(move || reporter.run(None, work))
+            }
             None => {
                 let env = self.clone();
                 tokio::spawn(async move {
                     let thread = env.dir_thread().await;
-                    let done = tokio::task::spawn_blocking(move || (work(), thread).0).await;
+                    let reported = move || (env.reporter.run(None, work), thread).0;
+                    let done = tokio::task::spawn_blocking(reported).await;
                     match done.map_err(tokio::task::JoinError::try_into_panic) {
                         Ok(output) => output,
                         Err(Ok(panic)) => std::panic::resume_unwind(panic),
@@ -378,7 +414,7 @@ impl Env {
         }
     }
 
-    /// Runs a task on a thread of its own, so that other tasks can't delay it.
+    /// Runs a job on a thread of its own, so that other tasks can't delay it.
     ///
     /// # Errors
     /// If the system can't start another thread.
@@ -386,14 +422,16 @@ impl Env {
     pub(crate) fn run_on_own_thread(
         &self,
         name: &str,
+        job: Job,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<Apart> {
         if self.stepper.is_some() {
-            return Ok(Apart::Task(self.spawn(task)));
+            return Ok(Apart::Task(self.start_job(job, task)));
         }
+        let task = self.watched(job, Box::pin(task.map(boxed)));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let thread =
-            std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(task))?;
+            std::thread::Builder::new().name(name.to_owned()).spawn(move || drop(runtime.block_on(task)))?;
         Ok(Apart::Thread(thread))
     }
 
@@ -423,7 +461,11 @@ impl Env {
     /// If the system can't start another thread.
     pub(crate) fn start_votes(&self, store: VoteStore) -> io::Result<Arc<VoteWriter>> {
         match &self.stepper {
-            None => VoteWriter::start(store).map(Arc::new),
+            None => {
+                let reporter = self.reporter.clone();
+                let watch = move |work: Box<dyn FnOnce()>| reporter.run(Some(Job::VoteWriter), work);
+                VoteWriter::start_within(store, watch).map(Arc::new)
+            }
             Some(stepper) => Ok(stepped::start_votes(self, stepper, store)),
         }
     }

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::disk_meter::Operation;
-use super::{Env, Stepper, Work};
+use super::{Env, Job, Stepper, Work};
 use crate::durable::vote_writer::VoteWriter;
 use crate::durable::votes::VoteStore;
 
@@ -74,9 +74,9 @@ pub(super) fn start_votes(env: &Env, stepper: &Arc<dyn Stepper>, store: VoteStor
     let notified = Arc::clone(&notifier);
     let writer = Arc::new(VoteWriter::stepped(store, move || notified.notify_one()));
     let stepped = Arc::clone(&writer);
-    env.spawn(step_when_notified(env.clone(), notifier, Arc::clone(stepper), Work::Votes, move || {
-        stepped.step().then_some(Duration::ZERO)
-    }));
+    let step = move || stepped.step().then_some(Duration::ZERO);
+    let writing = step_when_notified(env.clone(), notifier, Arc::clone(stepper), Work::Votes, step);
+    env.start_job(Job::VoteWriter, writing);
     writer
 }
 

@@ -22,6 +22,7 @@ const PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 const LEADER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Counts the partitions of this node that have to catch up.
+#[derive(Clone)]
 pub(super) struct CatchingUp {
     hosted: Arc<HostedIndex>,
     leaders: Arc<LeaderTable>,

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use crate::config::BrokerConfig;
 use crate::config::live::LiveConfig;
-use crate::env::Task;
+use crate::env::{Job, Task};
 use crate::log_dirs::{LogDir, LogDirs};
 use crate::node::parts::Parts;
 use crate::ops::metrics::LogDirSample;
@@ -24,9 +24,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Result of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DiskReport {
-    /// Of the fullest disk. `None` before the first check, and if the file system doesn't report its space.
+    /// The space of the fullest disk. `None` before the first check, and if the file system doesn't tell.
     pub(super) space: Option<DiskSpace>,
-    /// That of the whole node.
+    /// The trouble that concerns the whole node.
     pub(super) trouble: Option<Trouble>,
     /// The directories that refuse records while others take them.
     pub(super) full_dirs: Vec<(PathBuf, Trouble)>,
@@ -72,23 +72,26 @@ impl std::fmt::Display for Trouble {
 pub(super) struct DiskWatch {
     dirs: Arc<LogDirs>,
     reports: Arc<[Mutex<DiskReport>]>,
-    task: Task<()>,
+    tasks: Vec<Task<()>>,
 }
 
 impl DiskWatch {
     pub(super) fn start(parts: &Parts, dirs: &Arc<LogDirs>) -> Self {
-        let reports: Arc<[_]> = dirs.all().iter().map(|_| Mutex::default()).collect();
-        let (all, latest, config) = (Arc::clone(dirs), Arc::clone(&reports), Arc::clone(&parts.live));
-        let task = parts.env.spawn(async move {
-            let mut tasks = Vec::new();
-            for dir in all.all() {
-                tasks.push(dir.while_online(keep_checking(&all, dir, &config, &latest[dir.number])));
-            }
-            futures_util::future::join_all(tasks).await;
-        });
+        let reports: Arc<[Mutex<DiskReport>]> = dirs.all().iter().map(|_| Mutex::default()).collect();
+        let start = |dir: &Arc<LogDir>| {
+            let state = (Arc::clone(dirs), Arc::clone(dir), Arc::clone(&parts.live), Arc::clone(&reports));
+            parts.env.start_restarting_job(
+                Job::DiskSpaceCheck,
+                state,
+                |(dirs, dir, config, reports)| async move {
+                    dir.while_online(keep_checking(&dirs, &dir, &config, &reports[dir.number])).await;
+                },
+            )
+        };
+        let tasks = dirs.all().iter().map(start).collect();
         let measured = Arc::clone(dirs);
         parts.metrics.watch_log_dirs(move || samples(&measured));
-        Self { dirs: Arc::clone(dirs), reports, task }
+        Self { dirs: Arc::clone(dirs), reports, tasks }
     }
 
     /// Returns a function that sums up the latest reports.
@@ -150,7 +153,7 @@ async fn keep_checking(
 
 impl Drop for DiskWatch {
     fn drop(&mut self) {
-        self.task.abort();
+        self.tasks.iter().for_each(Task::abort);
     }
 }
 

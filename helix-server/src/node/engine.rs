@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use futures_util::future::{join, join_all, join4};
 use helix_raft::{Durability, GroupId, Index, MultiRaft, MultiRaftConfig};
 use helix_wal::RecoveredGroup;
 use tokio::sync::Notify;
@@ -11,11 +10,11 @@ use tokio::sync::mpsc;
 
 use super::erasure::Erasures;
 use super::events::Running;
+use super::log_jobs::LogJobs;
 use super::notes::Notes;
-use super::scrubber::Scrubber;
 use super::storage::Storage;
 use super::suspect_log_keeper::Marker;
-use super::{NodeError, dir_watch, joining, reclaim};
+use super::{NodeError, joining, reclaim};
 use crate::api::Services;
 use crate::broker::controller::Controller;
 use crate::broker::leader_request::LeaderRequests;
@@ -29,8 +28,8 @@ use crate::durable::founded::FoundedCluster;
 use crate::durable::state_file::StateFile;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::durable::votes::LoadedVotes;
-use crate::env::Task;
-use crate::log_dirs::LogDirs;
+use crate::env::{Job, Task};
+use crate::log_dirs::{LogDir, LogDirs};
 use crate::node::parts::Parts;
 use crate::node::reconcile::{self, Reconciler};
 use crate::peers::PeersHandle;
@@ -40,7 +39,6 @@ use crate::shard::compaction::ages::Ages;
 use crate::shard::compaction::fill::Fills;
 use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
-use crate::shard::compaction::worker::Worker;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
 use crate::shard::repair::{RepairParts, Repairs};
 use crate::shard::throttle::Throttle;
@@ -67,7 +65,8 @@ pub(super) struct Engine {
     pub(super) is_current: watch::Receiver<bool>,
     pub(super) shards: Vec<Task<()>>,
     pub(super) reconciler: Task<()>,
-    pub(super) reclaimer: Task<()>,
+    /// One for each log directory.
+    pub(super) reclaimers: Vec<Task<()>>,
     pub(super) suspect_log_keeper: Task<StateFile>,
     /// The highest group that the disk had at the start.
     pub(super) last_stored: GroupId,
@@ -75,8 +74,8 @@ pub(super) struct Engine {
     pub(super) note_keeper: Task<()>,
     pub(super) repairs: Repairs,
     pub(super) find_unread: FindUnread,
-    /// Runs repairs, fills and the passes of compaction.
-    pub(super) repairer: Task<()>,
+    /// The jobs that scrub, repair and compact the logs, and watch their directories.
+    pub(super) log_jobs: Vec<Task<()>>,
     pub(super) leader_requests: LeaderRequests,
     pub(super) tier: Arc<Tier>,
     pub(super) dirs: Arc<LogDirs>,
@@ -123,11 +122,10 @@ pub(super) fn start(
     let cluster = cluster_link(parts, &me, peers);
     let (applied, metadata_applied) = watch::channel(Index::ZERO);
     let controller = controller(parts, &cluster, metadata_applied.clone());
-    let throttle =
-        Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)));
+    let throttle = throttle(parts, &cluster);
     let tier = tier(parts, dirs, founded, &cluster);
     let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
-    let (repairs, fills, repairer) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
+    let (repairs, fills, log_jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
 
@@ -170,7 +168,8 @@ pub(super) fn start(
     let shards = start_shards(parts, &me, founded, mailboxes.into_iter().zip(recovered), context)?;
     let reconciler = reconciler(parts, &me, founded, &cluster, suspect_log_updates);
     let (is_current, followed) = (reconciler.is_current.subscribe(), reconciler.followed.subscribe());
-    let reconciler = parts.env.spawn(reconcile::run(reconciler, metadata_applied.clone(), stored));
+    let reconciler =
+        parts.env.start_job(Job::Reconciler, reconcile::run(reconciler, metadata_applied.clone(), stored));
     let marker = Marker { dirs: Arc::clone(dirs), cluster: cluster.clone(), is_accepted: is_current.clone() };
 
     let (notes, note_keeper) = Notes::start(parts, dirs, &cluster, &is_current);
@@ -186,9 +185,9 @@ pub(super) fn start(
         controller,
         shards,
         reconciler,
-        reclaimer: start_reclaimer(parts, dirs, &metadata_applied),
+        reclaimers: start_reclaimers(parts, dirs, &metadata_applied),
         suspect_log_keeper: marker.start(parts, disk.state, received_updates, disk.dir_updates),
-        repairer: parts.env.spawn(repairer),
+        log_jobs: log_jobs.start(parts),
         repairs,
         metadata_applied,
         find_unread,
@@ -198,6 +197,10 @@ pub(super) fn start(
         moves_due,
         votes_due,
     })
+}
+
+fn throttle(parts: &Parts, cluster: &ClusterLink) -> Arc<Throttle> {
+    Arc::new(Throttle::new(Arc::clone(&parts.live), cluster.clone(), Arc::clone(&parts.metrics)))
 }
 
 fn cluster_link(parts: &Parts, me: &Identity, peers: Option<Arc<PeersHandle>>) -> ClusterLink {
@@ -306,27 +309,32 @@ fn start_shards(
         if number == parts.shards.shard_of(METADATA_GROUP) {
             shard.open_metadata(founders.clone()).map_err(NodeError::Metadata)?;
         }
-        running.push(parts.env.spawn(parts.env.relayed(shard.run(mailbox))));
+        running.push(parts.env.start_job(Job::Shard, parts.env.relayed(shard.run(mailbox))));
     }
     Ok(running)
 }
 
-fn start_reclaimer(parts: &Parts, dirs: &LogDirs, metadata_applied: &watch::Receiver<Index>) -> Task<()> {
-    let (broker, threads) = (&parts.config.broker, parts.shards.count().div_ceil(2 * dirs.all().len()));
-    let tasks = join_all(dirs.all().iter().cloned().map(|dir| {
+fn start_reclaimers(
+    parts: &Parts,
+    dirs: &LogDirs,
+    metadata_applied: &watch::Receiver<Index>,
+) -> Vec<Task<()>> {
+    let threads = parts.shards.count().div_ceil(2 * dirs.all().len());
+    let interval = parts.config.broker.wal_reclaim_interval();
+    let segment_bytes = parts.config.broker.wal_segment_bytes;
+    let start = |dir: &Arc<LogDir>| {
         dir.wal.set_copy_threads(threads.min(reclaim::MAX_THREADS));
-        let task = reclaim::run(
-            dir.env.clone(),
-            broker.wal_reclaim_interval(),
-            broker.wal_segment_bytes,
-            (dir.wal.clone(), Erasures::load(Arc::clone(&dir))),
-            Arc::clone(&parts.partitions),
-            metadata_applied.clone(),
-            dir.fatal.clone(),
-        );
-        async move { dir.while_online(task).await }
-    }));
-    parts.env.spawn(async { drop(tasks.await) })
+        let state = (Arc::clone(dir), Arc::clone(&parts.partitions), metadata_applied.clone());
+        parts.env.start_restarting_job(Job::Reclaimer, state, move |(dir, partitions, applied)| async move {
+            let reclaiming = async {
+                let log = (dir.wal.clone(), Erasures::load(Arc::clone(&dir)));
+                let (env, fatal) = (dir.env.clone(), dir.fatal.clone());
+                reclaim::run(env, interval, segment_bytes, log, partitions, applied, fatal).await;
+            };
+            dir.while_online(reclaiming).await;
+        })
+    };
+    dirs.all().iter().map(start).collect()
 }
 
 fn repair_and_compaction(
@@ -335,7 +343,7 @@ fn repair_and_compaction(
     cluster: &ClusterLink,
     throttle: &Arc<Throttle>,
     find_unread: &FindUnread,
-) -> (Repairs, Fills, impl Future<Output = ()> + Send + use<>) {
+) -> (Repairs, Fills, LogJobs) {
     let (dirs, damaged) = (&disk.dirs, &disk.logs.damaged);
     let ages: Arc<[Ages]> = dirs
         .all()
@@ -343,7 +351,7 @@ fn repair_and_compaction(
         .map(|it| Ages::load(it.env.clone(), it.wal.clone(), Arc::clone(&it.root)))
         .collect();
     let compaction = CompactionParts {
-        ages: ages.clone(),
+        ages,
         env: parts.env.clone(),
         dirs: Arc::clone(dirs),
         partitions: Arc::clone(&parts.partitions),
@@ -365,22 +373,8 @@ fn repair_and_compaction(
     for (group, index) in damaged {
         repairs.report(*group, *index);
     }
-    let worker = Worker::new(compaction, fills.clone(), repairs.clone(), Arc::clone(find_unread));
-    let of_dirs = join_all(dirs.all().iter().cloned().zip(ages.iter().cloned()).map(|(dir, ages)| {
-        let scrubber = Scrubber {
-            shards: parts.shards.clone(),
-            env: dir.env.clone(),
-            wal: dir.wal.clone(),
-            directory: Arc::clone(&dir.root),
-            config: Arc::clone(&parts.live),
-            partitions: Arc::clone(&parts.partitions),
-            repairs: repairs.clone(),
-        };
-        let watching = dir_watch::run(parts, dirs, &dir);
-        async move { join(dir.while_online(join(scrubber.run(), ages.run())), watching).await }
-    }));
-    let tasks = join4(of_dirs, repairs.clone().run(), fills.clone().run(), worker.run());
-    (repairs, fills, async move { _ = tasks.await })
+    let find_unread = Arc::clone(find_unread);
+    (repairs.clone(), fills.clone(), LogJobs { compaction, repairs, fills, find_unread })
 }
 
 fn split_by_shard(

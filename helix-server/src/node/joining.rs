@@ -14,7 +14,7 @@ use crate::config::ServerConfig;
 use crate::durable::founded::{FoundedCluster, FoundingMember};
 use crate::durable::state::NodeState;
 use crate::durable::state_file::{StateFile, WriteStateError};
-use crate::env::{Env, PeerListener};
+use crate::env::{Env, Job, PeerListener};
 use crate::founding;
 use crate::ids::{ClusterId, NodeId};
 use crate::node::parts::Parts;
@@ -62,7 +62,7 @@ pub(super) async fn join(
         has_left: parts.has_left.clone(),
         running: ArcSwapOption::empty(),
     });
-    parts.env.spawn(NodeEvents::follow_leaders(Arc::downgrade(&events), news));
+    parts.env.start_job(Job::LeaderUpdates, NodeEvents::follow_leaders(Arc::downgrade(&events), news));
     let Some(listener) = listener else {
         let founded = Arc::new(found_alone(&parts.env, &mut storage.state)?);
         return Ok(Joined { storage, events, peers: None, founded });

@@ -23,6 +23,7 @@ mod health;
 mod joining;
 mod leader_return;
 pub mod listeners;
+mod log_jobs;
 mod mover;
 mod notes;
 mod own_directory;
@@ -38,6 +39,7 @@ mod scrubber;
 mod secondary_dirs;
 mod steward;
 mod storage;
+mod supervisor;
 mod suspect_log_keeper;
 mod sweep;
 mod takeover;
@@ -61,7 +63,7 @@ use crate::console::{Console, OpenAddresses};
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::image::ClusterImage;
 use crate::durable::vote_writer::VoteWriter;
-use crate::env::{Env, PeerListener, Task};
+use crate::env::{Env, Job, PeerListener, Task};
 use crate::monitor::recorder::Recorder;
 use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 use crate::ops::fatal::Fatal;
@@ -81,6 +83,7 @@ use joining::Joined;
 use listeners::{ListenError, Listeners, TcpListeners};
 use parts::Parts;
 use registration::Registration;
+use supervisor::NodeSupervisor;
 
 pub use crate::monitor::survey;
 pub(crate) use own_directory::check_log_dirs;
@@ -143,29 +146,7 @@ async fn run_node(
     let config = with_bound_ports(config, &sockets)?;
     let security = Arc::new(Security::open(&config, unix_s(&env))?);
     let (shards, mailboxes) = Shards::new(shard_count(&config));
-    let config = Arc::new(config);
-    let parts = Parts {
-        process: env.random_u64().max(1),
-        live: Arc::new(LiveConfig::new(Arc::clone(&config))),
-        fatal: Fatal::new(),
-        has_left: watch::Sender::new(false),
-        obstacle: watch::Sender::new(None),
-        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
-        metrics: Arc::new(Metrics::new(SERVED.iter().map(|api| api.key))),
-        leaders: Arc::default(),
-        partitions: Arc::default(),
-        liveness: Arc::default(),
-        health: Arc::default(),
-        image: Arc::new(ArcSwap::from_pointee(ClusterImage::empty())),
-        board: Arc::default(),
-        ready: Arc::default(),
-        can_stop: CanStop::default(),
-        recovery: Recovery::default(),
-        denials: Arc::default(),
-        shards,
-        config,
-        env,
-    };
+    let parts = new_parts(env, Arc::new(config), shards);
     parts.metrics.started(parts.env.unix_ms());
     let certificates = Arc::clone(&security);
     parts.metrics.watch_certificates(move || certificates.certificates());
@@ -180,12 +161,15 @@ async fn run_node(
     let console = Console::new(&parts.env, &parts.config, &security, &parts.metrics, open);
     console.announce();
     let (health, stop_health) = serve_health(&parts, &mut *listeners, &console, &progress);
-    let env = parts.env.clone();
-    let files = parts.env.spawn(Arc::clone(&security).follow(move || unix_s(&env)));
+    let reloading = (Arc::clone(&security), parts.env.clone());
+    let files = parts.env.start_restarting_job(Job::CredentialReload, reloading, |(security, env)| {
+        security.follow(move || unix_s(&env))
+    });
     let result = async {
         let joined = tokio::select! {
             biased;
             joined = joining::join(&parts, storage, peer_listener, security.peers().cloned()) => joined?,
+            reason = parts.supervisor.job_failed() => return Err(NodeError::Fatal(reason)),
             _ = stop.wait_for(|stop| *stop) => return Ok(()),
         };
         let sockets = Doors { listeners: &mut *listeners, security, console };
@@ -203,6 +187,35 @@ async fn run_node(
         warn!(%error, "the HTTP server task failed");
     }
     result
+}
+
+fn new_parts(env: Env, config: Arc<ServerConfig>, shards: Shards) -> Parts {
+    let fatal = Fatal::new();
+    let metrics = Arc::new(Metrics::new(SERVED.iter().map(|api| api.key)));
+    let supervisor = Arc::new(NodeSupervisor::new(&metrics, fatal.clone()));
+    Parts {
+        process: env.random_u64().max(1),
+        env: env.supervised_by(Arc::<NodeSupervisor>::clone(&supervisor)),
+        live: Arc::new(LiveConfig::new(Arc::clone(&config))),
+        has_left: watch::Sender::new(false),
+        obstacle: watch::Sender::new(None),
+        foreign_peers: Arc::new(foreign_peers::ForeignPeers::new(&config)),
+        leaders: Arc::default(),
+        partitions: Arc::default(),
+        liveness: Arc::default(),
+        health: Arc::default(),
+        image: Arc::new(ArcSwap::from_pointee(ClusterImage::empty())),
+        board: Arc::default(),
+        ready: Arc::default(),
+        can_stop: CanStop::default(),
+        recovery: Recovery::default(),
+        denials: Arc::default(),
+        fatal,
+        supervisor,
+        metrics,
+        shards,
+        config,
+    }
 }
 
 /// Where clients come in.
@@ -234,11 +247,10 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    fn watch_health(&self, services: &Services) -> HealthWatch {
+    fn watch_health(&self, parts: &Parts, services: &Services) -> HealthWatch {
         let phase = self.phase.subscribe();
-        HealthWatch::start(Arc::clone(&services.broker), self.disk.reports(), move || {
-            phase.get() == Phase::Serving
-        })
+        let (broker, supervisor) = (Arc::clone(&services.broker), Arc::clone(&parts.supervisor));
+        HealthWatch::start(broker, supervisor, self.disk.reports(), move || phase.get() == Phase::Serving)
     }
 }
 
@@ -330,7 +342,7 @@ fn serve_health(
                 reasons.push(obstacle.get().unwrap_or_else(|| "registering with the cluster".to_owned()));
             }
             Phase::Stopping => reasons.push("stopping".to_owned()),
-            // It can't catch up, but it serves reads, and the deletions that free its disk.
+            // A full node can't catch up, but it serves reads, and the deletions that free its disk.
             Phase::Serving if fitness_of(&health.view().own.findings) == Fitness::Full => {}
             Phase::Serving => reasons.extend(catching_up::reason(lagging.get())),
         }
@@ -373,10 +385,8 @@ fn serve_health(
         listeners.serve_registry(console.registry_router(open), console.security(), stopped.clone())
     });
     let http = listeners.serve_http(state, console.security(), stopped);
-    let serving = parts
-        .env
-        .spawn(async { drop(futures_util::future::join_all(registry.into_iter().chain([http])).await) });
-    (serving, stop)
+    let serving = async { drop(futures_util::future::join_all(registry.into_iter().chain([http])).await) };
+    (parts.env.start_job(Job::HttpListener, serving), stop)
 }
 
 /// Returns a function that lists the conditions of this node.
@@ -396,7 +406,7 @@ async fn until_the_end(parts: &Parts, stop: &mut watch::Receiver<bool>) -> Resul
         biased;
         reason = parts.fatal.reported() => Err(NodeError::Fatal(reason)),
         _ = has_left.wait_for(|has_left| *has_left) => {
-            // Its metadata would grow old, and with it the rights of clients.
+            // The node's metadata would grow old, and with it the rights of clients.
             info!("this node has left the cluster, and stops");
             Ok(())
         }
@@ -420,15 +430,17 @@ async fn serve(
     let (locks, votes) = (std::mem::take(&mut storage.directories), Arc::clone(&storage.votes));
     let leftovers = std::mem::take(&mut storage.logs.leftovers);
     let engine = engine::start(parts, storage, &founded, peers, mailboxes)?;
+    parts.supervisor.require_essential_jobs(true);
     let (producer_ids, id_owner) = ProducerIds::start(&parts.env, engine.controller.clone(), &parts.image);
     let broker = Broker { parts: broker_parts::gather(parts, &engine, producer_ids, founded.clone()) };
     let services = broker_parts::services(Arc::new(broker), &security);
     let _delivery = Delivery::begin(&events, engine.running(&founded, &services));
 
     joined_cluster(parts, &console, &engine, &services);
-    let health = progress.watch_health(&services);
+    let health = progress.watch_health(parts, &services);
     let (stop_coordinators, coordinators_stop) = watch::channel(false);
-    let coordinators = parts.env.spawn(broker_parts::coordinate(&services, coordinators_stop));
+    let coordinators =
+        parts.env.start_job(Job::Coordinators, broker_parts::coordinate(&services, coordinators_stop));
     let registration = Registration::new(parts, &engine, &founded);
     let mut has_left = parts.has_left.subscribe();
     let outcome = async {
@@ -446,22 +458,15 @@ async fn serve(
         console.caught_up();
         let _recorder = Recorder::start(&services);
         let (stop_clients, clients_stop) = watch::channel(false);
-        let clients =
-            parts.env.spawn(listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?);
+        let accepting = listeners.serve_kafka(Arc::clone(&services), &security, clients_stop)?;
+        let clients = parts.env.start_job(Job::KafkaListener, accepting);
         phase.send_replace(Phase::Serving);
-        let upkeep = parts.env.spawn(upkeep::run(
-            parts,
-            &engine,
-            &services,
-            registration,
-            progress.lagging,
-            leftovers,
-        ));
+        let upkeep = upkeep::start(parts, &engine, &services, registration, progress.lagging, leftovers);
         let (kafka, http) = (&parts.config.usual_listener().advertise, &parts.config.http_listen);
         info!("ready: Kafka on {kafka}, HTTP on {http}, cluster {}", founded.cluster);
         let outcome = until_the_end(parts, stop).await;
-        phase.send_replace(Phase::Stopping);
-        upkeep.abort();
+        begin_shutdown(parts, phase);
+        upkeep.iter().for_each(Task::abort);
         engine.dirs.is_stopping.store(true, std::sync::atomic::Ordering::Relaxed);
         services.shares.note_closing();
         if outcome.is_ok() {
@@ -480,7 +485,7 @@ async fn serve(
         outcome
     }
     .await;
-    phase.send_replace(Phase::Stopping);
+    begin_shutdown(parts, phase);
     stop_coordinators.send_replace(true);
     if let Err(error) = coordinators.await {
         error!(%error, "the coordinator task failed");
@@ -493,6 +498,12 @@ async fn serve(
     let outcome = outcome.and(shut_down(parts, engine, &votes).await);
     drop(locks);
     outcome
+}
+
+/// Makes the node unready, and lets its essential jobs return.
+fn begin_shutdown(parts: &Parts, phase: &watch::Sender<Phase>) {
+    phase.send_replace(Phase::Stopping);
+    parts.supervisor.require_essential_jobs(false);
 }
 
 /// Lets the HTTP routes answer for the cluster.
@@ -516,7 +527,7 @@ async fn give_up_if_stalled(
     }
     tokio::time::sleep(STALLED_STOP_LIMIT).await;
     parts.health.stalled(|it| it.disk).await;
-    // Dropping it would wait for its thread.
+    // Dropping the vote writer would wait for its thread.
     std::mem::forget(votes);
     NodeError::Fatal("the disk doesn't respond, so the stop is not clean; check the disk".to_owned())
 }
@@ -525,8 +536,7 @@ async fn give_up_if_stalled(
 async fn shut_down(parts: &Parts, engine: Engine, votes: &Arc<VoteWriter>) -> Result<(), NodeError> {
     parts.shards.stop().await;
     engine.reconciler.abort();
-    engine.reclaimer.abort();
-    engine.repairer.abort();
+    engine.reclaimers.iter().chain(&engine.log_jobs).for_each(Task::abort);
     engine.note_keeper.abort();
     for shard in engine.shards {
         if let Err(error) = shard.await {

@@ -30,6 +30,7 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 const RECEIVER_RATE: &str = "follower.replication.throttled.rate";
 
+#[derive(Clone)]
 pub(super) struct Mover {
     broker: Arc<Broker>,
     followed: watch::Receiver<(Index, Arc<ClusterImage>)>,

@@ -18,8 +18,9 @@ use crate::controller::moves::ReplicaAssignment;
 use crate::durable::ballast;
 use crate::durable::inventory::SOLE_FILE;
 use crate::durable::layout::PEER_MARKS_FILE;
-use crate::env::Task;
+use crate::env::{Env, Job, Task};
 use crate::log_dirs::LogDirs;
+use crate::ops::fatal::Fatal;
 use crate::peers::PeerMarks;
 use crate::watch;
 
@@ -40,12 +41,12 @@ pub(super) struct Notes {
 struct Stored {
     marks: PeerMarks,
     sole_replicas: Option<u64>,
-    /// The image in which they were counted.
+    /// The image in which the sole replicas were counted.
     counted: Weak<ClusterImage>,
 }
 
 impl Notes {
-    /// Stores them until the task is aborted.
+    /// Starts the job that stores the notes until its task is aborted.
     pub(super) fn start(
         parts: &Parts,
         dirs: &LogDirs,
@@ -60,25 +61,28 @@ impl Notes {
             is_current: is_current.clone(),
             stored: Mutex::default(),
         });
-        let (kept, env, fatal) = (Arc::clone(&notes), parts.env.clone(), parts.fatal.clone());
+        let state = (Arc::clone(&notes), parts.env.clone(), parts.fatal.clone());
         let segment_bytes = parts.config.broker.wal_segment_bytes;
-        let task = parts.env.spawn(async move {
-            for round in 0_u64.. {
-                let notes = Arc::clone(&kept);
-                let stored = env.spawn_blocking(move || {
-                    if round.is_multiple_of(ROUNDS_PER_BALLAST) {
-                        let _or_next_time = ballast::fill(&*notes.directory, segment_bytes);
-                    }
-                    notes.store()
-                });
-                if let Ok(Err(error)) = stored.await {
-                    return fatal
-                        .report(format!("can't write to the data directory: {error}; check the disk"));
-                }
-                tokio::time::sleep(INTERVAL).await;
-            }
+        let task = parts.env.start_restarting_job(Job::RecoveryFiles, state, move |(notes, env, fatal)| {
+            notes.keep_storing(env, fatal, segment_bytes)
         });
         (notes, task)
+    }
+
+    async fn keep_storing(self: Arc<Self>, env: Env, fatal: Fatal, segment_bytes: u64) {
+        for round in 0_u64.. {
+            let notes = Arc::clone(&self);
+            let stored = env.spawn_blocking(move || {
+                if round.is_multiple_of(ROUNDS_PER_BALLAST) {
+                    let _or_next_time = ballast::fill(&*notes.directory, segment_bytes);
+                }
+                notes.store()
+            });
+            if let Ok(Err(error)) = stored.await {
+                return fatal.report(format!("can't write to the data directory: {error}; check the disk"));
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
     }
 
     /// Blocks on the disk. A full one is no error: outdated notes only notice less.

@@ -10,6 +10,7 @@ use super::force_election::Recovery;
 use super::foreign_peers::ForeignPeers;
 use super::listeners::ListenError;
 use super::storage::OpenStorageError;
+use super::supervisor::NodeSupervisor;
 use crate::cluster::NodeLiveness;
 use crate::cluster::health::Health;
 use crate::cluster::leaders::LeaderTable;
@@ -72,6 +73,7 @@ pub(super) struct Parts {
     pub(super) config: Arc<ServerConfig>,
     pub(super) live: Arc<LiveConfig>,
     pub(super) fatal: Fatal,
+    pub(super) supervisor: Arc<NodeSupervisor>,
     /// Becomes true when this node learns that it has left the cluster.
     pub(super) has_left: watch::Sender<bool>,
     /// What keeps the node from joining or registering.

@@ -31,6 +31,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs on every node, so that the time counts on when the leadership of the metadata moves.
+#[derive(Clone)]
 pub(super) struct LevelRaiser {
     me: ReplicaId,
     config: Arc<ServerConfig>,

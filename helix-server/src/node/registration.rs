@@ -31,6 +31,7 @@ const REGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the node says of itself.
+#[derive(Clone)]
 pub(super) struct Registration {
     known: NodeRegistration,
     config: Arc<LiveConfig>,

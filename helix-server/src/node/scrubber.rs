@@ -22,6 +22,7 @@ const TICK: Duration = Duration::from_secs(5);
 /// A restart repeats the work of at most this time.
 const STORE_INTERVAL: Duration = Duration::from_secs(60);
 
+#[derive(Clone)]
 pub(super) struct Scrubber {
     pub(super) env: Env,
     pub(super) wal: Wal,
@@ -65,7 +66,7 @@ impl Scrubber {
             * TICK.div_duration_f64(Duration::from_millis(interval_ms).max(TICK))
     }
 
-    /// Returns the bytes checked. It takes at most half of the disk's time.
+    /// Returns the bytes checked. The scrubber takes at most half of the disk's time.
     async fn step(&self, cursor: &mut ScrubCursor) -> u64 {
         let (wal, mut next, begun) = (self.wal.clone(), *cursor, Instant::now());
         let Ok((outcome, next)) = self.env.spawn_blocking(move || (wal.scrub(&mut next), next)).await else {

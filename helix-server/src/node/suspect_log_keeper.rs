@@ -13,7 +13,7 @@ use crate::cluster::ClusterLink;
 use crate::durable::directories::DirChange;
 use crate::durable::state_file::{StateFile, WriteStateError};
 use crate::durable::suspect::SuspectLogUpdate;
-use crate::env::{Env, Task};
+use crate::env::{Env, Job, Task};
 use crate::log_dirs::{DirUpdate, LogDirs};
 use crate::ops::fatal::Fatal;
 use crate::peers::control::ControlMessage;
@@ -42,7 +42,8 @@ impl Marker {
         updates: mpsc::UnboundedReceiver<SuspectLogUpdate>,
         of_dirs: mpsc::UnboundedReceiver<DirUpdate>,
     ) -> Task<StateFile> {
-        parts.env.spawn(run(state, updates, of_dirs, self, parts.env.clone(), parts.fatal.clone()))
+        let keeping = run(state, updates, of_dirs, self, parts.env.clone(), parts.fatal.clone());
+        parts.env.start_job(Job::StateFile, keeping)
     }
 
     /// How much has been written since the start. Without new records, a copy lacks nothing.
@@ -158,7 +159,8 @@ async fn record(
     }
 }
 
-/// The same for directories. A failure can't wait: a crash would leave that directory trusted.
+/// Records a batch of changes to the directories, and waits for space if need be. The failure of a directory
+/// can't wait: a crash would leave that directory trusted.
 async fn record_directories(
     mut state: StateFile,
     batch: &mut Vec<DirUpdate>,

@@ -1,66 +1,112 @@
-//! What a node does for its cluster while it serves clients.
+//! Starts the jobs that a node runs for its cluster while it serves clients.
 
-use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::{join, join3, join5};
-
 use super::catching_up::CatchingUp;
-use super::cut_links;
-use super::dev;
 use super::engine::Engine;
 use super::leader_return::LeaderReturn;
 use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
 use super::steward::Steward;
-use super::sweep;
-use super::takeover;
+use super::{announcements, arbitration, cut_links, dev, dir_moves, refill, sweep, takeover};
 use crate::api::Services;
+use crate::broker::Broker;
+use crate::env::{Job, Task};
+use crate::log_dirs::Leftovers;
 use crate::monitor::unread;
 use crate::node::parts::Parts;
 use crate::tier::worker;
 use crate::watch;
 
-/// Publishes how many partitions are catching up, measures for how long the node has been ready, returns
-/// leaderships, completes the node's registration, raises feature levels, asks about nodes that are out of
-/// reach, takes over partitions, moves and tiers them. Runs until it is dropped.
-pub(super) fn run(
+/// Returns the tasks of the jobs, which the caller aborts when the shutdown begins.
+pub(super) fn start(
     parts: &Parts,
     engine: &Engine,
     services: &Arc<Services>,
     registration: Registration,
     lagging: watch::Sender<Option<usize>>,
-    leftovers: crate::log_dirs::Leftovers,
-) -> impl Future<Output = ()> + Send + use<> {
-    let (broker, asked) = (&services.broker, Arc::downgrade(services));
+    leftovers: Leftovers,
+) -> Vec<Task<()>> {
+    let (env, broker, asked) = (&parts.env, &services.broker, Arc::downgrade(services));
     // A node starts serving only once.
     let _set = engine.find_unread.set(Box::new(move |groups| Box::pin(unread::find(asked.clone(), groups))));
-    let (config, progress) = (Arc::clone(&parts.config), lagging.subscribe());
-    let catching_up = CatchingUp::new(parts, &engine.me, Arc::clone(&engine.tier.hosted)).run(lagging);
-    let returning = LeaderReturn::new(Arc::clone(broker), engine.me.replica).run();
-    let registration = registration.complete(Arc::clone(&parts.image), engine.metadata_applied.clone());
-    let raising = LevelRaiser::new(parts, engine, broker).run();
-    let ready = Arc::clone(&parts.ready);
-    let asking = join(cut_links::ask(Arc::clone(broker)), super::announcements::compare(Arc::clone(broker)));
-    let taking_over = takeover::automatic::run(Arc::clone(broker), engine.me.replica);
-    let arbitrating = super::arbitration::run(Arc::clone(broker), Arc::clone(&engine.votes_due));
-    let moving = Mover::new(engine, Arc::clone(broker)).run();
-    let following_nodes = Steward::new(Arc::clone(broker)).run();
-    let tiering = worker::run(Arc::clone(&engine.tier), parts.shards.clone(), engine.repairs.clone());
-    let sweeping = sweep::run(Arc::clone(broker));
-    let of_dirs =
-        join(super::dir_moves::run(Arc::clone(broker), leftovers), super::refill::run(Arc::clone(broker)));
-    let services = Arc::clone(services);
-    async move {
-        let own = join5(catching_up, ready.run(), returning, registration, raising);
-        join5(
-            join5(own, asking, join(taking_over, arbitrating), moving, following_nodes),
-            join3(tiering, sweeping, of_dirs),
-            services.broker.trim_while_full(),
-            services.schemas.note_losses(),
-            dev::announce(&config, &services.broker, progress),
-        )
-        .await;
-    }
+    let announcing = (Arc::clone(&parts.config), Arc::clone(broker), lagging.subscribe());
+    let mut tasks = Vec::new();
+    tasks.extend(start_node_jobs(parts, engine, broker, registration, lagging));
+    tasks.extend(start_replication_jobs(engine, broker));
+    tasks.extend(start_storage_jobs(engine, broker, leftovers));
+    tasks.push(env.start_restarting_job(Job::SchemaLossCheck, Arc::clone(services), |services| async move {
+        services.schemas.note_losses().await;
+    }));
+    tasks.push(env.start_restarting_job(
+        Job::DevAnnouncement,
+        announcing,
+        |(config, broker, lagging)| async move { dev::announce(&config, &broker, lagging).await },
+    ));
+    tasks
+}
+
+/// Starts the jobs for the node's readiness, its preferred leaderships, its registration and feature levels.
+fn start_node_jobs(
+    parts: &Parts,
+    engine: &Engine,
+    broker: &Arc<Broker>,
+    registration: Registration,
+    lagging: watch::Sender<Option<usize>>,
+) -> [Task<()>; 5] {
+    let (env, me) = (&parts.env, engine.me.replica);
+    let catching_up = CatchingUp::new(parts, &engine.me, Arc::clone(&engine.tier.hosted));
+    let registering = (registration, Arc::clone(&parts.image), engine.metadata_applied.clone());
+    let level_raiser = LevelRaiser::new(parts, engine, broker);
+    [
+        env.start_restarting_job(Job::CatchUpCheck, (catching_up, lagging), |(catching_up, lagging)| {
+            catching_up.run(lagging)
+        }),
+        env.start_restarting_job(Job::ReadinessCheck, Arc::clone(&parts.ready), |ready| async move {
+            ready.run().await;
+        }),
+        env.start_restarting_job(Job::LeaderRebalance, Arc::clone(broker), move |broker| {
+            LeaderReturn::new(broker, me).run()
+        }),
+        env.start_restarting_job(Job::Registration, registering, |(registration, image, applied)| {
+            registration.complete(image, applied)
+        }),
+        env.start_restarting_job(Job::FeatureUpgrade, level_raiser, LevelRaiser::run),
+    ]
+}
+
+/// Starts the jobs that keep partitions available and replicated.
+fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6] {
+    let (env, me) = (broker.env(), engine.me.replica);
+    let arbitrating = (Arc::clone(broker), Arc::clone(&engine.votes_due));
+    [
+        env.start_restarting_job(Job::ReachabilityCheck, Arc::clone(broker), cut_links::ask),
+        env.start_restarting_job(Job::LeaderAnnouncements, Arc::clone(broker), announcements::compare),
+        env.start_restarting_job(Job::ReplicaRecovery, Arc::clone(broker), move |broker| {
+            takeover::automatic::run(broker, me)
+        }),
+        env.start_restarting_job(Job::IsrShrink, arbitrating, |(broker, due)| arbitration::run(broker, due)),
+        env.start_restarting_job(Job::Reassignments, Mover::new(engine, Arc::clone(broker)), Mover::run),
+        env.start_restarting_job(Job::ClusterReconciler, Arc::clone(broker), |broker| {
+            Steward::new(broker).run()
+        }),
+    ]
+}
+
+/// Starts the jobs for tiered storage and the log directories.
+fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>, leftovers: Leftovers) -> [Task<()>; 5] {
+    let env = broker.env();
+    let tiering = (Arc::clone(&engine.tier), broker.parts.shards.clone(), engine.repairs.clone());
+    [
+        env.start_restarting_job(Job::TieredStorage, tiering, |(tier, shards, repairs)| {
+            worker::run(tier, shards, repairs)
+        }),
+        env.start_restarting_job(Job::ObjectDeletion, Arc::clone(broker), sweep::run),
+        env.start_job(Job::LogDirMoves, dir_moves::run(Arc::clone(broker), leftovers)),
+        env.start_restarting_job(Job::LogDirRecovery, Arc::clone(broker), refill::run),
+        env.start_restarting_job(Job::FullDiskRetention, Arc::clone(broker), |broker| async move {
+            broker.trim_while_full().await;
+        }),
+    ]
 }

@@ -53,13 +53,14 @@ pub(crate) enum Condition {
     ClockStepped,
     StoreUnusable,
     StoreNotOwned,
+    JobPanicked,
     Demoted,
     Recovered,
     Unknown,
 }
 
 impl Condition {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::DiskStalled,
         Self::DiskFull,
         Self::DiskUnreadable,
@@ -73,6 +74,7 @@ impl Condition {
         Self::ClockStepped,
         Self::StoreUnusable,
         Self::StoreNotOwned,
+        Self::JobPanicked,
         Self::Demoted,
         Self::Recovered,
         Self::Unknown,
@@ -102,6 +104,7 @@ impl Condition {
             // It costs the node only its tiered partitions.
             Self::StoreUnusable => ("store_unusable", Fitness::Fit, "can't use the store of tiered topics"),
             Self::StoreNotOwned => ("store_not_owned", Fitness::Fit, "may not delete in the store"),
+            Self::JobPanicked => ("job_panicked", Fitness::Fit, "has background jobs that panicked"),
             Self::Demoted => ("demoted", Fitness::Demoted, "is demoted"),
             Self::Recovered => ("recovered", Fitness::Recovered, "gets no leaderships back yet"),
             Self::Unknown => ("unknown", Fitness::Fit, "is in an unknown condition"),

@@ -96,6 +96,12 @@ struct ListenerLabels {
     listener: Arc<str>,
 }
 
+/// The label is not `job`, which Prometheus sets itself.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct JobLabels {
+    name: String,
+}
+
 /// With more, all begin again at zero.
 const MAX_EXHAUSTED_SERIES: u64 = 2000;
 
@@ -150,6 +156,7 @@ struct NodeMetrics {
     damaged_places: Gauge,
     entries_repaired: Counter,
     panics_caught: Counter,
+    job_panics: Family<JobLabels, Counter>,
     transactions_committed: Counter,
     transactions_aborted: Counter,
     transactions_timed_out: Counter,
@@ -289,6 +296,13 @@ impl Metrics {
         };
         let text = tokio::task::spawn_blocking(move || self.text(cluster));
         text.await.expect("the runtime doesn't end before its tasks")
+    }
+
+    /// The text without the survey of the cluster. A simulation can read it even from a stopped node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text_without_survey(&self) -> String {
+        self.text(None)
     }
 
     fn text(&self, cluster: Option<ClusterSample>) -> String {
@@ -509,6 +523,12 @@ impl Metrics {
     pub fn panic_caught(&self) {
         self.node.panics_caught.inc();
     }
+
+    /// Counts a panic of the background job with this name.
+    pub(crate) fn job_panicked(&self, name: &str) {
+        self.panic_caught();
+        self.node.job_panics.get_or_create(&JobLabels { name: name.to_owned() }).inc();
+    }
 }
 
 struct ApiFamilies {
@@ -569,6 +589,7 @@ impl NodeMetrics {
         registry.register("listener_connections", help, self.listener_connections.clone());
         let help = "Records that each share group archived at the delivery count limit";
         registry.register("share_group_records_exhausted", help, self.exhausted_by_group.clone());
+        registry.register("job_panics", "Panics of each background job", self.job_panics.clone());
     }
 
     fn register_moves(&self, registry: &mut Registry) {

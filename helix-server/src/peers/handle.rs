@@ -25,7 +25,7 @@ use super::status::PeerStatus;
 use super::{codec, inbound, link};
 use crate::durable::founded::FoundedCluster;
 use crate::entry::Command;
-use crate::env::Apart;
+use crate::env::{Apart, Job};
 use crate::ids::{Incarnation, NodeId, ReplicaId};
 use crate::levels::Level;
 
@@ -55,8 +55,10 @@ pub(crate) fn start(
     let control = {
         let (context, env) = (Arc::clone(&context), env.clone());
         async move {
-            env.spawn(HeartbeatService::run(Arc::clone(&context), stop.clone()));
-            env.spawn(inbound::accept(Arc::clone(&context), listener, data_runtime.clone(), stop.clone()));
+            env.start_job(Job::Heartbeats, HeartbeatService::run(Arc::clone(&context), stop.clone()));
+            let accepting =
+                inbound::accept(Arc::clone(&context), listener, data_runtime.clone(), stop.clone());
+            env.start_job(Job::PeerListener, accepting);
             loop {
                 let link = tokio::select! {
                     biased;
@@ -64,10 +66,10 @@ pub(crate) fn start(
                     Some(link) = links.recv() => link,
                 };
                 let run = |flow| link::run(Arc::clone(&context), Arc::clone(&link), flow, stop.clone());
-                env.spawn(run((Lane::Control, 0)));
+                env.start_job(Job::PeerSender, run((Lane::Control, 0)));
                 for stream in 0..streams {
-                    env.spawn_on(&data_runtime, env.relayed(run((Lane::Data, stream))));
-                    env.spawn_on(&data_runtime, run((Lane::Bulk, stream)));
+                    env.start_job_on(&data_runtime, Job::PeerSender, env.relayed(run((Lane::Data, stream))));
+                    env.start_job_on(&data_runtime, Job::PeerSender, run((Lane::Bulk, stream)));
                 }
             }
             drop(stop);
@@ -75,7 +77,9 @@ pub(crate) fn start(
             context.stop.closed().await;
         }
     };
-    let control = env.run_on_own_thread("helix-control", control).map_err(StartPeersError::Thread)?;
+    let control = env
+        .run_on_own_thread("helix-control", Job::PeerConnector, control)
+        .map_err(StartPeersError::Thread)?;
     Ok(PeersHandle { context, control: Mutex::new(Some(control)) })
 }
 

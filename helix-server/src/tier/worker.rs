@@ -11,7 +11,7 @@ use super::replica::{Replica, Shared};
 use super::{RETRY_ROUNDS, Tier, attach, audit, describe, probe, trim, upload};
 use crate::budget::Budget;
 use crate::config::tiering::Tiering;
-use crate::env::Task;
+use crate::env::{Job, Task};
 use crate::shard::Shards;
 use crate::shard::repair::Repairs;
 
@@ -93,10 +93,8 @@ fn follow_topics(shared: &Arc<Shared>, mut before: BTreeMap<GroupId, Running>) -
 
 fn start(replica: Replica) -> Running {
     let (env, replica) = (replica.tier.env.clone(), Arc::new(replica));
-    Running(
-        Arc::clone(&replica),
-        env.spawn(async move {
-            join3(upload::run(&replica), trim::run(&replica), replica.guard_disk()).await;
-        }),
-    )
+    let task = env.start_restarting_job(Job::TieredReplica, Arc::clone(&replica), |replica| async move {
+        join3(upload::run(&replica), trim::run(&replica), replica.guard_disk()).await;
+    });
+    Running(replica, task)
 }

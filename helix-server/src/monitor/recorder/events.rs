@@ -22,7 +22,6 @@ pub(super) async fn record(services: &Services) {
     let (mut before, mut liveness) = (nodes(broker), broker.liveness().watch());
     let _during_the_start = broker.leaders().take_won();
     let mut dead = broker.image().intents().dead.clone();
-    services.note(Happening::Started);
     loop {
         let now = nodes(broker);
         changes(&before, &now).into_iter().for_each(|what| services.note(what));

@@ -9,19 +9,26 @@ use std::sync::Arc;
 use futures_util::future::join;
 
 use crate::api::Services;
-use crate::env::Task;
+use crate::env::{Job, Task};
+use crate::ops::journal::Happening;
 
 /// Records until this is dropped.
 pub(crate) struct Recorder(Task<()>);
 
 impl Recorder {
-    /// `None` in a simulation, which has no console.
-    pub(crate) fn start(services: &Arc<Services>) -> Option<Self> {
-        let (env, services) = (services.broker.env(), Arc::clone(services));
-        let record = async move {
-            join(samples::record(&services), events::record(&services)).await;
-        };
-        (!env.is_simulated()).then(|| Self(env.spawn(record)))
+    /// Records nothing in a simulation, which has no console.
+    pub(crate) fn start(services: &Arc<Services>) -> Self {
+        let env = services.broker.env();
+        if !env.is_simulated() {
+            services.note(Happening::Started);
+        }
+        Self(env.start_restarting_job(Job::ConsoleHistory, Arc::clone(services), record))
+    }
+}
+
+async fn record(services: Arc<Services>) {
+    if !services.broker.env().is_simulated() {
+        join(samples::record(&services), events::record(&services)).await;
     }
 }
 

@@ -18,9 +18,10 @@ use self::reports::Received;
 use self::store::StoreCheck;
 use self::symptoms::{INTERVAL, Probation, Symptoms};
 use super::disk::DiskReport;
+use super::supervisor::NodeSupervisor;
 use crate::broker::Broker;
 use crate::cluster::health::{HealthReport, HealthView, NodeHealth, Stalls};
-use crate::env::Task;
+use crate::env::{Job, Task};
 use crate::ids::NodeId;
 use crate::ops::conditions::{Condition, Finding, Fitness, fitness_of};
 use crate::peers::hello::Protocol;
@@ -42,21 +43,15 @@ pub(super) struct HealthWatch {
 impl HealthWatch {
     pub(super) fn start(
         broker: Arc<Broker>,
+        supervisor: Arc<NodeSupervisor>,
         disk: impl Fn() -> DiskReport + Send + Sync + 'static,
         is_serving: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
         let (known, knows_time) = watch::channel(false);
-        let task = broker.env().clone().spawn(async move {
-            let (received, mut checker) = (Mutex::default(), Checker::default());
-            let checking = async {
-                loop {
-                    let received = Received::clone(&received.lock());
-                    checker.check(&broker, &disk(), is_serving(), &received);
-                    tokio::time::sleep(INTERVAL).await;
-                }
-            };
-            futures_util::future::join(reports::gather(&broker, &received, &known), checking).await;
-        });
+        let env = broker.env().clone();
+        let sources = Sources { broker, supervisor, disk: Box::new(disk), is_serving: Box::new(is_serving) };
+        let state = (Arc::new(sources), known);
+        let task = env.start_restarting_job(Job::HealthCheck, state, |(sources, known)| run(sources, known));
         Self { task, knows_time }
     }
 
@@ -73,6 +68,26 @@ impl Drop for HealthWatch {
     }
 }
 
+/// What the checks read.
+struct Sources {
+    broker: Arc<Broker>,
+    supervisor: Arc<NodeSupervisor>,
+    disk: Box<dyn Fn() -> DiskReport + Send + Sync>,
+    is_serving: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+async fn run(sources: Arc<Sources>, knows_time: watch::Sender<bool>) {
+    let (received, mut checker) = (Mutex::<Received>::default(), Checker::default());
+    let checking = async {
+        loop {
+            let received = Received::clone(&received.lock());
+            checker.check(&sources, &received);
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    futures_util::future::join(reports::gather(&sources.broker, &received, &knows_time), checking).await;
+}
+
 #[derive(Default)]
 struct Checker {
     symptoms: Symptoms,
@@ -86,14 +101,18 @@ struct Checker {
 }
 
 impl Checker {
-    fn check(&mut self, broker: &Broker, disk: &DiskReport, is_serving: bool, received: &Received) {
+    fn check(&mut self, sources: &Sources, received: &Received) {
+        let broker = &*sources.broker;
+        let disk = (sources.disk)();
+        let is_serving = (sources.is_serving)();
         let (before, me) = (broker.health().view(), broker.parts.cluster.own_disk());
         let fresh: Vec<&HealthReport> =
             received.values().filter(|(at, _)| at.elapsed() < FRESH_FOR).map(|(_, it)| &**it).collect();
         self.sample(broker, &fresh);
         let (stores, mut findings) =
-            (self.store.compare(broker, received), self.findings(broker, disk, &fresh));
+            (self.store.compare(broker, received), self.findings(broker, &disk, &fresh));
         findings.extend(self.store.finding(broker, &stores));
+        findings.extend(sources.supervisor.finding(broker.node()));
         let own = HealthReport {
             impaired: Arc::new(dirs::impaired(broker, &findings)),
             findings,

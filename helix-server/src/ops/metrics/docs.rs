@@ -222,6 +222,7 @@ const WHAT_TO_DO: &[(&str, &[Advice])] = &[
             ("helix_version_level", "Differs between nodes only for a moment, while it is raised."),
             ("helix_peer_messages_unknown_total", "Normal during an upgrade; otherwise upgrade this node."),
             ("helix_panics_caught_total", ""),
+            ("helix_job_panics_total", "See [Background jobs](operations.md#background-jobs)."),
             ("process_start_time_seconds", "A change is a restart. If you didn't cause it, read the log."),
             ("process_cpu_seconds_total", "If its rate approaches the number of cores, add cores."),
             (
@@ -328,6 +329,7 @@ fn exported() -> String {
     metrics.racks().link_sent(None, crate::ids::NodeId(2), None, 1);
     metrics.racks().fetched(None, None, 1);
     metrics.delivery_limit_reached("group", "topic");
+    metrics.job_panicked("shard");
     metrics.watch_wal(WalStats::default);
     metrics.watch_log_dirs(|| {
         vec![LogDirSample {
