@@ -5,6 +5,7 @@ mod crowd;
 mod explore;
 mod faults;
 mod fleet;
+mod job_faults;
 mod machine;
 mod network;
 mod plan;

@@ -5,8 +5,8 @@ pub(crate) mod dirs;
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use helix_raft::{GroupId, ReplicaId};
@@ -21,6 +21,7 @@ use helix_server::node::listeners::{ListenError, Listeners};
 use helix_server::node::{self, NodeError};
 use helix_server::ops::force_election::{RecoverRequest, Selection};
 use helix_server::ops::http::{HttpState, RecoveryHandler};
+use helix_server::ops::metrics::Metrics;
 use helix_server::security::listener::Security;
 use helix_server::watch;
 use helix_wal::disk::{Crash, Disk, FaultyDisk};
@@ -36,6 +37,7 @@ use super::network::{Network, Place};
 use super::process::{Delays, Process};
 use super::sizes::Sizes;
 use super::witness::{self, Witness, WitnessOf};
+use crate::job_faults::JobFaults;
 use crate::process::Sickness;
 use crate::store::Store;
 
@@ -67,6 +69,8 @@ struct Hardware {
     broker: Endpoint,
     /// What `helix-server recover` reaches while the process runs.
     recovery: Mutex<Option<Arc<RecoveryHandler>>>,
+    /// What `/metrics` shows while the process runs.
+    metrics: Mutex<Weak<Metrics>>,
 }
 
 /// One disk: the data directory, and the log in it.
@@ -175,6 +179,7 @@ impl Listeners for SimListeners {
         mut stop: watch::Receiver<bool>,
     ) -> BoxFuture<'static, ()> {
         *self.hardware.recovery.lock() = Some(Arc::clone(&state.recovery));
+        *self.hardware.metrics.lock() = Arc::downgrade(&state.metrics);
         Box::pin(async move {
             let _stopped_or_dropped = stop.wait_for(|stop| *stop).await;
             drop(state);
@@ -272,6 +277,7 @@ impl Machine {
             mounts: AtomicU64::new(1),
             volume,
             recovery: Mutex::default(),
+            metrics: Mutex::default(),
             broker: Endpoint::new(None),
             random: Mutex::new(random),
         };
@@ -539,6 +545,18 @@ impl Machine {
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
     pub(crate) fn set_slow_reads(&self, ms: u64) {
         self.delays.slow_read_ms.store(ms, Ordering::Relaxed);
+    }
+
+    /// The metrics of the running process.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn metrics(&self) -> Arc<Metrics> {
+        self.hardware.metrics.lock().upgrade().expect("the process runs")
+    }
+
+    /// Makes jobs of the node panic. Only the turns of jobs after the first call are seen.
+    #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
+    pub(crate) fn job_faults(&self) -> Arc<JobFaults> {
+        Arc::clone(self.delays.job_faults.get_or_init(Arc::default))
     }
 
     pub(crate) fn pause(&self) {

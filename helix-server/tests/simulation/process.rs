@@ -1,17 +1,18 @@
 //! One simulated process: its tasks, whether it is paused, and how long its disk takes.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use helix_server::env::{Stepper, Work, while_running};
+use helix_server::env::{Job, Stepper, Work, while_running};
 use helix_wal::WalOptions;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::job_faults::JobFaults;
 use crate::sizes::Sizes;
 use crate::witness::{Path, Witness};
 
@@ -56,6 +57,8 @@ pub(crate) struct Delays {
     pub(crate) steps: AtomicU64,
     pub(crate) hung_dir: Mutex<Option<std::path::PathBuf>>,
     pub(crate) sickness: Mutex<Option<Sickness>>,
+    /// Only set in schedules that make jobs panic.
+    pub(crate) job_faults: OnceLock<Arc<JobFaults>>,
 }
 
 pub(crate) struct Process {
@@ -163,6 +166,12 @@ impl Stepper for Process {
         let Some(waiting) = &mut *paused else { return Poll::Ready(()) };
         waiting.push(context.waker().clone());
         Poll::Pending
+    }
+
+    fn before_turn_of(&self, job: Job, waker: &Waker) {
+        if let Some(faults) = self.delays.job_faults.get() {
+            faults.before_turn_of(job, waker);
+        }
     }
 
     fn tune_wal(&self, options: &mut WalOptions) {

@@ -6,6 +6,7 @@ mod compaction_space;
 mod coordinators;
 mod costs;
 mod disks;
+mod jobs;
 mod log_dirs;
 mod many_topics;
 mod metadata;
