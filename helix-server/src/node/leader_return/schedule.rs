@@ -7,6 +7,8 @@ use std::time::Duration;
 use helix_raft::{GroupId, ReplicaId};
 use tokio::time::Instant;
 
+use crate::invariant::impossible;
+
 /// The wait doubles with each attempt, but not more often than this.
 const MAX_DOUBLINGS: u32 = 6;
 
@@ -95,7 +97,10 @@ impl Schedule {
 
     /// The preferred leader has not taken over, and the partition had no leader meanwhile.
     pub(super) fn failed(&mut self, group: GroupId, now: Instant) {
-        let Some(disk) = self.note_attempt(group, now) else { return };
+        let Some(disk) = self.note_attempt(group, now) else {
+            impossible!("only a due candidate is transferred, and it stays until the next observation");
+            return;
+        };
         let failures = self.pauses.get(&disk).map_or(0, |pause| pause.failures) + 1;
         self.pauses.insert(disk, Pause { until: now + self.wait(failures), failures });
     }
