@@ -1,5 +1,5 @@
-//! The commands of the metadata group from level 10 on. Programs match all variants of [`MetadataCommand`], so
-//! that gets no new ones.
+//! The commands of the metadata group from level 10 on. [`MetadataCommand`] gets no new variants, because
+//! other programs match all of them.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -17,7 +17,7 @@ use crate::versioned::{self, VersionedError};
 /// Any command. A variant and its fields never change, and new ones are appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// It has its own encoding.
+    /// A command of level 9 or below, which has its own encoding.
     Earlier(MetadataCommand),
     /// Register a node with its settings.
     Register(NodeRegistration, Declared),
@@ -29,7 +29,7 @@ pub(crate) enum Command {
     Release(Vec<Uuid>),
     /// A node has been down for too long, or is back.
     SetDead(NodeId, bool),
-    /// An operator takes the leaderships off a node, or ends that.
+    /// An operator demotes a node, so that it leads no partitions, or ends the demotion.
     SetDemoted(NodeId, bool),
     /// A disk has the log of this group, but the metadata has lost it. No new partition may get its records.
     SkipGroups(GroupId),
@@ -46,13 +46,19 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// The feature level that the command needs. The match has no wildcard: a command with too low a level
+    /// would stop the nodes that don't know it.
     pub(crate) const fn level(&self) -> Level {
         match self {
             Self::Earlier(command) => command.level(),
+            Self::Register(..)
+            | Self::Inherit(..)
+            | Self::ByHand(_)
+            | Self::Release(_)
+            | Self::SetDead(..) => Level::HEALING,
             Self::SetDemoted(..) | Self::SkipGroups(_) => Level::DEMOTIONS,
             Self::CreateAttached(..) | Self::Attach(_) => Level::ATTACHMENTS,
             Self::Vote(_) | Self::SuspendVotes | Self::ResumeVotes(_) => Level::ARBITRATION,
-            _ => Level::HEALING,
         }
     }
 

@@ -90,14 +90,21 @@ pub struct LeaderDelta {
 }
 
 impl ControlMessage {
-    /// The version of the protocol that has brought this message. It isn't sent to nodes of earlier releases.
+    /// The protocol version that added this message. Nodes with an earlier version don't get the message.
     #[must_use]
     pub const fn since(&self) -> Protocol {
         match self {
+            Self::Founding(_)
+            | Self::Heartbeat(_)
+            | Self::HeartbeatResponse(_)
+            | Self::Leaders(_)
+            | Self::Request { .. }
+            | Self::Reply { .. }
+            | Self::LeaderRequest { .. }
+            | Self::LeaderResponse { .. } => Protocol::FIRST,
             Self::Marked { .. } => Protocol::TOLERANT,
             Self::Missing(_) | Self::Witnessed(_) => Protocol::WITNESSES,
             Self::Invitation(_) | Self::Nodes(_) => Protocol::MOVES,
-            _ => Protocol::FIRST,
         }
     }
 
