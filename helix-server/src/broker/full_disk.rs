@@ -7,8 +7,7 @@ use helix_raft::GroupId;
 use tokio::time::Instant;
 
 use super::Broker;
-use super::leader_request::LaterRequest;
-use super::tiering::LogStarts;
+use super::later_request::LaterRequest;
 use crate::ids::NodeId;
 use crate::ops::conditions::Fitness;
 use crate::peers::hello::Protocol;
@@ -44,9 +43,8 @@ impl Broker {
     }
 
     async fn follow_log_starts(&self, leader: NodeId, groups: &[GroupId]) {
-        let request = LaterRequest::LogStarts(groups.to_vec());
-        let starts: Option<LogStarts> =
-            self.parts.leader_requests.ask(leader, request, Instant::now() + INTERVAL).await;
+        let request = |it| LaterRequest::LogStarts(groups.to_vec(), it);
+        let starts = self.parts.leader_requests.ask(leader, request, Instant::now() + INTERVAL).await;
         for (group, (epoch, start)) in starts.unwrap_or_default() {
             self.parts.shards.send(group, ShardMessage::LeaderLogStart(group, epoch, start));
         }

@@ -1,6 +1,6 @@
 //! Requests from one node to another, for what only that node knows or can do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::broker::later_request::{LATER, LaterRequest};
 use crate::broker::load::{Detail, DiskLoad, LoadGauge, NodeLoad};
+use crate::broker::returns::{EncodedResponse, Returns};
 use crate::cluster::ClusterLink;
 use crate::cluster::call::Calls;
 use crate::cluster::health::HealthReport;
@@ -73,7 +75,7 @@ pub enum LeaderRequest {
 }
 
 impl LeaderRequest {
-    /// The version of the protocol that has brought this request.
+    /// The protocol version that added this request.
     const fn since(&self) -> Protocol {
         match self {
             Self::TransferLeadership { .. } | Self::Quorum => Protocol::FIRST,
@@ -84,32 +86,6 @@ impl LeaderRequest {
         }
     }
 }
-
-/// The requests from [`Protocol::HEALING`] on. Programs match all variants of [`LeaderRequest`].
-#[derive(Serialize, Deserialize)]
-pub(super) enum LaterRequest {
-    /// For a [`DiskLoad`].
-    Load(Detail),
-    // The next three need the feature level of tiering.
-    TierReports(BTreeSet<GroupId>),
-    TierSample,
-    LogStarts(Vec<GroupId>),
-    // From `Protocol::CONDITIONS` on.
-    Health,
-    AcceptClock,
-    // From `Protocol::STORES` on.
-    HealthWithStore,
-    // From `Level::ISR_SHRINKING` on.
-    Stopping(ReplicaId, helix_raft::Incarnation),
-    // From `Protocol::DIGESTS` on.
-    LeadersDigest(ReplicaId),
-    // From `Protocol::LOG_DIRS` on.
-    Impaired,
-    Refill(ReplicaId, Vec<GroupId>),
-}
-
-/// Their version byte.
-const LATER: u8 = 2;
 
 /// The number of partitions that a response names.
 const NAMED_PARTITIONS: usize = 5;
@@ -123,9 +99,9 @@ pub enum LeaderResponse {
     Quorum(Option<QuorumStatus>),
     /// How many partitions are changing their members.
     ChangingMembers {
-        /// The number.
+        /// The number of such partitions.
         count: usize,
-        /// The names of some.
+        /// The names of some of these partitions.
         names: Vec<String>,
     },
     /// The time in milliseconds, or why the node is not ready.
@@ -210,30 +186,24 @@ impl LeaderRequests {
         if request.since() > self.shared.cluster.protocol_with(node) {
             return None;
         }
-        self.exchange(node, versioned::encode(&request), until).await
+        decode_response(node, &self.exchange(node, versioned::encode(&request), until).await?)
     }
 
-    async fn exchange<T: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        request: Vec<u8>,
-        until: Instant,
-    ) -> Option<T> {
+    /// Sends an encoded request to another node, and returns the encoded response.
+    async fn exchange(&self, node: NodeId, request: Vec<u8>, until: Instant) -> Option<Vec<u8>> {
         let send = |id| {
             self.shared.cluster.send_control(node, &ControlMessage::LeaderRequest { id, question: request });
             true
         };
-        let response = versioned::decode(&self.shared.calls.call(node, until, send).await?);
-        response
-            .inspect_err(|damage| tracing::warn!(%node, %damage, "cannot decode the response of a node"))
-            .ok()
+        self.shared.calls.call(node, until, send).await
     }
 
     async fn measure(&self, detail: Detail) -> DiskLoad {
         self.shared.gauge.measure(&self.shared.shards, &self.shared.image.load_full(), detail).await
     }
 
-    /// A replica that fills its head may be in sync, but it needs the others. They must not stop meanwhile.
+    /// Fails while a replica copies compacted records. Such a replica may be in sync, but the other replicas
+    /// must not stop before the copy is complete.
     fn has_whole_heads(&self) -> Result<(), String> {
         let (hosted, mut filling) =
             (self.shared.tier.hosted.get(), self.shared.gauge.repairs.fills().wanted());
@@ -289,7 +259,7 @@ impl LeaderRequests {
             return tokio::time::timeout_at(until, self.measure(detail)).await.ok();
         }
         if self.shared.cluster.protocol_with(node) >= Protocol::HEALING {
-            return self.ask(node, LaterRequest::Load(detail), until).await;
+            return self.ask(node, |it| LaterRequest::Load(detail, it), until).await;
         }
         let detail = if detail == Detail::Sums { Detail::Sizes } else { detail };
         match self.call(node, LeaderRequest::Load(detail), until).await? {
@@ -304,8 +274,7 @@ impl LeaderRequests {
     pub(crate) async fn health(&self, node: NodeId, until: Instant) -> Option<(HealthReport, Reading)> {
         let protocol = self.shared.cluster.protocol_with(node);
         if protocol >= Protocol::STORES {
-            let (mut report, reading, store): (HealthReport, _, _) =
-                self.ask(node, LaterRequest::HealthWithStore, until).await?;
+            let (mut report, reading, store) = self.ask(node, LaterRequest::HealthWithStore, until).await?;
             if report.findings.iter().any(|it| it.is_of_log_dir()) {
                 report.impaired = Arc::new(self.ask(node, LaterRequest::Impaired, until).await?);
             }
@@ -317,19 +286,20 @@ impl LeaderRequests {
 
     /// What another node knows of the leaderships of this one.
     pub(crate) async fn leaders_digest(&self, node: NodeId, until: Instant) -> Option<u64> {
-        self.ask(node, LaterRequest::LeadersDigest(self.shared.cluster.own_disk()), until).await
+        let disk = self.shared.cluster.own_disk();
+        self.ask(node, |it| LaterRequest::LeadersDigest(disk, it), until).await
     }
 
     /// Tells a node that the step of its clock was right. Returns whether it has responded.
     pub(crate) async fn accept_clock(&self, node: NodeId, until: Instant) -> bool {
-        !self.shared.cluster.is_older(node, Protocol::CONDITIONS)
-            && self.ask::<()>(node, LaterRequest::AcceptClock, until).await.is_some()
+        self.ask(node, LaterRequest::AcceptClock, until).await.is_some()
     }
 
     /// Tells all nodes, this one included, that this process is stopping.
     pub(crate) async fn announce_stop(&self, process: helix_raft::Incarnation, until: Instant) {
         let RequestContext { cluster, node, .. } = &*self.shared;
-        let tell = |node| self.ask::<()>(node, LaterRequest::Stopping(cluster.own_disk(), process), until);
+        let disk = cluster.own_disk();
+        let tell = |node| self.ask(node, move |it| LaterRequest::Stopping(disk, process, it), until);
         join_all(cluster.nodes().into_iter().chain([*node]).map(tell)).await;
     }
 
@@ -379,7 +349,7 @@ impl LeaderRequests {
     /// Says why it is not ready.
     pub(crate) async fn ready_for(&self, node: NodeId, until: Instant) -> Result<Duration, String> {
         if let Some(connected) = self.shared.cluster.first_release_connected_for(node) {
-            // It can't be asked. What it lacks shows in the in-sync replicas.
+            // The first release doesn't know the request. What the node lacks shows in the in-sync replicas.
             return Ok(connected);
         }
         match self.call(node, LeaderRequest::Readiness, until).await {
@@ -391,10 +361,11 @@ impl LeaderRequests {
     /// Handles a request of another node and sends the response.
     pub(crate) fn handle_request(&self, from: NodeId, id: u64, request: &[u8]) {
         let (requests, request) = (self.clone(), request.to_vec());
-        // Health must not wait for busy workers. All else could delay the heartbeats on this thread.
-        let is_health = [LaterRequest::Health, LaterRequest::HealthWithStore]
-            .iter()
-            .any(|it| versioned::encode_as(LATER, it) == request);
+        // Health requests must not wait for busy workers. Others could delay the heartbeats on this thread.
+        let is_health =
+            [Returns::request(LaterRequest::Health), Returns::request(LaterRequest::HealthWithStore)]
+                .iter()
+                .any(|it| it.encode() == request);
         let runtime = if is_health { &Handle::current() } else { &self.shared.workers };
         self.shared.env.spawn_on(runtime, async move {
             match requests.answer(&request).await {
@@ -411,42 +382,44 @@ impl LeaderRequests {
 
     async fn answer(&self, request: &[u8]) -> Result<Vec<u8>, VersionedError> {
         if let (LATER, rest) = versioned::split(request)? {
-            return Ok(self.answer_later(versioned::decode_rest(rest)?).await);
+            return Ok(self.answer_later(versioned::decode_rest(rest)?).await.into_bytes());
         }
         Ok(versioned::encode(&self.handle(versioned::decode(request)?).await))
     }
 
-    async fn answer_later(&self, request: LaterRequest) -> Vec<u8> {
+    async fn answer_later(&self, request: LaterRequest) -> EncodedResponse {
+        let RequestContext { cluster, env, leaders, shards, tier, .. } = &*self.shared;
         match request {
-            LaterRequest::Load(detail) => versioned::encode(&self.measure(detail).await),
-            LaterRequest::TierReports(groups) => versioned::encode(&self.shared.tier.reports(&groups)),
-            LaterRequest::Health => versioned::encode(&(
-                &self.shared.cluster.health().view().own,
-                self.shared.env.clock().reading(),
-            )),
-            LaterRequest::HealthWithStore => {
-                let own = &self.shared.cluster.health().view().own;
-                versioned::encode(&(own, self.shared.env.clock().reading(), &own.store))
+            LaterRequest::Load(detail, returns) => returns.encode(&self.measure(detail).await),
+            LaterRequest::TierReports(groups, returns) => returns.encode(&tier.reports(&groups)),
+            LaterRequest::TierSample(returns) => returns.encode(&tier.sample()),
+            LaterRequest::LogStarts(groups, returns) => returns.encode(&self.log_starts(groups).await),
+            LaterRequest::Health(returns) => {
+                let own = cluster.health().view().own.clone();
+                returns.encode(&(own, env.clock().reading()))
             }
-            LaterRequest::AcceptClock => {
-                self.shared.env.clock().accept_step();
-                versioned::encode(&())
+            LaterRequest::AcceptClock(returns) => {
+                env.clock().accept_step();
+                returns.encode(&())
             }
-            LaterRequest::Stopping(disk, process) => {
-                self.shared.shards.tell_pairs(|| PairMessage::Stopping(disk, process));
-                versioned::encode(&())
+            LaterRequest::HealthWithStore(returns) => {
+                let mut own = cluster.health().view().own.clone();
+                let store = own.store.take();
+                returns.encode(&(own, env.clock().reading(), store))
             }
-            LaterRequest::LeadersDigest(disk) => versioned::encode(&self.shared.leaders.digest_of(disk)),
-            LaterRequest::Impaired => versioned::encode(&*self.shared.cluster.health().view().own.impaired),
-            LaterRequest::Refill(disk, groups) => {
-                versioned::encode(&self.consent_to_refills(disk, groups).await)
+            LaterRequest::Stopping(disk, process, returns) => {
+                shards.tell_pairs(|| PairMessage::Stopping(disk, process));
+                returns.encode(&())
             }
-            LaterRequest::TierSample => versioned::encode(&self.shared.tier.sample()),
-            LaterRequest::LogStarts(groups) => versioned::encode(&self.log_starts(groups).await),
+            LaterRequest::LeadersDigest(disk, returns) => returns.encode(&leaders.digest_of(disk)),
+            LaterRequest::Impaired(returns) => returns.encode(&cluster.health().view().own.impaired),
+            LaterRequest::Refill(disk, groups, returns) => {
+                returns.encode(&self.consent_to_refills(disk, groups).await)
+            }
         }
     }
 
-    /// Those of these offline replicas whose logs their leader can do without, with the size of each.
+    /// Asks a leader which of these offline replicas it can do without. Returns them with the size of each.
     pub(crate) async fn ask_to_refill(
         &self,
         leader: NodeId,
@@ -456,12 +429,12 @@ impl LeaderRequests {
         if self.shared.cluster.protocol_with(leader) < Protocol::LOG_DIRS {
             return Vec::new();
         }
-        self.ask(leader, LaterRequest::Refill(self.shared.cluster.own_disk(), groups), until)
-            .await
-            .unwrap_or_default()
+        let disk = self.shared.cluster.own_disk();
+        self.ask(leader, |it| LaterRequest::Refill(disk, groups, it), until).await.unwrap_or_default()
     }
 
-    /// The replicas that ask are silent, so they confirm nothing.
+    /// Decides which offline replicas of this disk may be copied anew. Those replicas are silent, so the
+    /// other replicas alone confirm the leadership.
     async fn consent_to_refills(&self, disk: ReplicaId, groups: Vec<GroupId>) -> Vec<(GroupId, u64)> {
         let RequestContext { partitions, shards, gauge, .. } = &*self.shared;
         let consent = async |group| {
@@ -476,7 +449,8 @@ impl LeaderRequests {
         join_all(groups.into_iter().map(consent)).await.into_iter().flatten().collect()
     }
 
-    /// Objects are deleted on this answer. So it comes from a confirmed leader, and is on its disk.
+    /// The leader epochs and log starts of these partitions. The caller deletes objects below a log start, so
+    /// only a confirmed leader reports one, and syncs its disk first.
     async fn log_starts(&self, groups: Vec<GroupId>) -> BTreeMap<GroupId, (i32, i64)> {
         let confirmed = async |group| {
             let view = self.shared.partitions.get(group)?;
@@ -495,20 +469,27 @@ impl LeaderRequests {
         found.into_iter().flatten().filter(|(dir, _)| synced[*dir].is_ok()).map(|(_, it)| it).collect_map()
     }
 
-    /// Asks a node, which may be this one; `None` without a response in time.
+    /// Asks a node, which may be this one. Returns `None` if the node is too old for the request, or does not
+    /// respond in time.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
         node: NodeId,
-        request: LaterRequest,
+        request: impl FnOnce(Returns<T>) -> LaterRequest,
         until: Instant,
     ) -> Option<T> {
+        decode_response(node, &self.call_later(node, Returns::request(request), until).await?)
+    }
+
+    /// The part of [`Self::ask`] that all types of responses share.
+    async fn call_later(&self, node: NodeId, request: LaterRequest, until: Instant) -> Option<Vec<u8>> {
         if node == self.shared.node {
-            return versioned::decode(
-                &tokio::time::timeout_at(until, self.answer_later(request)).await.ok()?,
-            )
-            .ok();
+            let response = tokio::time::timeout_at(until, self.answer_later(request)).await.ok()?;
+            return Some(response.into_bytes());
         }
-        self.exchange(node, versioned::encode_as(LATER, &request), until).await
+        if self.shared.cluster.is_older(node, request.since()) {
+            return None;
+        }
+        self.exchange(node, request.encode(), until).await
     }
 
     /// Handles the response of another node.
@@ -517,7 +498,15 @@ impl LeaderRequests {
     }
 }
 
-/// The names of the first of these groups.
+fn decode_response<T: DeserializeOwned>(node: NodeId, response: &[u8]) -> Option<T> {
+    versioned::decode(response).inspect_err(|damage| warn_of_undecodable(node, damage)).ok()
+}
+
+fn warn_of_undecodable(node: NodeId, damage: &VersionedError) {
+    tracing::warn!(%node, %damage, "cannot decode the response of a node");
+}
+
+/// The partition names of the first few of these groups.
 pub(crate) fn partition_names(image: &ClusterImage, groups: &[GroupId]) -> Vec<String> {
     let name = |group: &GroupId| {
         if *group == METADATA_GROUP {
@@ -610,6 +599,18 @@ mod tests {
 
     fn info(replica: u64, term: u64) -> LeaderInfo {
         LeaderInfo { leader: Some(ReplicaId(replica)), term: Term(term), in_sync: Vec::new() }
+    }
+
+    #[test]
+    fn leader_requests_keep_their_bytes() {
+        let bytes = |request: LeaderRequest| versioned::encode(&request);
+        assert_eq!(bytes(LeaderRequest::TransferLeadership { group: GROUP, to: ReplicaId(9) }), [1, 0, 1, 9]);
+        assert_eq!(bytes(LeaderRequest::Quorum), [1, 1]);
+        assert_eq!(bytes(LeaderRequest::ChangingMembers { joining: ReplicaId(9) }), [1, 2, 9]);
+        assert_eq!(bytes(LeaderRequest::Readiness), [1, 3]);
+        assert_eq!(bytes(LeaderRequest::HighWatermarks(vec![GROUP])), [1, 4, 1, 1]);
+        assert_eq!(bytes(LeaderRequest::Standings(vec![GROUP])), [1, 5, 1, 1]);
+        assert_eq!(bytes(LeaderRequest::Load(Detail::Moves)), [1, 6, 2]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,16 +10,12 @@ use crate::ids::NodeId;
 use crate::peers::codec::user_call::UserCallPart;
 
 /// A response may be lost with its connection, so the caller repeats the request after this time.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Broker {
-    /// Calls another node; across a cut link, through a third one. `None` if there is no response.
-    pub(crate) async fn call_node(&self, to: NodeId, body: Bytes) -> Option<Bytes> {
-        self.call_node_within(to, body, RESPONSE_TIMEOUT).await
-    }
-
-    /// The same with another time for a direct call.
-    pub(crate) async fn call_node_within(&self, to: NodeId, body: Bytes, limit: Duration) -> Option<Bytes> {
+    /// Calls another node, and waits up to `limit`. Across a cut link, the call goes through a third node and
+    /// waits for [`RESPONSE_TIMEOUT`]. Returns `None` if there is no response.
+    pub(crate) async fn call_node(&self, to: NodeId, body: Bytes, limit: Duration) -> Option<Bytes> {
         if self.is_alive(to) {
             return self.send_via(to, to, body, limit).await;
         }
@@ -29,7 +25,8 @@ impl Broker {
         self.call_node_via(*via, to, body).await
     }
 
-    /// Gives up as soon as `via` counts as lost, because another node takes over its partitions then.
+    /// Calls a node through the node `via`. The call ends as soon as `via` counts as lost, because another
+    /// node takes over its partitions then.
     pub(crate) async fn call_node_via(&self, via: NodeId, to: NodeId, body: Bytes) -> Option<Bytes> {
         self.send_via(via, to, body, RESPONSE_TIMEOUT).await
     }

@@ -9,7 +9,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Broker;
-use super::leader_request::LaterRequest;
+use super::later_request::LaterRequest;
+use super::returns::Returns;
 use crate::config::tiering::ENABLE;
 use crate::ids::NodeId;
 use crate::ops::move_report::Warning;
@@ -29,24 +30,24 @@ impl Broker {
     async fn ask_about_tiers<T: DeserializeOwned>(
         &self,
         timeout: Duration,
-        request: impl Fn(NodeId) -> LaterRequest,
+        request: impl Fn(NodeId, Returns<T>) -> LaterRequest,
     ) -> Vec<(NodeId, T)> {
         let (image, until) = (self.image(), Instant::now() + timeout);
         let is_used = self.tier().remote.exists() || image.topics().any(|it| it.configs.contains_key(ENABLE));
         let is_asked = |node: &NodeId| {
             *node == self.node() || (is_used && self.tier().has_level() && self.is_alive(*node))
         };
-        let ask =
-            async |node| Some((node, self.parts.leader_requests.ask(node, request(node), until).await?));
+        let (requests, request) = (&self.parts.leader_requests, &request);
+        let ask = async |node| Some((node, requests.ask(node, move |it| request(node, it), until).await?));
         let nodes = Vec::from_iter(image.brokers().map(|it| it.node).filter(is_asked));
         join_all(nodes.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// The reports of the leaders, each with the first error of any replica.
     pub(crate) async fn tier_reports(&self, groups: BTreeSet<GroupId>) -> BTreeMap<GroupId, TierReport> {
-        let request = |_| LaterRequest::TierReports(groups.clone());
+        let request = |_, it| LaterRequest::TierReports(groups.clone(), it);
         let (mut reports, mut errors) = (BTreeMap::new(), BTreeMap::new());
-        for (node, all) in self.ask_about_tiers::<Vec<(GroupId, TierReport)>>(REPORT_TIMEOUT, request).await {
+        for (node, all) in self.ask_about_tiers(REPORT_TIMEOUT, request).await {
             for (group, report) in all {
                 let leads = self.leader_node(group) == Some(node);
                 if let Some(error) =
@@ -64,7 +65,7 @@ impl Broker {
     }
 
     pub(crate) async fn tier_warnings(&self) -> Vec<Warning> {
-        let samples = self.ask_about_tiers::<TierSample>(REPORT_TIMEOUT, |_| LaterRequest::TierSample).await;
+        let samples = self.ask_about_tiers(REPORT_TIMEOUT, |_, it| LaterRequest::TierSample(it)).await;
         let any_has_store = samples.iter().any(|(_, it)| it.has_store);
         let warning = |(node, sample): (NodeId, TierSample)| {
             // Later releases have a condition for this.
@@ -93,12 +94,11 @@ impl Broker {
 
     /// Partitions are missing if their log starts at 0, or if no confirmed leader answers.
     pub(crate) async fn log_starts(&self, groups: &BTreeSet<GroupId>) -> LogStarts {
-        let led = |node| {
-            LaterRequest::LogStarts(
-                groups.iter().copied().filter(|it| self.leader_node(*it) == Some(node)).collect(),
-            )
+        let request = |node, returns| {
+            let led = groups.iter().copied().filter(|it| self.leader_node(*it) == Some(node));
+            LaterRequest::LogStarts(led.collect(), returns)
         };
-        self.ask_about_tiers::<LogStarts>(SWEEP_TIMEOUT, led)
+        self.ask_about_tiers(SWEEP_TIMEOUT, request)
             .await
             .into_iter()
             .flat_map(|(_, found)| found)

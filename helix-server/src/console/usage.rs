@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use helix_raft::GroupId;
 
 use super::viewer::Viewer;
+use crate::broker::usage::{DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
 use crate::config::tiering::ENABLE;
 use crate::controller::image::TopicImage;
 use crate::ids::NodeId;
-use crate::monitor::reports::{self, DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
+use crate::monitor::reports;
 use crate::ops::journal::Rates;
 
 /// What the nodes report of one partition.

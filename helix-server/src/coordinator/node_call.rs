@@ -18,11 +18,15 @@ use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
 use crate::backoff::Backoff;
 use crate::broker::Broker;
+use crate::broker::node_calls::RESPONSE_TIMEOUT;
+use crate::broker::returns::Returns;
+use crate::broker::usage::{RemoteUsage, Usage};
 use crate::ids::NodeId;
-use crate::ops::journal::ReportCall;
+use crate::ops::journal::{Excerpt, RackRates, Stall};
 use crate::ops::node_access::NodeAccess;
 use crate::ops::transaction_report::BlockingTransaction;
 use crate::partition::batch::Marker;
+use crate::peers::hello::Protocol;
 use crate::schemas::rest::RestResponse;
 use crate::versioned;
 
@@ -32,50 +36,97 @@ pub(super) const CALL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), 
 /// A partition, and an offset in it.
 pub(crate) type Place = (GroupId, i64);
 
-/// A request. Each may be repeated, and may arrive late.
-#[derive(Debug, Serialize, Deserialize)]
+/// A request to another node, which may be repeated and may arrive late. A variant and its response never
+/// change, and new variants are appended.
+#[derive(Serialize, Deserialize)]
 pub(crate) enum NodeCall {
-    /// From a partition's leader to the coordinator of this transactional id. The response is the
-    /// transaction's number.
-    Join(String, Join),
-    /// From a coordinator to the leader of these partitions. The response says for each whether it has the
-    /// marker.
-    End(Marker, Vec<Member>),
-    /// To the leader of this partition of `__transaction_state`. The response says whether this producer id
-    /// may have an open transaction there.
-    MayBeOpen(Member, i64),
-    /// For the transactions that hold up consumers of the partitions that the node leads.
-    Blocking,
-    /// For the transactional ids of these producer ids.
-    Ids(BTreeSet<i64>),
-    /// For the offsets without a record at the ends of these partitions.
-    EmptyEnds(Vec<GroupId>),
-    /// For the times at which the records at these offsets were written.
-    WrittenAt(Vec<Place>),
-    /// For what the console shows of the node.
+    /// A partition's leader adds partitions to the transaction of this transactional id, or verifies them.
+    /// The coordinator responds with the transaction's number.
+    Join(String, Join, Returns<Result<u64, TransactionError>>),
+    /// A coordinator sends a marker to the leader of these partitions. The response says for each partition
+    /// whether it has the marker.
+    End(Marker, Vec<Member>, Returns<Vec<bool>>),
+    /// Asks the leader of this partition of `__transaction_state` whether this producer id may have an open
+    /// transaction there.
+    MayBeOpen(Member, i64, Returns<bool>),
+    /// Asks for the transactions that hold up consumers of the partitions that the node leads.
+    Blocking(Returns<Vec<BlockingTransaction>>),
+    /// Asks for the transactional ids of these producer ids.
+    Ids(BTreeSet<i64>, Returns<Vec<(i64, String)>>),
+    /// Asks for the offsets without a record at the ends of these partitions.
+    EmptyEnds(Vec<GroupId>, Returns<Vec<(GroupId, Range<i64>)>>),
+    /// Asks for the times at which the records at these offsets were written.
+    WrittenAt(Vec<Place>, Returns<Vec<(Place, i64)>>),
+    /// Asks for what the console shows of the node. Each report declares its own response.
     Report(ReportCall),
-    /// From the former coordinator of this transactional id, with its leader epoch. The response is as for
-    /// `Join`.
-    PassOn(String, Request, i32),
-    /// For what consumers have yet to read of these partitions.
-    Unread(BTreeSet<GroupId>),
-    /// To the leader of `_schemas`. Only some may be repeated.
-    Schemas(Forwarded),
-    /// From a partition's leader to the coordinator of this share group.
-    Progress(String, Member, LeaderCall),
-    /// A batch for the leader of this partition. The response says why it may not be written.
-    DeadLetters(Member, Vec<u8>),
-    /// For the open records of this share group in these topics.
-    Held(String, BTreeSet<String>),
-    /// For the offsets after the last records of those of these partitions that the node leads.
-    RecordsEnds(Vec<GroupId>),
-    /// To the replicas of a partition: where it ended when this share group first fetched, until that is
-    /// stored.
-    FirstFetch(String, GroupId, Option<Ends>),
-    /// For the last records that this share group has given up in these topics.
-    GivenUp(String, BTreeSet<String>),
-    /// For what only the node knows of its users and ports.
-    Access,
+    /// The former coordinator of this transactional id forwards a request, with its leader epoch. The new
+    /// coordinator responds with the transaction's number.
+    PassOn(String, Request, i32, Returns<Result<u64, TransactionError>>),
+    /// Asks what consumers have yet to read of these partitions.
+    Unread(BTreeSet<GroupId>, Returns<UnreadOnNode>),
+    /// Forwards a request of the schema registry to the leader of `_schemas`. Only some of these requests may
+    /// be repeated.
+    Schemas(Forwarded, Returns<Option<RestResponse>>),
+    /// A partition's leader loads or stores its progress at the coordinator of this share group.
+    Progress(String, Member, LeaderCall, Returns<LeaderResponse>),
+    /// Sends a batch to the leader of this partition. An error says why the batch may not be written.
+    DeadLetters(Member, Vec<u8>, Returns<Result<(), String>>),
+    /// Asks for the open records of this share group in these topics.
+    Held(String, BTreeSet<String>, Returns<Held>),
+    /// Asks for the offsets after the last records of those of these partitions that the node leads.
+    RecordsEnds(Vec<GroupId>, Returns<Vec<(GroupId, i64)>>),
+    /// Tells a replica where its partition ended when this share group first fetched. The replica remembers
+    /// those offsets until they are stored.
+    FirstFetch(String, GroupId, Option<Ends>, Returns<()>),
+    /// Asks for the last records that this share group has given up in these topics.
+    GivenUp(String, BTreeSet<String>, Returns<Vec<GivenUpRun>>),
+    /// Asks for what only the node knows of its users and ports.
+    Access(Returns<NodeAccess>),
+}
+
+/// What a node asks another one for the console.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ReportCall {
+    /// Asks for the node's own journal entries since this time. Without a time, asks for all that it knows.
+    History(Option<i64>, Returns<Excerpt>),
+    /// Asks for the stalled consumers that the node knows of.
+    Stalls(Returns<Vec<Stall>>),
+    /// Asks for the node's disk usage and traffic.
+    Usage(Returns<Usage>),
+    /// Asks for the traffic that leaves the node's rack. Needs `Level::ISR_SHRINKING`.
+    Racks(Returns<Option<RackRates>>),
+    /// Asks for the node's disk usage and traffic, and for what its replicas have in object storage.
+    WholeUsage(Returns<(Usage, RemoteUsage)>),
+}
+
+impl NodeCall {
+    /// The protocol version below which no node knows this call. Such nodes don't get the call.
+    const fn since(&self) -> Protocol {
+        match self {
+            Self::Join(..)
+            | Self::End(..)
+            | Self::MayBeOpen(..)
+            | Self::Blocking(_)
+            | Self::Ids(..)
+            | Self::EmptyEnds(..)
+            | Self::WrittenAt(..)
+            | Self::Report(ReportCall::History(..) | ReportCall::Stalls(_) | ReportCall::Usage(_)) => {
+                Protocol::QUERIES
+            }
+            Self::PassOn(..)
+            | Self::Unread(..)
+            | Self::Schemas(..)
+            | Self::Progress(..)
+            | Self::DeadLetters(..)
+            | Self::Held(..)
+            | Self::RecordsEnds(..) => Protocol::HEALING,
+            Self::FirstFetch(..)
+            | Self::GivenUp(..)
+            | Self::Access(_)
+            | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
+            Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
+        }
+    }
 }
 
 /// The response to [`NodeCall::Unread`].
@@ -86,19 +137,22 @@ pub(crate) struct UnreadOnNode {
     pub(crate) coordinators: usize,
 }
 
-/// Another node, with a method for each [`NodeCall`]. Each returns `None` without a response.
+/// Another node, with a method for each [`NodeCall`]. A method returns `None` if the node is too old for
+/// the call, or does not respond.
 pub(crate) struct Callee<'a> {
     broker: &'a Broker,
     node: NodeId,
+    /// How long a direct call waits for its response.
+    timeout: Duration,
 }
 
 impl<'a> Callee<'a> {
     pub(crate) const fn new(broker: &'a Broker, node: NodeId) -> Self {
-        Self { broker, node }
+        Self { broker, node, timeout: RESPONSE_TIMEOUT }
     }
 
     pub(crate) async fn join(self, id: &str, join: Join) -> Option<Result<u64, TransactionError>> {
-        self.ask(NodeCall::Join(id.to_owned(), join)).await
+        self.ask(|it| NodeCall::Join(id.to_owned(), join, it)).await
     }
 
     pub(super) async fn pass_on(
@@ -107,19 +161,19 @@ impl<'a> Callee<'a> {
         request: Request,
         epoch: i32,
     ) -> Option<Result<u64, TransactionError>> {
-        self.ask(NodeCall::PassOn(id.to_owned(), request, epoch)).await
+        self.ask(|it| NodeCall::PassOn(id.to_owned(), request, epoch, it)).await
     }
 
     pub(crate) async fn unread(self, groups: BTreeSet<GroupId>) -> Option<UnreadOnNode> {
-        self.ask(NodeCall::Unread(groups)).await
+        self.ask(|it| NodeCall::Unread(groups, it)).await
     }
 
     pub(crate) async fn end(self, marker: Marker, members: Vec<Member>) -> Option<Vec<bool>> {
-        self.ask(NodeCall::End(marker, members)).await
+        self.ask(|it| NodeCall::End(marker, members, it)).await
     }
 
     pub(crate) async fn may_be_open(self, partition: Member, producer_id: i64) -> Option<bool> {
-        self.ask(NodeCall::MayBeOpen(partition, producer_id)).await
+        self.ask(|it| NodeCall::MayBeOpen(partition, producer_id, it)).await
     }
 
     pub(crate) async fn blocking(self) -> Option<Vec<BlockingTransaction>> {
@@ -127,20 +181,19 @@ impl<'a> Callee<'a> {
     }
 
     pub(crate) async fn ids(self, producer_ids: BTreeSet<i64>) -> Option<Vec<(i64, String)>> {
-        self.ask(NodeCall::Ids(producer_ids)).await
+        self.ask(|it| NodeCall::Ids(producer_ids, it)).await
     }
 
     pub(crate) async fn empty_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, Range<i64>)>> {
-        self.ask(NodeCall::EmptyEnds(groups)).await
+        self.ask(|it| NodeCall::EmptyEnds(groups, it)).await
     }
 
     pub(crate) async fn written_at(self, places: Vec<Place>) -> Option<Vec<(Place, i64)>> {
-        self.ask(NodeCall::WrittenAt(places)).await
+        self.ask(|it| NodeCall::WrittenAt(places, it)).await
     }
 
     pub(super) async fn schemas(self, call: Forwarded, limit: Duration) -> Option<Option<RestResponse>> {
-        let body = versioned::encode(&NodeCall::Schemas(call)).into();
-        versioned::decode(&self.broker.call_node_within(self.node, body, limit).await?).ok()
+        Self { timeout: limit, ..self }.ask(|it| NodeCall::Schemas(call, it)).await
     }
 
     pub(super) async fn progress(
@@ -149,23 +202,23 @@ impl<'a> Callee<'a> {
         partition: Member,
         call: LeaderCall,
     ) -> Option<LeaderResponse> {
-        self.ask(NodeCall::Progress(group.to_owned(), partition, call)).await
+        self.ask(|it| NodeCall::Progress(group.to_owned(), partition, call, it)).await
     }
 
     pub(super) async fn dead_letters(self, partition: Member, batch: Vec<u8>) -> Option<Result<(), String>> {
-        self.ask(NodeCall::DeadLetters(partition, batch)).await
+        self.ask(|it| NodeCall::DeadLetters(partition, batch, it)).await
     }
 
     pub(crate) async fn held(self, group: &str, topics: BTreeSet<String>) -> Option<Held> {
-        self.ask(NodeCall::Held(group.to_owned(), topics)).await
+        self.ask(|it| NodeCall::Held(group.to_owned(), topics, it)).await
     }
 
     pub(crate) async fn first_fetch(self, group: &str, partition: GroupId, ends: Option<Ends>) -> Option<()> {
-        self.ask(NodeCall::FirstFetch(group.to_owned(), partition, ends)).await
+        self.ask(|it| NodeCall::FirstFetch(group.to_owned(), partition, ends, it)).await
     }
 
     pub(crate) async fn given_up(self, group: &str, topics: BTreeSet<String>) -> Option<Vec<GivenUpRun>> {
-        self.ask(NodeCall::GivenUp(group.to_owned(), topics)).await
+        self.ask(|it| NodeCall::GivenUp(group.to_owned(), topics, it)).await
     }
 
     pub(crate) async fn access(self) -> Option<NodeAccess> {
@@ -173,19 +226,27 @@ impl<'a> Callee<'a> {
     }
 
     pub(crate) async fn records_ends(self, groups: Vec<GroupId>) -> Option<Vec<(GroupId, i64)>> {
-        self.ask(NodeCall::RecordsEnds(groups)).await
+        self.ask(|it| NodeCall::RecordsEnds(groups, it)).await
     }
 
-    /// Still encoded: `monitor::reports` has the types, and a function for each.
-    pub(crate) async fn report(self, call: ReportCall) -> Option<Bytes> {
-        self.send(NodeCall::Report(call)).await
+    pub(crate) async fn report<T: DeserializeOwned>(
+        self,
+        call: impl FnOnce(Returns<T>) -> ReportCall,
+    ) -> Option<T> {
+        self.ask(|it| NodeCall::Report(call(it))).await
     }
 
-    async fn ask<T: DeserializeOwned>(self, call: NodeCall) -> Option<T> {
-        versioned::decode(&self.send(call).await?).ok()
+    async fn ask<T: DeserializeOwned>(self, call: impl FnOnce(Returns<T>) -> NodeCall) -> Option<T> {
+        versioned::decode(&self.send(Returns::request(call)).await?).ok()
     }
 
     async fn send(self, call: NodeCall) -> Option<Bytes> {
-        self.broker.call_node(self.node, versioned::encode(&call).into()).await
+        if self.broker.parts.cluster.is_older(self.node, call.since()) {
+            return None;
+        }
+        self.broker.call_node(self.node, versioned::encode(&call).into(), self.timeout).await
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,14 +8,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use helix_raft::GroupId;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::api::Services;
 use crate::broker::Broker;
-use crate::coordinator::node_call::Callee;
+use crate::broker::returns::{EncodedResponse, Returns};
+use crate::broker::usage::{DiskUse, RemoteUsage, RemoteUse, ReplicaUse, Usage};
+use crate::coordinator::node_call::{Callee, ReportCall};
 use crate::ids::NodeId;
 use crate::levels::Level;
-use crate::ops::journal::{Excerpt, NO_COMMIT, RackRates, Rates, ReportCall, Stall};
+use crate::ops::journal::{NO_COMMIT, RackRates, Stall};
 use crate::ordered::{CollectOrdered, OrderBy};
 use crate::partition::reader::{stored_bytes, trimmed_end};
 use crate::partition::view::PartitionView;
@@ -25,85 +26,46 @@ use crate::versioned;
 /// How long another node may take. The page shows the rest without it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What fills the disk of a node, and its traffic.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Usage {
-    /// `None` if the file system doesn't tell.
-    pub(crate) disk: Option<DiskUse>,
-    pub(crate) replicas: Vec<ReplicaUse>,
-    /// `None` until the node has run for an interval.
-    pub(crate) topic_rates: Option<Vec<(String, Rates)>>,
-}
-
-/// The parts of a disk. They add up to the total.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct DiskUse {
-    total_bytes: u64,
-    topics_bytes: u64,
-    /// What else the log's files hold: deleted records, and a little for indexes and metadata.
-    deleted_bytes: u64,
-    /// Files that are prepared for new records.
-    spare_bytes: u64,
-    /// The rest of what the file system holds or reserves.
-    other_bytes: u64,
-    free_bytes: u64,
-}
-
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct ReplicaUse {
-    pub(crate) group: GroupId,
-    /// It leads or hears its leader. Otherwise its offsets may be old.
-    pub(crate) is_current: bool,
-    pub(crate) oldest: i64,
-    pub(crate) newest: i64,
-    /// Some offsets have no record, because of compaction or transactions.
-    pub(crate) has_gaps: bool,
-    pub(crate) bytes: u64,
-}
-
-/// What a replica has in object storage.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct RemoteUse {
-    pub(crate) bytes: u64,
-    /// The part that its disk no longer has.
-    pub(crate) trimmed_bytes: u64,
-}
-
-/// For the replicas that have anything there; `None` from an earlier release.
-pub(crate) type RemoteUsage = Option<Vec<(GroupId, RemoteUse)>>;
-
 /// This node's encoded response; `None` if it is stopping.
-pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<Vec<u8>> {
+pub(crate) async fn answer(services: &Services, call: ReportCall) -> Option<EncodedResponse> {
     let broker = &services.broker;
     Some(match call {
-        ReportCall::History(since_ms) => {
+        ReportCall::History(since_ms, returns) => {
             let only = since_ms.map(|since_ms| (broker.node(), since_ms));
-            versioned::encode(&services.journal.lock().excerpt(only, broker.env().unix_ms()))
+            returns.encode(&services.journal.lock().excerpt(only, broker.env().unix_ms()))
         }
-        ReportCall::Stalls => {
+        ReportCall::Stalls(returns) => {
             // The console of an earlier release would show them as offset -1.
             let has_older =
                 broker.image().brokers().any(|it| broker.parts.cluster.is_older(it.node, Protocol::HEALING));
             let mut stalls = services.journal.lock().stalls(broker.env().unix_ms());
             stalls.retain(|stall| stall.offset != NO_COMMIT || !has_older);
-            versioned::encode(&stalls)
+            returns.encode(&stalls)
         }
-        ReportCall::Racks => versioned::encode(&services.journal.lock().rack_rates),
-        ReportCall::Usage | ReportCall::WholeUsage => {
-            let (measured, topic_rates) = (Arc::clone(broker), services.journal.lock().topic_rates.clone());
-            let measure = move || {
-                let replicas = replicas(&measured);
-                let usage = Usage { disk: disk(&measured, &replicas), replicas, topic_rates };
-                match call {
-                    ReportCall::WholeUsage => {
-                        versioned::encode(&(&usage, Some(remote(&measured, &usage.replicas))))
-                    }
-                    _ => versioned::encode(&usage),
-                }
-            };
-            broker.env().spawn_blocking(measure).await.ok()?
+        ReportCall::Racks(returns) => returns.encode(&services.journal.lock().rack_rates),
+        ReportCall::Usage(returns) => measure(services, move |_, usage| returns.encode(&usage)).await?,
+        ReportCall::WholeUsage(returns) => {
+            measure(services, move |broker, usage| {
+                let remote_usage = Some(remote(broker, &usage.replicas));
+                returns.encode(&(usage, remote_usage))
+            })
+            .await?
         }
     })
+}
+
+/// Measures this node's usage and encodes the response, both on a thread that may block.
+async fn measure(
+    services: &Services,
+    respond: impl FnOnce(&Broker, Usage) -> EncodedResponse + Send + 'static,
+) -> Option<EncodedResponse> {
+    let broker = Arc::clone(&services.broker);
+    let topic_rates = services.journal.lock().topic_rates.clone();
+    let work = move || {
+        let replicas = replicas(&broker);
+        respond(&broker, Usage { disk: disk(&broker, &replicas), replicas, topic_rates })
+    };
+    services.broker.env().spawn_blocking(work).await.ok()
 }
 
 fn replicas(broker: &Broker) -> Vec<ReplicaUse> {
@@ -152,20 +114,26 @@ fn disk(broker: &Broker, replicas: &[ReplicaUse]) -> Option<DiskUse> {
 }
 
 /// `None` if the node is down, slow, or has a release without such reports.
-async fn ask<T: DeserializeOwned>(services: &Services, node: NodeId, call: ReportCall) -> Option<T> {
+async fn ask<T: DeserializeOwned>(
+    services: &Services,
+    node: NodeId,
+    call: impl FnOnce(Returns<T>) -> ReportCall,
+) -> Option<T> {
     let broker = &services.broker;
     if node == broker.node() {
-        return versioned::decode(&answer(services, call).await?).ok();
+        return versioned::decode(&answer(services, Returns::request(call)).await?.into_bytes()).ok();
     }
     if !broker.is_running(node) {
         return None;
     }
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, Callee::new(broker, node).report(call)).await;
-    versioned::decode(&response.ok()??).ok()
+    tokio::time::timeout(RESPONSE_TIMEOUT, Callee::new(broker, node).report(call)).await.ok()?
 }
 
 /// Asks all nodes that the cluster has now.
-async fn ask_all<T: DeserializeOwned>(services: &Services, call: ReportCall) -> BTreeMap<NodeId, Option<T>> {
+async fn ask_all<T: DeserializeOwned>(
+    services: &Services,
+    call: fn(Returns<T>) -> ReportCall,
+) -> BTreeMap<NodeId, Option<T>> {
     let nodes: Vec<NodeId> = services.broker.image().brokers().map(|one| one.node).collect();
     let asked = nodes.into_iter().map(|node| async move { (node, ask(services, node, call).await) });
     join_all(asked).await.into_iter().collect_map()
@@ -175,7 +143,7 @@ async fn ask_all<T: DeserializeOwned>(services: &Services, call: ReportCall) -> 
 /// coordinators: otherwise nodes would remind each other for ever.
 pub(crate) async fn stalls(services: &Services) -> Vec<Stall> {
     let (broker, mut all) = (&services.broker, Vec::new());
-    for (node, stalls) in ask_all::<Vec<Stall>>(services, ReportCall::Stalls).await {
+    for (node, stalls) in ask_all(services, ReportCall::Stalls).await {
         let is_first_hand =
             |stall: &&Stall| node != broker.node() && services.groups.node_of(&stall.group) == Some(node);
         let first_hand = Vec::from_iter(stalls.iter().flatten().filter(is_first_hand).cloned());
@@ -216,8 +184,9 @@ pub(crate) async fn copy_history(services: &Services) -> Vec<NodeId> {
     let mut others: Vec<NodeId> = broker.image().brokers().map(|one| one.node).collect();
     others.retain(|node| *node != broker.node());
     let copied = others.into_iter().map(|node| async move {
-        let call = services.journal.lock().wanted_from(node);
-        let Some(excerpt) = ask::<Excerpt>(services, node, call).await else { return Some(node) };
+        let since_ms = services.journal.lock().wanted_from(node);
+        let call = move |it| ReportCall::History(since_ms, it);
+        let Some(excerpt) = ask(services, node, call).await else { return Some(node) };
         services.journal.lock().copy(node, excerpt, broker.env().unix_ms());
         None
     });

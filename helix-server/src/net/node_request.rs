@@ -36,46 +36,52 @@ pub(crate) async fn answer(services: Arc<Services>, mut caller: Caller, to: Node
 
 async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
     let response = match versioned::decode(body).ok()? {
-        NodeCall::Join(id, join) => versioned::encode(&services.transactions.join_here(&id, join).await),
-        NodeCall::MayBeOpen(partition, producer_id) => {
-            versioned::encode(&services.transactions.may_be_open_here(&partition, producer_id).await)
+        NodeCall::Join(id, join, returns) => {
+            returns.encode(&services.transactions.join_here(&id, join).await)
         }
-        NodeCall::End(marker, members) => {
-            versioned::encode(&markers::write_here(&services.groups, marker, &members).await)
+        NodeCall::MayBeOpen(partition, producer_id, returns) => {
+            returns.encode(&services.transactions.may_be_open_here(&partition, producer_id).await)
         }
-        NodeCall::Blocking => versioned::encode(&open_transactions::led_here(&services.broker).blocking),
-        NodeCall::Ids(producer_ids) => {
-            versioned::encode(&open_transactions::ids_here(&services.transactions, producer_ids).await)
+        NodeCall::End(marker, members, returns) => {
+            returns.encode(&markers::write_here(&services.groups, marker, &members).await)
         }
-        NodeCall::WrittenAt(places) => {
-            versioned::encode(&lag::written_at_here(&services.broker, places).await)
+        NodeCall::Blocking(returns) => {
+            returns.encode(&open_transactions::led_here(&services.broker).blocking)
         }
-        NodeCall::EmptyEnds(groups) => {
-            versioned::encode(&lag::empty_ends_here(&services.broker, &groups).await)
+        NodeCall::Ids(producer_ids, returns) => {
+            returns.encode(&open_transactions::ids_here(&services.transactions, producer_ids).await)
         }
-        NodeCall::PassOn(id, request, epoch) => {
+        NodeCall::WrittenAt(places, returns) => {
+            returns.encode(&lag::written_at_here(&services.broker, places).await)
+        }
+        NodeCall::EmptyEnds(groups, returns) => {
+            returns.encode(&lag::empty_ends_here(&services.broker, &groups).await)
+        }
+        NodeCall::PassOn(id, request, epoch, returns) => {
             let answer = services.transactions.request(&id, request, Origin::Predecessor(epoch)).await;
-            versioned::encode(&answer.map(|granted| granted.number))
+            returns.encode(&answer.map(|granted| granted.number))
         }
-        NodeCall::Unread(groups) => versioned::encode(&unread::find_here(services, &groups).await),
-        NodeCall::Schemas(call) => versioned::encode(&services.schemas.lead(call).await),
-        NodeCall::Progress(group, partition, call) => {
-            versioned::encode(&share::ask_here(&services.groups, &group, partition, call).await)
+        NodeCall::Unread(groups, returns) => returns.encode(&unread::find_here(services, &groups).await),
+        NodeCall::Schemas(call, returns) => returns.encode(&services.schemas.lead(call).await),
+        NodeCall::Progress(group, partition, call, returns) => {
+            returns.encode(&share::ask_here(&services.groups, &group, partition, call).await)
         }
-        NodeCall::DeadLetters(partition, batch) => {
-            versioned::encode(&share::letters::write_here(&services.broker, &partition, batch.into()).await)
+        NodeCall::DeadLetters(partition, batch, returns) => {
+            returns.encode(&share::letters::write_here(&services.broker, &partition, batch.into()).await)
         }
-        NodeCall::Held(group, topics) => versioned::encode(&services.shares.held(&group, &topics)),
-        NodeCall::RecordsEnds(groups) => {
-            versioned::encode(&lag::records_ends_here(&services.broker, &groups).await)
+        NodeCall::Held(group, topics, returns) => returns.encode(&services.shares.held(&group, &topics)),
+        NodeCall::RecordsEnds(groups, returns) => {
+            returns.encode(&lag::records_ends_here(&services.broker, &groups).await)
         }
-        NodeCall::FirstFetch(group, partition, ends) => {
+        NodeCall::FirstFetch(group, partition, ends, returns) => {
             services.shares.first_fetches.note(&group, partition, ends);
-            versioned::encode(&())
+            returns.encode(&())
         }
-        NodeCall::GivenUp(group, topics) => versioned::encode(&services.shares.given_up.of(&group, &topics)),
-        NodeCall::Access => versioned::encode(&access_warnings::here(services)),
+        NodeCall::GivenUp(group, topics, returns) => {
+            returns.encode(&services.shares.given_up.of(&group, &topics))
+        }
+        NodeCall::Access(returns) => returns.encode(&access_warnings::here(services)),
         NodeCall::Report(call) => reports::answer(services, call).await?,
     };
-    Some(response.into())
+    Some(response.into_bytes().into())
 }

@@ -108,21 +108,6 @@ pub(crate) struct Stall {
     pub(crate) age_ms: i64,
 }
 
-/// What a node asks another one for the console.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) enum ReportCall {
-    /// For an [`Excerpt`]: its own entries since this time, or else all that it knows.
-    History(Option<i64>),
-    /// For the [`Stall`]s that it knows of.
-    Stalls,
-    /// For what fills its disk, and its traffic.
-    Usage,
-    /// For its [`RackRates`], if it has any. Only from level 19 on.
-    Racks,
-    /// Like `Usage`, and what its replicas have in object storage. From `Protocol::ADMINISTRATION` on.
-    WholeUsage,
-}
-
 /// Entries for another node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Excerpt {
@@ -207,9 +192,10 @@ impl Journal {
         Excerpt { now_ms, samples: samples.cloned().collect(), events: events.cloned().collect() }
     }
 
-    /// The request for what this journal lacks of another node. A sample is added later than its time.
-    pub(crate) fn wanted_from(&self, node: NodeId) -> ReportCall {
-        ReportCall::History(self.copied_ms.get(&node).map(|at_ms| at_ms - 2 * SAMPLE_INTERVAL_MS))
+    /// The time from which this journal may lack entries of another node; `None` before the first copy. A
+    /// sample is added later than its time.
+    pub(crate) fn wanted_from(&self, node: NodeId) -> Option<i64> {
+        self.copied_ms.get(&node).map(|at_ms| at_ms - 2 * SAMPLE_INTERVAL_MS)
     }
 
     /// Adds the entries that another node has sent.
@@ -242,9 +228,9 @@ pub(crate) mod tests {
     fn a_restarted_node_gets_its_past_back_and_then_only_news() {
         let (mut other, mut restarted) = (Journal::default(), Journal::default());
         other.add_samples([sample(1, 0), sample(2, 0), sample(2, 90_000)], 100_000);
-        assert!(matches!(restarted.wanted_from(NodeId(2)), ReportCall::History(None)));
+        assert_eq!(restarted.wanted_from(NodeId(2)), None);
         restarted.copy(NodeId(2), other.excerpt(None, 100_000), 100_000);
-        let ReportCall::History(Some(since_ms)) = restarted.wanted_from(NodeId(2)) else { panic!() };
+        let since_ms = restarted.wanted_from(NodeId(2)).unwrap();
         let news = other.excerpt(Some((NodeId(2), since_ms)), 100_000);
         assert_eq!(news.samples, [sample(2, 90_000)]);
         restarted.copy(NodeId(2), news, 100_000);

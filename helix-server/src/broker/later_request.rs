@@ -1,0 +1,101 @@
+//! The requests on the control lane from [`Protocol::HEALING`] on. The public `LeaderRequest` gets no new
+//! variants, because other programs match all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use helix_raft::{GroupId, Incarnation, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+use super::load::{Detail, DiskLoad};
+use super::returns::Returns;
+use crate::cluster::health::{HealthReport, Impaired};
+use crate::env::clock::Reading;
+use crate::ops::tier_report::{StoreReport, TierReport, TierSample};
+use crate::peers::hello::Protocol;
+use crate::versioned;
+
+/// The version byte of an encoded [`LaterRequest`].
+pub(super) const LATER: u8 = 2;
+
+/// A request to another node. A variant and its response never change, and new variants are appended.
+#[derive(Serialize, Deserialize)]
+pub(super) enum LaterRequest {
+    /// Report the size and the traffic of the node's replicas, and the room on its disk.
+    Load(Detail, Returns<DiskLoad>),
+    /// Report the tiering state of these partitions. Needs `Level::TIERING`.
+    TierReports(BTreeSet<GroupId>, Returns<Vec<(GroupId, TierReport)>>),
+    /// Report the tiering state of the whole node. Needs `Level::TIERING`.
+    TierSample(Returns<TierSample>),
+    /// Report the leader epoch and the log start of those of these partitions that the node leads.
+    LogStarts(Vec<GroupId>, Returns<BTreeMap<GroupId, (i32, i64)>>),
+    /// Report the node's conditions and clock.
+    Health(Returns<(HealthReport, Reading)>),
+    /// Accept the last step of the node's clock.
+    AcceptClock(Returns<()>),
+    /// Report the node's conditions and clock, and what the node sees in object storage.
+    HealthWithStore(Returns<(HealthReport, Reading, Option<StoreReport>)>),
+    /// This process on this disk is stopping. Needs `Level::ISR_SHRINKING`.
+    Stopping(ReplicaId, Incarnation, Returns<()>),
+    /// Report a digest of the leaderships of this disk, as the node knows them.
+    LeadersDigest(ReplicaId, Returns<u64>),
+    /// Name the replicas whose log directory is offline or full.
+    Impaired(Returns<Impaired>),
+    /// Name those of these offline replicas of this disk that may be copied anew, with the size of each.
+    Refill(ReplicaId, Vec<GroupId>, Returns<Vec<(GroupId, u64)>>),
+}
+
+impl LaterRequest {
+    /// The protocol version below which no node knows this request. Such nodes don't get the request.
+    pub(super) const fn since(&self) -> Protocol {
+        match self {
+            Self::Load(..) | Self::TierReports(..) | Self::TierSample(_) | Self::LogStarts(..) => {
+                Protocol::HEALING
+            }
+            Self::Health(_) | Self::AcceptClock(_) => Protocol::CONDITIONS,
+            Self::HealthWithStore(_) | Self::Stopping(..) => Protocol::STORES,
+            Self::LeadersDigest(..) => Protocol::DIGESTS,
+            Self::Impaired(_) | Self::Refill(..) => Protocol::LOG_DIRS,
+        }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        versioned::encode_as(LATER, self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROUP: GroupId = GroupId(7);
+    const DISK: ReplicaId = ReplicaId(9);
+
+    /// Encodes a request, and checks that the serving node can decode it.
+    fn bytes<T>(request: impl FnOnce(Returns<T>) -> LaterRequest) -> Vec<u8> {
+        let bytes = Returns::request(request).encode();
+        assert_eq!(versioned::decode_rest::<LaterRequest>(&bytes[1..]).unwrap().encode(), bytes);
+        bytes
+    }
+
+    #[test]
+    fn later_requests_keep_their_bytes() {
+        assert_eq!(bytes(|it| LaterRequest::Load(Detail::Sizes, it)), [2, 0, 1]);
+        assert_eq!(bytes(|it| LaterRequest::TierReports([GROUP].into(), it)), [2, 1, 1, 7]);
+        assert_eq!(bytes(LaterRequest::TierSample), [2, 2]);
+        assert_eq!(bytes(|it| LaterRequest::LogStarts(vec![GROUP], it)), [2, 3, 1, 7]);
+        assert_eq!(bytes(LaterRequest::Health), [2, 4]);
+        assert_eq!(bytes(LaterRequest::AcceptClock), [2, 5]);
+        assert_eq!(bytes(LaterRequest::HealthWithStore), [2, 6]);
+        assert_eq!(bytes(|it| LaterRequest::Stopping(DISK, Incarnation(3), it)), [2, 7, 9, 3]);
+        assert_eq!(bytes(|it| LaterRequest::LeadersDigest(DISK, it)), [2, 8, 9]);
+        assert_eq!(bytes(LaterRequest::Impaired), [2, 9]);
+        assert_eq!(bytes(|it| LaterRequest::Refill(DISK, vec![GROUP], it)), [2, 10, 9, 1, 7]);
+    }
+
+    #[test]
+    fn a_response_is_a_version_byte_and_its_value() {
+        let request = versioned::decode_rest::<LaterRequest>(&[3, 1, 7]).unwrap();
+        let LaterRequest::LogStarts(_, returns) = request else { panic!("another request") };
+        assert_eq!(returns.encode(&BTreeMap::from([(GROUP, (2, 3))])).into_bytes(), [1, 1, 7, 4, 6]);
+    }
+}

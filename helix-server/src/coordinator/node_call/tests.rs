@@ -1,0 +1,72 @@
+use super::*;
+use crate::partition::batch::Producer;
+
+const GROUP: GroupId = GroupId(7);
+const PRODUCER: Producer = Producer { id: 3, epoch: 1 };
+
+/// Encodes a call, and checks that the serving node can decode it.
+fn bytes<T>(call: impl FnOnce(Returns<T>) -> NodeCall) -> Vec<u8> {
+    let bytes = versioned::encode(&Returns::request(call));
+    assert_eq!(versioned::encode(&versioned::decode::<NodeCall>(&bytes).unwrap()), bytes);
+    bytes
+}
+
+fn name() -> String {
+    "a".to_owned()
+}
+
+fn member() -> Member {
+    Member { topic: name(), partition: 2, group: GROUP }
+}
+
+fn join() -> Join {
+    Join { producer: PRODUCER, members: Vec::new(), adds: true, known_epoch: None }
+}
+
+#[test]
+fn calls_about_transactions_keep_their_bytes() {
+    let marker =
+        Marker { producer: PRODUCER, coordinator_epoch: 2, is_commit: true, number: 5, first_offset: None };
+    assert_eq!(bytes(|it| NodeCall::Join(name(), join(), it)), [1, 0, 1, b'a', 6, 2, 0, 1, 0]);
+    assert_eq!(bytes(|it| NodeCall::End(marker, Vec::new(), it)), [1, 1, 6, 2, 4, 1, 5, 0, 0]);
+    assert_eq!(bytes(|it| NodeCall::MayBeOpen(member(), 3, it)), [1, 2, 1, b'a', 4, 7, 6]);
+    assert_eq!(bytes(NodeCall::Blocking), [1, 3]);
+    assert_eq!(bytes(|it| NodeCall::Ids([3].into(), it)), [1, 4, 1, 6]);
+    assert_eq!(
+        bytes(|it| NodeCall::PassOn(name(), Request::Join(join()), 2, it)),
+        [1, 8, 1, b'a', 1, 6, 2, 0, 1, 0, 4]
+    );
+}
+
+#[test]
+fn calls_about_share_groups_keep_their_bytes() {
+    let load = LeaderCall::Load { leader_epoch: 2, start: None };
+    assert_eq!(
+        bytes(|it| NodeCall::Progress(name(), member(), load, it)),
+        [1, 11, 1, b'a', 1, b'a', 4, 7, 0, 4, 0]
+    );
+    assert_eq!(bytes(|it| NodeCall::DeadLetters(member(), vec![9], it)), [1, 12, 1, b'a', 4, 7, 1, 9]);
+    assert_eq!(bytes(|it| NodeCall::Held(name(), BTreeSet::new(), it)), [1, 13, 1, b'a', 0]);
+    assert_eq!(bytes(|it| NodeCall::FirstFetch(name(), GROUP, None, it)), [1, 15, 1, b'a', 7, 0]);
+    assert_eq!(bytes(|it| NodeCall::GivenUp(name(), BTreeSet::new(), it)), [1, 16, 1, b'a', 0]);
+}
+
+#[test]
+fn calls_about_offsets_schemas_and_access_keep_their_bytes() {
+    let forwarded: Forwarded = versioned::decode_rest(&[1, 0, 0, 0, 9]).unwrap();
+    assert_eq!(bytes(|it| NodeCall::EmptyEnds(vec![GROUP], it)), [1, 5, 1, 7]);
+    assert_eq!(bytes(|it| NodeCall::WrittenAt(vec![(GROUP, 3)], it)), [1, 6, 1, 7, 6]);
+    assert_eq!(bytes(|it| NodeCall::Unread([GROUP].into(), it)), [1, 9, 1, 7]);
+    assert_eq!(bytes(|it| NodeCall::Schemas(forwarded, it)), [1, 10, 1, 0, 0, 0, 9]);
+    assert_eq!(bytes(|it| NodeCall::RecordsEnds(vec![GROUP], it)), [1, 14, 1, 7]);
+    assert_eq!(bytes(NodeCall::Access), [1, 17]);
+}
+
+#[test]
+fn calls_for_reports_keep_their_bytes() {
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::History(Some(3), it))), [1, 7, 0, 1, 6]);
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Stalls(it))), [1, 7, 1]);
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Usage(it))), [1, 7, 2]);
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::Racks(it))), [1, 7, 3]);
+    assert_eq!(bytes(|it| NodeCall::Report(ReportCall::WholeUsage(it))), [1, 7, 4]);
+}
