@@ -1,8 +1,11 @@
-//! Runs the tasks of the data path to completion: one that wakes another also runs it, once its own turn ends.
+//! Runs the tasks of the data path to completion: one that wakes another also runs it, once its own turn
+//! ends.
 //!
 //! A record passes several tasks, each for a few microseconds. Tokio would wake a second thread for many of
 //! these steps, which costs more than they do. Long turns are still left to tokio, so that load spreads over
 //! the cores. So is whatever other tasks or threads wake, such as those of the heartbeats and the WAL.
+
+mod phase;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -19,15 +22,12 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// After a longer turn, the next turn of that task is on its own.
+use self::phase::{AfterTurn, Phase};
+
+/// A task whose turn takes longer than this runs its next turn on its own.
 const SHORT_TURN: Duration = Duration::from_micros(250);
 /// The most turns of woken tasks that follow one turn.
 const MAX_TURNS: usize = 8;
-
-/// The bits of a phase. Whoever leaves only `WOKEN` set schedules the task.
-const WOKEN: u8 = 1;
-const RUNNING: u8 = 2;
-const ENDED: u8 = 4;
 
 thread_local!(static ROUND: RefCell<Round> = RefCell::default());
 
@@ -35,7 +35,7 @@ thread_local!(static ROUND: RefCell<Round> = RefCell::default());
 struct Round {
     /// Tells apart the nodes of a simulation.
     node: usize,
-    /// 0 outside of a round.
+    /// How many more woken tasks may join this round; 0 outside of a round.
     turns_left: usize,
     woken: VecDeque<Arc<Runner>>,
     /// While a [`Gathering`] lasts: the woken tasks that are left to tokio.
@@ -45,9 +45,9 @@ struct Round {
 struct Runner {
     node: usize,
     state: Mutex<State>,
-    phase: AtomicU8,
+    phase: Phase,
     is_quick: AtomicBool,
-    /// Of its own task in tokio.
+    /// Wakes the tokio task that owns this runner.
     own: AtomicWaker,
 }
 
@@ -56,7 +56,8 @@ enum State {
     Ended(std::thread::Result<()>),
 }
 
-/// For a task that is about to take long: those that it wakes in this turn don't wait for it.
+/// Leaves the tasks that the current turn wakes to tokio. A task calls this before long work, so that the
+/// woken tasks don't wait for that work.
 pub(crate) fn release() {
     let woken = ROUND.with_borrow_mut(|round| {
         round.turns_left = 0;
@@ -67,8 +68,8 @@ pub(crate) fn release() {
     }
 }
 
-/// Until it is dropped, the tasks that this thread wakes don't start. Another thread would otherwise take the
-/// first of many messages alone, and spend a round and a system call on it. Never held across an `await`.
+/// A guard that holds back the tasks that this thread wakes. Another thread would otherwise take the first of
+/// many messages alone, and spend a round and a system call on it. Never hold the guard across an `await`.
 pub(crate) struct Gathering(PhantomData<*const ()>);
 
 impl Gathering {
@@ -86,19 +87,13 @@ impl Drop for Gathering {
     }
 }
 
-/// The whole of a task. It ends, panics and is dropped like the future in it.
+/// A task that runs in the relay. The task ends, panics and is dropped like the future that it wraps.
 pub(crate) struct Relayed(Arc<Runner>);
 
 impl Relayed {
     pub(super) fn new(node: usize, task: BoxFuture<'static, ()>) -> Self {
         let (state, own) = (Mutex::new(State::Running(task)), AtomicWaker::new());
-        Self(Arc::new(Runner {
-            node,
-            state,
-            own,
-            phase: AtomicU8::new(WOKEN),
-            is_quick: AtomicBool::new(false),
-        }))
+        Self(Arc::new(Runner { node, state, own, phase: Phase::woken(), is_quick: AtomicBool::new(false) }))
     }
 }
 
@@ -119,7 +114,7 @@ impl Future for Relayed {
             }
         }
         ROUND.with_borrow_mut(|round| round.turns_left = 0);
-        if runner.phase.load(Ordering::Acquire) & ENDED == 0 {
+        if !runner.phase.has_ended() {
             return Poll::Pending;
         }
         match runner.take_state() {
@@ -131,7 +126,7 @@ impl Future for Relayed {
 
 impl Drop for Relayed {
     fn drop(&mut self) {
-        // Its wakers may live on.
+        // Wakers may keep the runner alive, so the future is dropped here.
         drop(self.0.take_state());
     }
 }
@@ -141,25 +136,25 @@ impl Runner {
         std::mem::replace(&mut self.state.lock(), State::Ended(Ok(())))
     }
 
-    /// Polls the task if it is woken, and no other thread does. Returns whether that was quick.
+    /// Polls the task if it is woken and no other thread polls it. Returns `false` after a long turn.
     fn take_turn(self: &Arc<Self>) -> bool {
-        if self.phase.compare_exchange(WOKEN, RUNNING, Ordering::AcqRel, Ordering::Acquire).is_err() {
-            return true;
-        }
-        let begun = Instant::now();
-        let is_pending = self.poll_task();
-        let is_quick = begun.elapsed() < SHORT_TURN;
-        self.is_quick.store(is_quick, Ordering::Relaxed);
-        if !is_pending {
-            self.phase.store(ENDED, Ordering::Release);
-            self.own.wake();
-        } else if self.phase.fetch_and(!RUNNING, Ordering::AcqRel) & WOKEN != 0 {
-            self.schedule();
+        let mut is_quick = true;
+        let after_turn = self.phase.take_turn(|| {
+            let begun = Instant::now();
+            let is_pending = self.poll_task();
+            is_quick = begun.elapsed() < SHORT_TURN;
+            self.is_quick.store(is_quick, Ordering::Relaxed);
+            is_pending
+        });
+        match after_turn {
+            AfterTurn::Nothing => {}
+            AfterTurn::Schedule => self.schedule(),
+            AfterTurn::ReportEnd => self.own.wake(),
         }
         is_quick
     }
 
-    /// Returns whether it is pending.
+    /// Returns whether the task is still pending.
     fn poll_task(self: &Arc<Self>) -> bool {
         let (waker, mut state) = (Waker::from(Arc::clone(self)), self.state.lock());
         let State::Running(task) = &mut *state else { return false };
@@ -193,11 +188,14 @@ impl Wake for Runner {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.phase.fetch_or(WOKEN, Ordering::AcqRel) == 0 {
+        if self.phase.wake() {
             self.schedule();
         }
     }
 }
+
+#[cfg(test)]
+mod loom_tests;
 
 #[cfg(test)]
 mod tests {
