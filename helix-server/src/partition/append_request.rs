@@ -230,11 +230,18 @@ impl AppendOutcome {
     /// [`AppendError::Timeout`].
     pub async fn wait(mut self, timeout: std::time::Duration) -> Vec<AppendResult> {
         if let Ok(results) = tokio::time::timeout(timeout, &mut self.done).await {
-            return results.unwrap_or_default();
+            return received(results.ok());
         }
         self.collector.state.lock().finish();
-        self.done.await.unwrap_or_default()
+        received(self.done.await.ok())
     }
+}
+
+/// The results that an [`AppendOutcome`] has received. The outcome keeps the sender alive, and only
+/// `Collected::finish` takes the sender, to send the results.
+fn received(results: Option<Vec<AppendResult>>) -> Vec<AppendResult> {
+    debug_assert!(results.is_some(), "the collector sends its results before it drops the sender");
+    results.unwrap_or_default()
 }
 
 #[cfg(test)]

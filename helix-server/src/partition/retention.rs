@@ -9,6 +9,7 @@ use helix_wal::{Offset, Payload};
 
 use super::Partition;
 use crate::entry::{Command, EntryTag};
+use crate::invariant::impossible;
 use crate::partition::log_start_request::{DeleteRecordsError, HIGH_WATERMARK, LogStartRequest};
 
 /// The most producers that one entry removes.
@@ -48,7 +49,10 @@ impl Partition {
         while let Some(first) = self.pending_log_starts.front()
             && first.index <= index
         {
-            let Some(first) = self.pending_log_starts.pop_front() else { return };
+            let Some(first) = self.pending_log_starts.pop_front() else {
+                impossible!("a queue with a front has an element to pop");
+                return;
+            };
             // If an entry of another term has taken this position, dropping the request tells the client that
             // another replica leads.
             if first.index == index && first.term == term {
