@@ -208,6 +208,12 @@ impl<P: Payload> MultiRaft<P> {
         self.with_group(id, |group, _| group.hurry_transfer());
     }
 
+    /// The message that asks a follower to campaign at once; `None` unless this replica leads. It is for a
+    /// leader that is about to be removed, and can't wait for a transfer. The caller sends it.
+    pub fn request_to_campaign(&self, id: GroupId, to: ReplicaId) -> Option<Message<P>> {
+        self.slots.get(&id)?.group.request_to_campaign(&self.cx, to)
+    }
+
     /// Tells a leader that a follower is about to give up its log. Its earlier responses no longer count.
     pub fn assume_recovering(&mut self, id: GroupId, follower: ReplicaId) {
         self.with_group(id, |group, _| group.assume_recovering(follower));

@@ -481,6 +481,19 @@ fn commit_index_and_incarnations_are_reported() {
 }
 
 #[test]
+fn only_a_leader_can_ask_a_follower_to_campaign() {
+    let mut cluster = Cluster::new(1, 1 << 20);
+    let group = GroupId(1);
+    let leader = cluster.node(1).status(group).unwrap().leader.unwrap();
+    let successor = ReplicaId(leader.0 % 3 + 1);
+    assert_eq!(cluster.node(successor.0).request_to_campaign(group, leader), None);
+    let request = cluster.node(leader.0).request_to_campaign(group, successor).unwrap();
+    assert_eq!(cluster.node(successor.0).step(request), StepOutcome::Handled);
+    cluster.settle();
+    assert_eq!(cluster.node(successor.0).status(group).unwrap().leader, Some(successor));
+}
+
+#[test]
 fn unknown_groups_are_reported_and_harmless() {
     let mut cluster = Cluster::new(1, 1 << 20);
     let raft = cluster.node(1);

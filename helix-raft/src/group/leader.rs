@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::config::{ProposeError, TransferError};
 use crate::group::leader_state::{LeaderState, Rounds};
 use crate::group::state::Group;
-use crate::message::MessageBody;
+use crate::message::{Message, MessageBody};
 use crate::peers::Context;
 use crate::progress::ProgressState;
 use crate::quorum;
@@ -246,6 +246,10 @@ impl<P: Payload> Group<P> {
         }
         leading.begin_transfer(cx, to);
         Ok(())
+    }
+
+    pub(crate) fn request_to_campaign(&self, cx: &Context, to: ReplicaId) -> Option<Message<P>> {
+        self.leading.is_some().then(|| self.message(cx, to, self.hard.term, MessageBody::TimeoutNow))
     }
 
     pub(crate) fn hurry_transfer(&mut self) {

@@ -243,8 +243,14 @@ impl<P: Payload> Group<P> {
         self.send_in_term(cx, to, self.hard.term, body);
     }
 
-    pub(super) fn send_in_term(&mut self, cx: &Context, to: ReplicaId, term: Term, body: MessageBody<P>) {
-        let message = Message {
+    pub(super) fn message(
+        &self,
+        cx: &Context,
+        to: ReplicaId,
+        term: Term,
+        body: MessageBody<P>,
+    ) -> Message<P> {
+        Message {
             group: self.id,
             from: cx.me(),
             to,
@@ -252,7 +258,11 @@ impl<P: Payload> Group<P> {
             to_incarnation: cx.incarnation_of(to),
             term,
             body,
-        };
+        }
+    }
+
+    pub(super) fn send_in_term(&mut self, cx: &Context, to: ReplicaId, term: Term, body: MessageBody<P>) {
+        let message = self.message(cx, to, term, body);
         if self.hard_persisted.covers(&self.hard) {
             self.out.messages.push(message);
         } else {

@@ -20,7 +20,7 @@ use crate::{versioned, watch};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HealthReport {
     pub(crate) findings: Vec<Finding>,
-    /// It serves clients, and its disk has been prompt just now.
+    /// The node serves clients, and its disk has been prompt just now.
     pub(crate) can_take_over: bool,
     /// The usual waits for its disk, and for its quickest followers.
     pub(crate) disk_latency_ms: u32,
@@ -28,10 +28,10 @@ pub(crate) struct HealthReport {
     pub(crate) traffic: Traffic,
     pub(crate) stalled_for_ms: u64,
     pub(crate) metadata_index: u64,
-    /// It travels beside the rest, from `Protocol::STORES` on.
+    /// The store's report travels beside the rest, from `Protocol::STORES` on.
     #[serde(skip)]
     pub(crate) store: Option<StoreReport>,
-    /// It is requested only if a finding concerns a log directory.
+    /// Other nodes request this list only if a finding concerns a log directory.
     #[serde(skip)]
     pub(crate) impaired: Arc<Impaired>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Impaired {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Traffic {
     pub(crate) bytes: u64,
-    /// Its followers have lagged all that time.
+    /// The node's followers have lagged all that time.
     pub(crate) is_at_limit: bool,
 }
 
@@ -73,15 +73,15 @@ pub(crate) struct NodeHealth {
 pub(crate) struct HealthView {
     pub(crate) own: HealthReport,
     pub(crate) stores: Stores,
-    /// Of the nodes that this one reaches, itself included.
+    /// The health of the nodes that this one reaches, itself included.
     pub(crate) nodes: BTreeMap<ReplicaId, NodeHealth>,
-    /// Of those among them that have any.
+    /// The impaired replicas of each reachable node that has any.
     pub(crate) impaired: BTreeMap<ReplicaId, Arc<Impaired>>,
     pub(crate) findings: Vec<Finding>,
 }
 
 impl HealthView {
-    /// That of its node, or worse because of its log directory.
+    /// A replica has the health of its node, or a worse one because of its log directory.
     pub(crate) fn of_replica(&self, disk: ReplicaId, group: GroupId) -> NodeHealth {
         let node = self.of(disk);
         match self.impaired.get(&disk) {
@@ -108,10 +108,24 @@ impl HealthView {
         self.nodes.get(&disk).copied().unwrap_or_default()
     }
 
+    /// Whether a replica's log directory is offline.
+    pub(crate) fn is_offline(&self, disk: ReplicaId, group: GroupId) -> bool {
+        self.impaired.get(&disk).is_some_and(|it| it.offline.contains(&group))
+    }
+
     /// The nodes that should lead nothing, because another one is fitter.
     pub(crate) fn demoted(&self) -> Vec<ReplicaId> {
-        let best = self.nodes.values().map(|it| it.fitness).min().unwrap_or_default().max(Fitness::Recovered);
-        self.nodes.iter().filter(|(_, it)| it.fitness > best).map(|(disk, _)| *disk).collect()
+        let worst = self.worst_to_lead();
+        self.nodes.iter().filter(|(_, it)| it.fitness > worst).map(|(disk, _)| *disk).collect()
+    }
+
+    pub(crate) fn is_demoted(&self, disk: ReplicaId) -> bool {
+        self.of(disk).fitness > self.worst_to_lead()
+    }
+
+    /// The worst fitness with which a node keeps its leaderships.
+    fn worst_to_lead(&self) -> Fitness {
+        self.nodes.values().map(|it| it.fitness).min().unwrap_or_default().max(Fitness::Recovered)
     }
 }
 
@@ -127,7 +141,7 @@ pub(crate) struct Stalls {
 pub(crate) struct Health {
     view: ArcSwap<HealthView>,
     stalls: watch::Sender<Stalls>,
-    /// The longest that the shards have noted since the last check.
+    /// The longest wait for followers that the shards have noted since the last check.
     replication_wait_ms: AtomicU32,
     is_stray: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
@@ -153,7 +167,7 @@ impl Health {
     }
 
     pub(crate) fn is_offline(&self, disk: ReplicaId, group: GroupId) -> bool {
-        self.view.load().impaired.get(&disk).is_some_and(|it| it.offline.contains(&group))
+        self.view.load().is_offline(disk, group)
     }
 
     pub(crate) fn publish(&self, view: HealthView, stalls: Stalls) {
@@ -165,7 +179,7 @@ impl Health {
         self.stalls.get()
     }
 
-    /// Waits for such a stall.
+    /// Waits for a stall that `is_meant` selects.
     pub(crate) async fn stalled(&self, is_meant: fn(&Stalls) -> bool) {
         let _sender_is_here = self.stalls.subscribe().wait_for(is_meant).await;
     }

@@ -27,7 +27,7 @@ pub(crate) struct NodeLiveness {
 struct Gone {
     since: Instant,
     disconnected: bool,
-    /// It sends no heartbeats.
+    /// The node sends no heartbeats.
     silent: bool,
     /// When another node last said that it reaches this one.
     witnessed: Option<Instant>,

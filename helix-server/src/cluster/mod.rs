@@ -4,6 +4,7 @@ pub(crate) mod call;
 pub(crate) mod health;
 pub(crate) mod leaders;
 mod liveness;
+pub(crate) mod peer_rules;
 pub(crate) mod stores;
 
 use std::collections::BTreeMap;

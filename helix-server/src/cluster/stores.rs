@@ -10,16 +10,16 @@ use helix_raft::{ReplicaId, planted};
 use crate::ids::NodeId;
 use crate::ops::tier_report::StoreReport;
 
-/// Those that a node has listed in its store.
+/// The tokens that a node has listed in its store.
 pub(crate) type Tokens = BTreeSet<(NodeId, u64)>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     pub(crate) is_alive: bool,
-    /// It runs a release without tokens, so this node doesn't wait for its proof.
+    /// The peer runs a release without tokens, so this node doesn't wait for its proof.
     pub(crate) is_older: bool,
-    /// The last one, if there was any.
+    /// The peer's last report, if there was any.
     pub(crate) report: Option<StoreReport>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Stores {
     pub(crate) is_shared: bool,
     /// Why the store has been unusable for a while, and what to do.
     pub(crate) fault: Option<String>,
-    /// That of another node has worked meanwhile, so this one should lead no tiered partition.
+    /// The store of another node has worked meanwhile, so this node should lead no tiered partition.
     pub(crate) hands_over: bool,
 }
 
@@ -47,7 +47,7 @@ impl Peer {
         let sees_own = self.report.as_ref().is_some_and(|it| it.seen.contains(&own));
         match self.token() {
             Some(token) => listed.contains(&(self.node, token)) && (sees_own || !self.is_alive),
-            // It has had this store at some time.
+            // The peer has had this store at some time.
             None => !self.is_alive && listed.iter().any(|(node, _)| *node == self.node),
         }
     }
@@ -72,7 +72,7 @@ impl Stores {
         Self { own, peers, same, is_shared, fault: None, hands_over: false }
     }
 
-    /// Of all nodes, this one included.
+    /// The reports of all nodes, this one included.
     pub(crate) fn reports(&self) -> impl Iterator<Item = &StoreReport> {
         self.peers.values().filter_map(|it| it.report.as_ref()).chain([&self.own])
     }

@@ -5,29 +5,25 @@ use std::sync::Arc;
 use helix_raft::{Durability, GroupId};
 use tracing::{debug, warn};
 
-use super::replica::{Machine, Replica};
+use super::record::Contents;
+use super::replica::Machine;
 use crate::config::WriteDurability;
 use crate::config::topic::TopicConfig;
 use crate::durable::suspect::SuspectLogUpdate;
 use crate::shard::core::Shard;
 use crate::shard::replica::Relaxation;
-use crate::shard::slots::{Opening, Slot};
 
 impl Shard {
     /// Applies a changed configuration of a group's topic, or of the broker.
     pub(super) fn configure(&mut self, group: GroupId, config: &Arc<TopicConfig>) {
-        let machine = match self.replicas.slot_mut(group) {
-            Some(Slot::AwaitsRepair(waiting)) => {
-                if let Opening::Partition(wanted) = &mut waiting.opening {
-                    wanted.config = Arc::clone(config);
-                }
-                return;
-            }
-            Some(Slot::Closed(closed)) => return closed.wanted.config.clone_from(config),
-            Some(Slot::Marking(marking)) => &marking.machine,
-            Some(Slot::Resetting(resetting)) => &resetting.machine,
-            Some(Slot::Open(replica)) => &replica.machine,
-            None => return,
+        let Some(record) = self.replicas.find_mut(group) else { return };
+        if let Some(topic) = &mut record.assignment.topic {
+            topic.config = Arc::clone(config);
+        }
+        let machine = match &record.contents {
+            Contents::Nothing | Contents::Recovered(_) => return,
+            Contents::Prepared(prepared) => &prepared.machine,
+            Contents::Open(replica) => &replica.machine,
         };
         if let Machine::Partition(partition) = machine {
             partition.configure(Arc::clone(config));
@@ -37,7 +33,7 @@ impl Shard {
 
     /// Applies the write durability that the topic of a group configures, or else the node's.
     pub(super) fn apply_durability(&mut self, group: GroupId) {
-        let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) else { return };
+        let Some(partition) = self.replicas.partition(group) else { return };
         let required = match partition.view().config().write_durability {
             None => self.context.required,
             Some(WriteDurability::Fsync) => Durability::Synced,

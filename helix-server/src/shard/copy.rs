@@ -3,7 +3,6 @@
 use helix_wal::SpaceClass;
 
 use super::core::Shard;
-use super::replica::Replica;
 use crate::ids::{GroupId, Index, Term};
 use crate::partition::append_request::{AppendError, AppendReply};
 use crate::partition::copy::{CheckedCopy, copied};
@@ -11,7 +10,7 @@ use crate::partition::copy::{CheckedCopy, copied};
 impl Shard {
     pub(super) fn copy(&mut self, group: GroupId, copy: CheckedCopy, reply: AppendReply) {
         let proposed = self.propose_copy(group, copy);
-        let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) else { return };
+        let Some(partition) = self.replicas.partition(group) else { return };
         match proposed {
             Ok(Some(last)) => partition.copy_proposed(last, reply),
             Ok(None) => reply.send(Ok(copied(partition.view()))),

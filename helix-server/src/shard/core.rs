@@ -1,8 +1,7 @@
 //! The loop of a shard: it takes messages, turns gathered batches into entries, and carries out what the Raft
 //! core returns.
 
-use std::collections::BTreeMap;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -22,6 +21,7 @@ use tracing::error;
 
 use crate::cluster::ClusterLink;
 use crate::cluster::leaders::{LeaderInfo, LeaderTable};
+use crate::cluster::peer_rules::{PeerSnapshot, Reach};
 use crate::config::live::LiveConfig;
 use crate::controller::hosted::HostedIndex;
 use crate::controller::image::ClusterImage;
@@ -33,6 +33,7 @@ use crate::durable::votes::LoadedVotes;
 use crate::entry::Command;
 use crate::env::{Env, Event};
 use crate::ids::NodeId;
+use crate::invariant::impossible;
 use crate::log_dirs::{LogDir, LogDirs};
 use crate::ops::fatal::Fatal;
 use crate::ops::metrics::Metrics;
@@ -47,18 +48,22 @@ use crate::shard::checkpoint_queue::CheckpointQueue;
 use crate::shard::compaction::fill::Fills;
 use crate::shard::early::EarlyMessages;
 use crate::shard::head::{NamedPieces, named_pieces};
+use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
+use crate::shard::pair_state::{Arbitration, Pairs};
+use crate::shard::peer_watch::PeerNews;
 use crate::shard::repair::Repairs;
 use crate::shard::replica::{Machine, PendingCommand, Relaxation, Replica};
-use crate::shard::slots::{Slot, Slots};
+use crate::shard::replicas::Replicas;
 use crate::shard::tails::Tails;
 use crate::shard::throttle::Throttle;
+use crate::shard::work::Work;
 use crate::watch;
 
 /// The interval at which a shard advances the Raft timers and does maintenance.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 const MAX_TICK: Duration = Duration::from_millis(500);
-/// After such a round, the connections get the thread.
+/// After a round that takes this long, the connections get the thread.
 const LONG_ROUND: Duration = Duration::from_millis(10);
 /// Messages taken from the mailbox between two calls of `process_ready`.
 const MESSAGES_PER_ROUND: usize = 1024;
@@ -89,7 +94,7 @@ pub(crate) struct ShardContext {
     pub(crate) applied: watch::Sender<Index>,
     /// Groups whose local log may lack acknowledged entries after a machine crash.
     pub(crate) recovering: Arc<crate::durable::suspect::Recovering>,
-    /// Those of them that may lack synced entries too.
+    /// Recovering groups whose local log may lack synced entries too.
     pub(crate) damaged: crate::durable::suspect::Recovering,
     /// Records in the node's state file which logs are suspect, and which are verified again.
     pub(crate) findings: mpsc::UnboundedSender<SuspectLogUpdate>,
@@ -119,16 +124,17 @@ impl ShardContext {
 pub(crate) struct Shard {
     pub(super) context: ShardContext,
     pub(super) raft: MultiRaft<Command>,
-    pub(super) replicas: Slots,
+    pub(super) replicas: Replicas,
+    pub(super) work: Work,
+    /// The other nodes as of the last tick.
+    pub(super) peers: PeerSnapshot,
+    pub(super) peer_news: PeerNews,
     /// The number of replicas opened so far; gives each replica its generation.
     pub(super) generations: u64,
-    /// What the WAL recovered of groups that the metadata has not requested yet.
+    /// What the WAL has recovered of groups that are not open yet.
     pub(super) recovered: HashMap<GroupId, RecoveredGroup>,
+    /// A replica's pieces outlast its record, until its deletion is durable.
     pub(super) named_pieces: NamedPieces,
-    /// Groups whose last snapshot the WAL has not stored.
-    pub(super) refused_starts: BTreeSet<GroupId>,
-    /// Partitions with batches that are not in an entry yet.
-    pub(super) gathering: BTreeSet<GroupId>,
     pub(super) tails: Tails,
     /// Closed groups that `tails` still lists. They are removed together, in one pass.
     pub(super) without_tail: BTreeSet<GroupId>,
@@ -138,45 +144,25 @@ pub(crate) struct Shard {
     pub(super) uninformed: BTreeSet<NodeId>,
     /// The tick from which a bucket may be woken again.
     pub(super) next_wake: BTreeMap<(ReplicaId, helix_raft::Bucket), u64>,
-    /// Groups whose history may have something to drop.
-    pub(super) untrimmed: BTreeSet<GroupId>,
     /// Messages for replicas that this node does not have yet.
     pub(super) early: EarlyMessages,
     /// Leaderships won and lost that have not been announced yet.
     pub(super) leader_updates: Vec<(GroupId, LeaderInfo)>,
-    /// Groups whose members may differ from those that the metadata assigns.
-    pub(super) reconfiguring: BTreeSet<GroupId>,
     /// The replicas that moves may fill, each up to this size.
     pub(super) copy_permits: Arc<BTreeMap<(GroupId, ReplicaId), u64>>,
-    /// Whether its replicas follow metadata that is newer than this process.
+    /// Whether the shard's replicas follow metadata that is newer than this process.
     pub(super) is_current: bool,
-    /// The learners of moves for which entries are being read, or wait for the throttle.
-    pub(super) throttled: BTreeSet<(GroupId, ReplicaId)>,
-    /// Given-up replicas whose records are being written to files, which they do in turn.
-    pub(super) keeping: BTreeSet<GroupId>,
-    pub(super) keeping_turn: Arc<tokio::sync::Mutex<()>>,
-    /// Term and vote of the replicas that this process has released.
-    pub(super) released: HashMap<GroupId, HardState>,
-    /// Those of sound replicas that are opened again after a move between directories.
-    pub(super) reopening: HashMap<GroupId, HardState>,
-    /// Followers that get their logs again at the pace of moves.
-    pub(super) refilling: BTreeSet<(GroupId, ReplicaId)>,
-    /// As of the last update of the in-sync replicas.
-    pub(super) impaired: BTreeMap<ReplicaId, Arc<crate::cluster::health::Impaired>>,
-    /// The size of `reconfiguring` last reported to the metrics.
+    /// Replicas take turns to save their records in files.
+    pub(super) saving_turn: Arc<tokio::sync::Mutex<()>>,
+    /// The number of reconfiguring groups that the metrics have.
     pub(super) reconfiguring_reported: usize,
-    /// Groups with a new leader, and pairs with new voters, since the in-sync replicas were published.
-    pub(super) newly_led: BTreeSet<GroupId>,
     /// Whether this node may acknowledge unsynced data.
     pub(super) relaxation: Relaxation,
-    /// Groups that have elected this node, and that it doesn't serve yet.
-    pub(super) elected: BTreeSet<GroupId>,
-    /// The nodes with a full disk.
-    pub(super) without_room: Vec<ReplicaId>,
+    /// Set while the node stops, until no group needs this shard.
     pub(super) handing_over: Option<oneshot::Sender<()>>,
     pub(super) ticks: u64,
-    pub(super) pairs: super::pair_state::Pairs,
-    pub(super) arbitration: super::pair_state::Arbitration,
+    pub(super) pairs: Pairs,
+    pub(super) arbitration: Arbitration,
     pub(super) checkpoints: CheckpointQueue,
     /// Set while the shard has slept since it handed entries to the WAL.
     pub(super) nap: Option<Nap>,
@@ -191,41 +177,30 @@ impl Shard {
     ) -> Self {
         Self {
             tails: Tails::new(&context.added_to_tails),
+            peers: PeerSnapshot::new(context.me, Arc::default(), Reach::default()),
             context,
             raft,
-            replicas: Slots::default(),
+            replicas: Replicas::default(),
+            work: Work::default(),
+            peer_news: PeerNews::default(),
             generations: 0,
             named_pieces: named_pieces(&recovered),
-            refused_starts: BTreeSet::new(),
             recovered,
-            gathering: BTreeSet::new(),
-
             without_tail: BTreeSet::new(),
             permits: Vec::new(),
             uninformed: BTreeSet::new(),
             next_wake: BTreeMap::new(),
-            untrimmed: BTreeSet::new(),
             early: EarlyMessages::default(),
             leader_updates: Vec::new(),
-            reconfiguring: BTreeSet::new(),
             copy_permits: Arc::default(),
             is_current: false,
-            throttled: BTreeSet::new(),
-            keeping: BTreeSet::new(),
-            keeping_turn: Arc::default(),
-            released: HashMap::new(),
-            reopening: HashMap::new(),
-            refilling: BTreeSet::new(),
-            impaired: BTreeMap::new(),
-            newly_led: BTreeSet::new(),
+            saving_turn: Arc::default(),
             reconfiguring_reported: 0,
             relaxation: Relaxation::default(),
-            elected: BTreeSet::new(),
-            without_room: Vec::new(),
             handing_over: None,
             ticks: 0,
-            pairs: Default::default(),
-            arbitration: Default::default(),
+            pairs: Pairs::default(),
+            arbitration: Arbitration::default(),
             checkpoints: CheckpointQueue::default(),
             nap: None,
         }
@@ -309,7 +284,7 @@ impl Shard {
             }
             ShardMessage::AppendFailed { group } => self.guarded(group, |it| it.raft.append_failed(group)),
             ShardMessage::EntriesRead { group, to, from, prev_term, entries } => {
-                self.throttled.remove(&(group, to));
+                self.end_throttled_read(group, to);
                 self.guarded(group, |shard| shard.raft.entries_read(group, to, from, prev_term, entries));
             }
             ShardMessage::CommittedRead { group, generation, range, entries } => {
@@ -368,15 +343,8 @@ impl Shard {
             ShardMessage::Pair(message) => self.on_pair_message(message),
             ShardMessage::Producers { group, reply } => drop(reply.send(self.producers(group))),
             ShardMessage::HandOver { done } => self.hand_over(done),
-            // Unreachable: the loop handles it.
-            ShardMessage::Stop { done } => self.stop(done),
+            ShardMessage::Stop { .. } => impossible!("the loop has not handled a stop"),
         }
-    }
-
-    fn on_liveness(&mut self, replica: ReplicaId, liveness: helix_raft::Liveness) {
-        self.raft.peer_liveness(replica, liveness);
-        self.note_reach(replica, liveness.round_trip);
-        self.publish_status(Vec::new());
     }
 
     fn on_move_message(&mut self, message: MoveMessage) {
@@ -404,7 +372,7 @@ impl Shard {
     pub(super) fn step(&mut self, message: Message<Command>) {
         let (group, kind) = (message.group, message.body.name());
         tracing::trace!(%group, kind, from = %message.from, term = %message.term, "message from a peer");
-        if self.replicas.is_yet_to_open(group) {
+        if self.replicas.state(group).is_yet_to_open() {
             return self.early.keep(self.ticks, message);
         }
         if !self.may_overwrite(group, message.term) || !self.has_room_for(&message) {
@@ -421,9 +389,9 @@ impl Shard {
         let group = request.group;
         self.guarded(group, |shard| {
             // Without a replica the request is dropped, which tells the client that another node leads.
-            if let Some(partition) = shard.replicas.get_mut(group).and_then(Replica::partition) {
+            if let Some(partition) = shard.replicas.partition(group) {
                 partition.gather(request, Instant::now());
-                shard.gathering.insert(group);
+                shard.work.gathering.insert(group);
             }
         });
     }
@@ -432,9 +400,11 @@ impl Shard {
         let group = crate::controller::commands::METADATA_GROUP;
         self.guarded(group, |shard| {
             let Some(replica) = shard.replicas.get_mut(group) else { return };
-            let Machine::Metadata(metadata) = &replica.machine else { return };
+            let Machine::Metadata(metadata) = &replica.machine else {
+                return impossible!("the metadata group has the state of a partition");
+            };
             if !replica.leads() {
-                // Before that, this replica does not know every committed command, so it can't judge this one.
+                // Only a serving leader knows every committed command, and can judge this one.
                 // Dropping the reply makes the caller retry.
                 return;
             }
@@ -470,7 +440,7 @@ impl Shard {
     fn flush_gathered(&mut self) -> Option<Instant> {
         let mut next: Option<Instant> = None;
         let now = Instant::now();
-        for group in std::mem::take(&mut self.gathering) {
+        for group in std::mem::take(&mut self.work.gathering) {
             self.guarded(group, |shard| {
                 if shard.poll_gathered(group, now) == Gather::Flush {
                     shard.flush(group, now);
@@ -482,23 +452,23 @@ impl Shard {
                     Gather::Flush => now,
                 };
                 next = Some(next.map_or(due, |n| n.min(due)));
-                shard.gathering.insert(group);
+                shard.work.gathering.insert(group);
             });
         }
         next
     }
 
     fn poll_gathered(&mut self, group: GroupId, now: Instant) -> Gather {
-        let partition = self.replicas.get_mut(group).and_then(Replica::partition);
+        let partition = self.replicas.partition(group);
         partition.map_or(Gather::Empty, |partition| partition.poll(now))
     }
 
     /// Makes one entry of a partition's gathered batches and proposes it.
     fn flush(&mut self, group: GroupId, now: Instant) {
-        let others_lack_space = self.needs_full_disk(group) && self.without_room != [self.context.me];
-        let Some(replica) = self.replicas.get_mut(group) else { return };
-
-        let Some(partition) = replica.partition() else { return };
+        let others_lack_space = self.peers.has_full_disks_elsewhere() && self.needs_full_disk(group);
+        let Some(partition) = self.replicas.partition(group) else {
+            return impossible!("group {group} has batches, but no open partition");
+        };
         let max_bytes = self.context.config.get().max_entry_bytes();
         let lacks_space = |class| self.context.dir(group).wal.check_space(max_bytes, class).is_err();
         if lacks_space(SpaceClass::Normal) || others_lack_space {
@@ -523,16 +493,25 @@ impl Shard {
         }
         // Only a node that knows of the promotion lets a batch get here.
         self.seal(group);
-        let Some(replica) = self.replicas.get_mut(group) else { return };
-        let (index, next_offset) = (replica.track.last_index().next(), replica.track.next_offset());
-        let Some(partition) = replica.partition() else { return };
+        self.propose_gathered(group, term, now);
+    }
+
+    fn propose_gathered(&mut self, group: GroupId, term: Term, now: Instant) {
+        let Some(Replica { track, machine: Machine::Partition(partition), .. }) =
+            self.replicas.get_mut(group)
+        else {
+            return impossible!("group {group} has batches, but no open partition");
+        };
+        let (index, next_offset) = (track.last_index().next(), track.next_offset());
         let Some(prepared) = partition.prepare(index, term, next_offset, now) else { return };
         let batches = prepared.batches;
         let (command, waiting) = prepared.into_parts();
         let command = command.appended_at(self.context.env.stamp_ms());
         self.context.metrics.entry_proposed(command.payload.len(), batches);
         let proposed = self.propose(group, command);
-        let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) else { return };
+        let Some(partition) = self.replicas.partition(group) else {
+            return impossible!("a proposal has closed group {group}");
+        };
         match proposed {
             Ok(at) => {
                 assert_eq!(
@@ -573,7 +552,7 @@ impl Shard {
             self.guarded(group, |shard| {
                 shard.context.env.show(group, &Event::Stored { index, term, durability });
                 shard.raft.appended(group, index, term, durability);
-                if let Some(partition) = shard.replicas.get_mut(group).and_then(Replica::partition) {
+                if let Some(partition) = shard.replicas.partition(group) {
                     partition.stored(index, term);
                 }
             });
@@ -590,36 +569,30 @@ impl Shard {
         }
     }
 
-    /// Takes a group out of service on this node. Its other replicas continue without this one.
+    /// Takes a group out of service on this node, after an error that an offline directory may have caused.
+    /// Its other replicas continue without this one.
     pub(super) fn fail_group(&mut self, group: GroupId, reason: &str) {
         if self.context.dirs.is_offline(group) && self.replicas.contains(group) {
-            return self.take_offline(group);
-        }
-        self.context.env.show(group, &Event::Failed(reason));
-        error!(%group, reason, "this replica is out of service until the node restarts");
-        self.remove_replica(group);
-        if group == crate::controller::commands::METADATA_GROUP {
-            self.context.fatal.report(format!("the metadata group failed: {reason}"));
+            self.take_offline(group);
+        } else {
+            self.put_out_of_service(group, reason);
         }
     }
 
-    /// Removes a group from this shard. Returns its replica if it was in service.
-    pub(super) fn remove_replica(&mut self, group: GroupId) -> Option<Replica> {
-        self.raft.remove_group(group);
-        self.gathering.remove(&group);
-        self.elected.remove(&group);
-        self.context.partitions.remove(group);
-        self.without_tail.insert(group);
-        let Some(Slot::Open(mut replica)) = self.replicas.remove(group) else { return None };
-        replica.stop_serving(replica.applied_term);
-        Some(*replica)
+    pub(super) fn put_out_of_service(&mut self, group: GroupId, reason: &str) {
+        self.context.env.show(group, &Event::Failed(reason));
+        error!(%group, reason, "this replica is out of service until the node restarts");
+        self.change_state(group, ReplicaEvent::Failed);
+        if group == crate::controller::commands::METADATA_GROUP {
+            self.context.fatal.report(format!("the metadata group failed: {reason}"));
+        }
     }
 
     fn on_tick(&mut self) {
         self.raft.tick();
         self.ticks += 1;
         self.early.expire(self.ticks);
-
+        self.observe_peers();
         self.maintain();
     }
 }

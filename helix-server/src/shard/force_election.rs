@@ -6,8 +6,9 @@ use tracing::warn;
 use crate::controller::takeover_rules::Standing;
 use crate::ops::force_election::{Forced, ReplicaState};
 use crate::shard::core::Shard;
+use crate::shard::life_cycle::State;
 use crate::shard::mailbox::{ReplicaStatus, StatusRequest};
-use crate::shard::slots::Slot;
+use crate::shard::record::ReplicaRecord;
 
 impl Shard {
     pub(super) fn report_status(&mut self, request: StatusRequest) {
@@ -67,13 +68,13 @@ impl Shard {
 
     /// The status of replicas that are out of service. Another node may lead their groups.
     fn out_of_service(&self, force: bool) -> Vec<ReplicaStatus> {
-        let status = |(group, slot): (GroupId, &Slot)| {
-            let replica = match slot {
-                Slot::Open(_) => return None,
-                Slot::AwaitsRepair(_) | Slot::Marking(_) | Slot::Closed(_) => ReplicaState::AwaitsRepair,
-                Slot::Resetting(_) => ReplicaState::BeginsAnew,
+        let status = |(group, record): (GroupId, &ReplicaRecord)| {
+            let replica = match record.state {
+                State::Open => return None,
+                State::Resetting(_) => ReplicaState::BeginsAnew,
+                _ => ReplicaState::AwaitsRepair,
             };
-            let voters = slot.target_replicas().len();
+            let voters = record.assignment.target_replicas.len();
             let leader = self.context.leaders.get(group).and_then(|info| info.leader);
             let refused = || {
                 let advice = match self.context.dirs.is_offline(group) {
@@ -94,6 +95,6 @@ impl Shard {
                 forced,
             })
         };
-        self.replicas.slots().filter_map(status).collect()
+        self.replicas.hosted().filter_map(status).collect()
     }
 }

@@ -11,10 +11,11 @@ use tokio::sync::oneshot;
 use super::checkpoint::{GroupCheckpoint, checkpoint_record, snapshot_with_head, stored_head};
 use super::core::Shard;
 use super::entries::snapshot_record;
+use super::life_cycle::ReplicaEvent;
 use super::mailbox::ClosedReplica;
-use super::slots::ClosedFor;
 use crate::durable::directories::DirChange;
 use crate::entry::ToWal;
+use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::{Head, PieceId};
 use crate::partition::view::PartitionView;
@@ -27,7 +28,7 @@ pub(crate) fn bare_snapshot(group: GroupId, (index, term, offset): (Index, Term,
 }
 
 impl Shard {
-    /// Dropping `reply` says that the replica is not ready, and stays open.
+    /// Closes a replica for the end of its move. Dropping `reply` says that the replica is not ready, and stays open.
     pub(super) fn close_for_move(
         &mut self,
         view: &Arc<PartitionView>,
@@ -37,8 +38,10 @@ impl Shard {
         self.process_ready();
         let (group, fatal) = (view.group, self.context.fatal.clone());
         let Some(states) = self.states_to_move(view, copies) else { return };
-        let Some((wanted, Some(hard_state))) = self.close(group) else { return };
-        self.replicas.close(wanted, Some(hard_state), ClosedFor::Move);
+        self.change_state(group, ReplicaEvent::CopyCaughtUp);
+        let Some(hard_state) = self.replicas.record(group).hard_state else {
+            return impossible!("group {group} was open without a term and vote");
+        };
         let pieces = self.named_pieces.get(&group).cloned().unwrap_or_default();
         // A replica opens with a term and vote that are on disk.
         self.context.votes.persist(group, hard_state, move |stored| match stored {
@@ -59,7 +62,7 @@ impl Shard {
         let is_settled = !status.recovering
             && self.handing_over.is_none()
             && (start.max(Index(1))..=status.stored_index).contains(&applied)
-            && !self.refused_starts.contains(&group)
+            && !self.work.refused_starts.contains(&group)
             && self.context.dirs.wal(view).bounds(group.to_wal())?.start_index == start.to_wal();
         let (mut copied, term) =
             (Head::clone(&head), self.raft.term_at(group, applied).filter(|_| is_settled)?.to_wal());
@@ -82,6 +85,7 @@ impl Shard {
         )
     }
 
+    /// Opens a replica again in the directory with this number, which has its whole log and this `state`.
     pub(super) fn reopen(
         &mut self,
         group: GroupId,
@@ -91,12 +95,13 @@ impl Shard {
     ) {
         let dir = Arc::clone(&self.context.dirs.all()[number]);
         let Some(bounds) = dir.wal.bounds(group.to_wal()) else { return };
-        let Some(closed) = self.replicas.take_closed(group, ClosedFor::Move) else { return };
+        if !self.change_state(group, ReplicaEvent::CopyEnded) {
+            return;
+        }
         let mut state = state.into_iter().map(|record| StoredRecord { record, lsn: Lsn(0) });
         let log = RecoveredGroup { bounds, checkpoint: state.next_back(), snapshot: state.next() };
         self.name_pieces(group, &stored_head(&log).unwrap_or_default());
         self.recovered.insert(group, log);
-        self.replicas.close(closed.wanted, closed.hard_state, ClosedFor::Assignment);
         if self.context.dir(group).number == number {
             self.on_recorded(group, number);
         } else {

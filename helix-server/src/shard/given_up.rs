@@ -11,6 +11,7 @@ use super::given_up_file::GivenUpFile;
 use super::mailbox::{MoveMessage, ShardMessage};
 use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
+use crate::invariant::impossible;
 use crate::partition::head::PieceId;
 use crate::partition::reader::salvage::Salvage;
 
@@ -30,7 +31,8 @@ impl Shard {
             self.on_kept(group, term);
             return true;
         }
-        if self.has_current_metadata() && self.keeping.insert(group) {
+        if self.has_current_metadata() && !self.replicas.record(group).is_being_saved {
+            self.replicas.record_mut(group).is_being_saved = true;
             self.keep(group, self.given_up_file(group), MoveMessage::Kept(group, term));
         }
         false
@@ -38,7 +40,10 @@ impl Shard {
 
     /// A takeover that was not forced has every committed entry. The metadata knows only the last one.
     fn may_be_given_up(&self, group: GroupId, term: Term) -> bool {
-        let Some(status) = self.raft.status(group) else { return false };
+        let Some(status) = self.raft.status(group) else {
+            impossible!("Raft lacks the open group {group}");
+            return false;
+        };
         let last = self.raft.term_at(group, status.last_index).unwrap_or_default();
         let is_only_one = !is_takeover_between(Term(last.0 + TAKEOVER_TERMS), term);
         let takeover = self.context.image.load().takeovers().of(group).filter(|it| it.term > last);
@@ -52,7 +57,7 @@ impl Shard {
 
     /// Sends `done` to the shard once the file is written.
     pub(super) fn keep(&self, group: GroupId, file: GivenUpFile, done: MoveMessage) {
-        let (file, turn) = (Arc::new(file), Arc::clone(&self.keeping_turn));
+        let (file, turn) = (Arc::new(file), Arc::clone(&self.saving_turn));
         let (env, shards) = (self.context.env.clone(), self.context.shards.clone());
         self.context.env.spawn(async move {
             loop {
@@ -67,8 +72,12 @@ impl Shard {
     }
 
     pub(super) fn on_kept(&mut self, group: GroupId, term: Term) {
-        self.keeping.remove(&group);
-        self.replicas.get_mut(group).into_iter().for_each(|replica| replica.kept_for = term);
+        // The topic may have been deleted meanwhile.
+        let Some(record) = self.replicas.find_mut(group) else { return };
+        record.is_being_saved = false;
+        if let Some(replica) = record.replica_mut() {
+            replica.kept_for = term;
+        }
     }
 
     /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be the

@@ -10,6 +10,7 @@ use helix_wal::{Offset, RecoveredGroup, Wal};
 
 use crate::entry::Command;
 use crate::env::Event;
+use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
 use crate::partition::head::{Head, Piece, PieceId};
 use crate::partition::reader::head::is_complete;
@@ -58,7 +59,7 @@ pub(super) fn opened_head(recovered: &RecoveredGroup, state: &PartitionCheckpoin
 impl Shard {
     pub(super) fn on_head_message(&mut self, group: GroupId, message: HeadMessage) {
         match message {
-            HeadMessage::StartRefused => _ = self.refused_starts.insert(group),
+            HeadMessage::StartRefused => _ = self.work.refused_starts.insert(group),
             HeadMessage::GroupDeleted { obsolete } => self.delete_obsolete(group, &obsolete),
             HeadMessage::Allow { end } => self.guarded(group, |shard| shard.allow_up_to(group, end)),
             HeadMessage::Change { new, first_kept, reply } => {
@@ -107,7 +108,8 @@ impl Shard {
         };
         let Some(state) = (is_partition && !has_entries).then(state).flatten() else { return Some(message) };
         let is_installing = self.replicas.get(group).is_some_and(|it| it.starts_after > it.applied());
-        let is_outdated = self.replicas.get(group).is_some_and(|it| message.term < it.hard_state.term);
+        let hard_state = self.replicas.find(group).and_then(|record| record.hard_state);
+        let is_outdated = hard_state.is_some_and(|own| message.term < own.term);
         if !is_installing && !is_outdated {
             let is_move =
                 self.context.image.load().moves().of(group).is_some_and(|it| it.adds(self.context.me));
@@ -160,9 +162,13 @@ impl Shard {
     /// Gives the Raft core the snapshot whose head is here now. Returns whether it has accepted it.
     fn install_filled(&mut self, message: Message<Command>, head: Head) -> bool {
         let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
+            impossible!("a message without a snapshot was held for its head");
             return false;
         };
-        let Some(replica) = self.replicas.get_mut(group) else { return false };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            impossible!("group {group} has a view, but is not open");
+            return false;
+        };
         replica.filled = Some((snapshot.index, head));
         self.raft.step(message);
         self.process_ready();

@@ -13,6 +13,7 @@ use super::entries::snapshot_record;
 use super::mailbox::ShardMessage;
 use super::replica::Machine;
 use crate::controller::commands::METADATA_GROUP;
+use crate::invariant::impossible;
 use crate::levels::Level;
 use crate::partition::head::Head;
 
@@ -25,7 +26,7 @@ const MAX_BARE_ENTRIES: u64 = 64;
 
 impl Shard {
     pub(super) fn trim_history(&mut self) {
-        let groups = std::mem::take(&mut self.untrimmed);
+        let groups = std::mem::take(&mut self.work.untrimmed);
         if self.context.image.load().levels().helix() < Level::HISTORY {
             return;
         }
@@ -47,7 +48,9 @@ impl Shard {
             }
             Machine::Metadata(_) => return,
         };
-        self.untrimmed.extend(view.marker_windows().expire().then_some(group));
+        if view.marker_windows().expire() {
+            self.work.untrimmed.insert(group);
+        }
         // Compaction drops aborted transactions with their records.
         if !view.config().compacts {
             view.transactions().unlist_aborted((segment_bytes / SEGMENT_BYTES_PER_ABORT) as usize);
@@ -89,7 +92,9 @@ impl Shard {
         else {
             return;
         };
-        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            return impossible!("taking a snapshot has closed the metadata group");
+        };
         (replica.starts_after, replica.checkpointed) = (index, index);
         // No entries are left to rebuild the image from, so it is stored twice.
         let records = vec![snapshot_record(group, &snapshot), checkpoint_record(group, replica, &checkpoint)];

@@ -7,6 +7,7 @@ use tracing::{debug, info};
 use super::replica::Machine;
 use crate::cluster::leaders::{self, LeaderInfo};
 use crate::env::Event;
+use crate::invariant::impossible;
 use crate::partition::view::Leadership;
 use crate::shard::core::{Shard, TICK};
 
@@ -28,12 +29,13 @@ impl Shard {
             partition.view().set_following(follows);
         }
         if change.role == Role::Leader {
-            self.elected.insert(group);
+            self.replicas.elected.insert(group);
             return;
         }
-        self.elected.remove(&group);
         replica.stop_serving(change.term);
-        if let Some(term) = replica.announced.take() {
+        let announced = replica.announced.take();
+        self.replicas.elected.remove(&group);
+        if let Some(term) = announced {
             self.context.metrics.leadership_lost();
             self.replicas.set_led(group, false);
             self.leader_updates.push((group, LeaderInfo { leader: None, term, in_sync: Vec::new() }));
@@ -45,11 +47,13 @@ impl Shard {
     pub(super) fn on_leader_ready(&mut self, group: GroupId) {
         let Some(status) = self.raft.status(group) else { return };
         let in_sync = self.in_sync(group, &status);
-        self.elected.remove(&group);
-        self.newly_led.insert(group);
+        self.replicas.elected.remove(&group);
+        self.work.newly_led.insert(group);
         self.aim_anew(group);
         self.show_in_sync(group, &status, in_sync.len());
-        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            return impossible!("Raft has group {group}, which is not open");
+        };
         if !replica.leads() {
             self.context.metrics.leadership_won();
         }
@@ -70,14 +74,15 @@ impl Shard {
     /// Updates the in-sync replicas, and which leaders are heard: for these groups, and for all that have
     /// been active.
     pub(super) fn publish_status(&mut self, mut groups: Vec<GroupId>) {
-        groups.extend(self.raft.take_touched().into_iter().chain(std::mem::take(&mut self.newly_led)));
+        groups.extend(self.raft.take_touched().into_iter().chain(std::mem::take(&mut self.work.newly_led)));
         groups.sort_unstable();
         groups.dedup();
         self.publish_in_sync(&groups);
         self.publish_following(&groups);
         self.arbitration.unchecked.extend(groups.iter().filter(|it| self.pairs.enabled.contains_key(it)));
-        self.untrimmed.extend(groups);
-        self.elected
+        self.work.untrimmed.extend(groups);
+        self.replicas
+            .elected
             .iter()
             .filter_map(|group| self.raft.status(*group))
             .for_each(|status| self.note_replication_wait(&status));
@@ -86,7 +91,7 @@ impl Shard {
     /// Updates the in-sync replicas of groups that this node has just started to lead. By now all reachable
     /// followers have responded.
     pub(super) fn publish_newly_led(&mut self) {
-        let groups: Vec<GroupId> = std::mem::take(&mut self.newly_led).into_iter().collect();
+        let groups: Vec<GroupId> = std::mem::take(&mut self.work.newly_led).into_iter().collect();
         self.publish_in_sync(&groups);
     }
 
@@ -96,7 +101,10 @@ impl Shard {
             let Some(term) = self.replicas.get(group).and_then(|replica| replica.announced) else {
                 continue;
             };
-            let Some(status) = self.raft.status(group) else { continue };
+            let Some(status) = self.raft.status(group) else {
+                impossible!("Raft lacks the open group {group}");
+                continue;
+            };
             self.note_replication_wait(&status);
             let in_sync = self.in_sync(group, &status);
             self.show_in_sync(group, &status, in_sync.len());
@@ -108,14 +116,13 @@ impl Shard {
         self.announce(updates);
     }
 
-    /// Replicas that a move adds are not missing.
+    /// Shows a partition how many of its replicas are in sync. Those that a move adds are not missing.
     fn show_in_sync(&mut self, group: GroupId, status: &Status, in_sync: usize) {
         let needs_partner =
             status.membership.lone_voter().is_some() && !self.pairs.enabled.contains_key(&group);
-        let Some(replica) = self.replicas.get_mut(group) else { return };
         let before = self.context.image.load().moves().of(group).map_or(usize::MAX, |one| one.before.len());
-        let replicas = replica.target_replicas.len().min(before);
-        if let Some(partition) = replica.partition() {
+        let replicas = self.replicas.targets(group).len().min(before);
+        if let Some(partition) = self.replicas.partition(group) {
             partition.view().set_quorum_contact(status.quorum_contact, in_sync as u32);
             partition.view().set_replicas(replicas);
             partition.view().set_needs_partner(needs_partner);
@@ -125,7 +132,7 @@ impl Shard {
     /// Publishes whether these replicas hear a leader.
     fn publish_following(&mut self, groups: &[GroupId]) {
         for &group in groups {
-            if let Some(partition) = self.replicas.get_mut(group).and_then(|it| it.partition()) {
+            if let Some(partition) = self.replicas.partition(group) {
                 partition.view().set_following(self.raft.follows(group));
             }
         }
@@ -165,7 +172,7 @@ impl Shard {
             let info = self.context.leaders.get(group)?;
             (info.leader == Some(self.context.me)).then_some((group, info))
         };
-        // They may have missed a resignation too.
+        // The nodes may have missed a resignation too.
         let vacant =
             self.context.leaders.with_leader(None).into_iter().filter(|it| self.replicas.contains(it.0));
         let led = Vec::from_iter(self.replicas.led().into_iter().filter_map(info_of).chain(vacant));
@@ -178,7 +185,7 @@ impl Shard {
     /// has caught up, and leaves it when it is unreachable or has lagged for too long. A new leader continues
     /// with the ISR of the previous one.
     pub(super) fn in_sync(&self, group: GroupId, status: &Status) -> Vec<ReplicaId> {
-        let limit = u128::from(self.context.config.get().replica_lag_time_max_ms) / TICK.as_millis();
+        let max_lag_ticks = self.max_lag_ticks();
         let before = self.context.leaders.get(group).map(|info| info.in_sync);
         // All replicas are in sync while a partition has no records.
         let is_new = || self.replicas.get(group).is_some_and(|replica| replica.track.next_offset().0 == 0);
@@ -189,12 +196,16 @@ impl Shard {
         let followers = status
             .progress
             .iter()
-            .filter(|p| p.heard && !p.recovering && u128::from(p.lagging_ticks) <= limit)
+            .filter(|p| self.peers.stays_in_sync(group, p, max_lag_ticks))
             .filter(|p| p.caught_up.unwrap_or_else(|| was_in_sync(p.replica)))
             .filter(|p| status.membership.is_voter(p.replica))
-            .filter(|p| !self.context.cluster.health().is_offline(p.replica, group))
             .map(|p| p.replica);
         std::iter::once(self.context.me).chain(followers).collect()
+    }
+
+    /// `replica.lag.time.max.ms` in ticks.
+    pub(super) fn max_lag_ticks(&self) -> u64 {
+        self.context.config.get().replica_lag_time_max_ms / TICK.as_millis() as u64
     }
 
     /// Publishes the digests of this shard's leaderships for the heartbeats.

@@ -5,6 +5,7 @@ use helix_wal::{Durability, Offset};
 use tracing::{debug, warn};
 
 use crate::env::Event;
+use crate::invariant::impossible;
 use crate::partition::head::{Head, PieceId};
 use crate::partition::reader::limits;
 use crate::shard::checkpoint::{checkpoint_record, snapshot_with_head};
@@ -48,7 +49,9 @@ impl Shard {
         else {
             return;
         };
-        let Some(view) = self.context.partitions.get(group) else { return };
+        let Some(view) = self.context.partitions.get(group) else {
+            return impossible!("the open partition {group} has no view");
+        };
         let (index, head) = (first_kept.prev(), view.head());
         // A snapshot from the leader, or a later search, may have moved the start further in the meantime.
         if index > replica.starts_after || head.starting_at(view.log_start()) != *head {
@@ -59,7 +62,7 @@ impl Shard {
 
     /// Writes again the snapshots with heads or segments that the WAL has refused, usually on a full disk.
     pub(super) fn write_refused_starts(&mut self) {
-        for group in std::mem::take(&mut self.refused_starts) {
+        for group in std::mem::take(&mut self.work.refused_starts) {
             if let Some(view) = self.context.partitions.get(group) {
                 self.guarded(group, |shard| _ = shard.write_start(group, Default::default(), &view.head()));
             }
@@ -88,7 +91,10 @@ impl Shard {
         let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
         let Some(checkpoint) = self.checkpoint_of(group) else { return false };
         let obsolete = self.name_pieces(group, &head);
-        let Some(replica) = self.replicas.get_mut(group) else { return false };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            impossible!("taking a snapshot has closed group {group}");
+            return false;
+        };
         let is_same_start = replica.starts_after == index;
         (replica.starts_after, replica.start_offset) = (index, offset);
         replica.checkpointed = replica.applied();
@@ -103,7 +109,7 @@ impl Shard {
         view.set_head(head);
         if !obsolete.is_empty() && planted("pieces-go-first") {
             self.delete_obsolete(group, &obsolete);
-            self.refused_starts.insert(group);
+            self.work.refused_starts.insert(group);
             return true;
         }
         let shards = self.context.shards.clone();

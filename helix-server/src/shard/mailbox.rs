@@ -168,17 +168,17 @@ pub(crate) enum ShardMessage {
 /// What a shard is told about moves. It ignores the groups of other shards.
 #[derive(Debug)]
 pub(crate) enum MoveMessage {
-    /// List the groups that it leads and that are changing their members.
+    /// List the groups that the shard leads and that are changing their members.
     ListChanging(oneshot::Sender<Vec<Changing>>),
     /// The node's image has been current at some moment of these terms.
     ImageConfirmed(Arc<[(GroupId, Term)]>),
     /// The replicas that moves may fill, each up to this size.
     Room(Arc<BTreeMap<(GroupId, ReplicaId), u64>>),
-    /// It has been sent the configurations and targets of metadata that is newer than this process.
+    /// The shard has been sent the configurations and targets of metadata that is newer than this process.
     Current,
     /// The records of a given-up replica are safe from leaders up to this term.
     Kept(GroupId, Term),
-    /// Those of a replica that is being reset are safe.
+    /// The records of a replica that is being reset are safe in a file.
     KeptBeforeReset(GroupId),
     /// List the replicas that may be the last ones of their partitions.
     ListSole(oneshot::Sender<Vec<GivenUpFile>>),
@@ -213,15 +213,15 @@ pub(crate) enum DirMessage {
         copies: BTreeMap<PieceId, PieceId>,
         reply: oneshot::Sender<ClosedReplica>,
     },
-    /// Open it again in this directory, which has its whole log and this state, synced.
+    /// Open a closed replica again in this directory, which has its whole log and this state, synced.
     Reopen(GroupId, usize, Vec<helix_wal::Record>, oneshot::Sender<()>),
 }
 
 #[derive(Debug)]
 pub(crate) struct ClosedReplica {
-    /// Its snapshot, if it has one, and its checkpoint: for the source, and for the target.
+    /// The replica's snapshot, if it has one, and its checkpoint: for the source, and for the target.
     pub(crate) states: [Vec<helix_wal::Record>; 2],
-    /// Those of the source.
+    /// The pieces in the source directory.
     pub(crate) pieces: BTreeSet<PieceId>,
 }
 

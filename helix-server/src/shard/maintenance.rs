@@ -14,6 +14,7 @@ use crate::durable::directories::DirChange;
 use crate::entry::{Command, ToRaft, ToWal};
 use crate::env::Event;
 use crate::ids::Offset;
+use crate::invariant::impossible;
 use crate::partition::head::Head;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::reader::limits;
@@ -23,20 +24,21 @@ use crate::shard::checkpoint::checkpoint_record;
 use crate::shard::checkpoint_queue::CHECKPOINT_PARTS;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::entries::delete_record;
+use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::{HeadMessage, ShardMessage};
 use crate::shard::members::RECONCILE_TICKS;
 use crate::shard::replica::Replica;
 
 /// Ticks between two updates of the in-sync replicas.
 const STATUS_TICKS: u64 = 1000 / TICK.as_millis() as u64;
-/// Idle replicas get such an update in turn, so many at a time.
+/// Idle replicas update their in-sync replicas in turn, so many at a time.
 const IDLE_PER_STATUS: usize = 100;
 /// Ticks between two looks for producers and leaders to forget.
 const FORGET_TICKS: u64 = 15_000 / TICK.as_millis() as u64;
 /// Waiting checkpoints get a round after so many ticks, so that a quiet node catches up.
 const CHECKPOINT_TICKS: u64 = 60_000 / TICK.as_millis() as u64;
 
-/// Fetches need the same pool of threads.
+/// Retention takes only so many blocking threads, because fetches need the same pool.
 const RETENTION_THREADS: usize = 4;
 
 type Limited = (Arc<PartitionView>, limits::Limits);
@@ -48,13 +50,13 @@ impl Shard {
         self.announce_again();
         if self.ticks.is_multiple_of(STATUS_TICKS) {
             let idle = self.replicas.next_in_turn(IDLE_PER_STATUS);
-            self.follow_impaired();
+            self.forget_ended_refills();
             self.publish_status(idle);
             self.publish_digests();
             self.write_refused_starts();
             self.context.throttle.observe();
             self.trim_history();
-        } else if !self.newly_led.is_empty() {
+        } else if !self.work.newly_led.is_empty() {
             self.publish_newly_led();
         }
         let check_every = self.context.config.get().log_retention_check_interval_ms / TICK.as_millis() as u64;
@@ -138,7 +140,7 @@ impl Shard {
         } else if group == METADATA_GROUP {
             self.trim_metadata_log();
         } else {
-            self.refused_starts.insert(group);
+            self.work.refused_starts.insert(group);
         }
     }
 
@@ -170,9 +172,7 @@ impl Shard {
     /// Deletes a group's data: a committed command has deleted its topic.
     pub(super) fn delete_group(&mut self, group: GroupId) {
         self.context.env.show(group, &Event::Deleted);
-        self.remove_replica(group);
-        self.released.remove(&group);
-        self.reopening.remove(&group);
+        self.change_state(group, ReplicaEvent::Deleted);
         self.recovered.remove(&group);
         self.context.leaders.forget(group);
         let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
@@ -274,7 +274,10 @@ impl Shard {
     fn remove_excess_producers(&mut self) {
         let now_ms = self.expiry_of_producers_ms();
         for group in self.replicas.led() {
-            let Some(replica) = self.replicas.get_mut(group) else { continue };
+            let Some(replica) = self.replicas.get_mut(group) else {
+                impossible!("group {group} is led, but not open");
+                continue;
+            };
             let next_offset = replica.track.next_offset();
             if let Some(command) = replica.partition().and_then(|it| it.excess_command(now_ms, next_offset)) {
                 self.propose_maintenance(group, command);
@@ -302,7 +305,7 @@ impl Shard {
         let command = Partition::log_start_command(log_start, next_offset);
         match self.propose(group, command) {
             Ok((index, term)) => {
-                if let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) {
+                if let Some(partition) = self.replicas.partition(group) {
                     partition.start_proposed(index, term, request);
                 }
             }
@@ -321,7 +324,7 @@ impl Shard {
         let next_offset = replica.track.next_offset();
         if replica.partition().is_some_and(|it| it.may_become(fate))
             && let Ok((index, _)) = self.propose(group, command(next_offset))
-            && let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition)
+            && let Some(partition) = self.replicas.partition(group)
         {
             partition.fate_proposed(fate, index);
         }
@@ -336,7 +339,7 @@ impl Shard {
     /// Writes checkpoints of all groups, so that the next start is fast, and stops the shard.
     pub(super) fn stop(&mut self, done: oneshot::Sender<()>) {
         self.process_ready();
-        // Once more, away from the copies that may have been on the disk for months.
+        // The metadata gets another checkpoint, because its stored copies may be months old.
         if let Some(metadata) = self
             .replicas
             .get_mut(METADATA_GROUP)
@@ -346,7 +349,7 @@ impl Shard {
         }
         let groups = self.replicas.groups();
         self.checkpoint_groups(&groups);
-        for (_, replica) in self.replicas.iter_mut() {
+        for replica in self.replicas.iter_mut() {
             replica.stop_serving(replica.applied_term);
         }
         let syncs = Vec::from_iter(self.context.dirs.online().map(|dir| dir.sync()));

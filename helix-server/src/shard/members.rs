@@ -5,19 +5,21 @@ use helix_raft::{ChangeError, GroupId, Membership, Position, ReplicaId, Status, 
 use helix_wal::SpaceClass;
 use tracing::{debug, warn};
 
+use crate::cluster::peer_rules::is_live;
 use crate::controller::image::ClusterImage;
 use crate::controller::moves::Move;
 use crate::ids::METADATA_GROUP;
+use crate::invariant::impossible;
 use crate::levels::Level;
 use crate::partition::reader::stored_bytes;
 use crate::shard::core::Shard;
 use crate::shard::member_steps::{Step, is_settled, next_step, next_step_keeping};
-use crate::shard::slots::Slot;
+use crate::shard::replica::Replica;
 use crate::shard::stage::{Changing, Stage};
 
 /// Ticks between two attempts to change the members of groups.
 pub(super) const RECONCILE_TICKS: u64 = 4;
-/// The same for pairs that wait for a node. Thousands may do so for days.
+/// Ticks between two attempts for pairs that wait for a node. Thousands may do so for days.
 const SILENT_TICKS: u64 = 5 * RECONCILE_TICKS;
 /// A shard copies eight large partitions at a time, or a thousand small ones. That bounds the memory for
 /// entries on their way.
@@ -29,9 +31,9 @@ pub(super) const ENTRY_BYTES: u64 = 4096;
 impl Shard {
     /// The metadata assigns these replicas to a group, or has news of its move or takeover.
     pub(super) fn set_target_replicas(&mut self, group: GroupId, replicas: Vec<ReplicaId>) {
-        let Some(slot) = self.replicas.slot_mut(group) else { return };
-        slot.set_target_replicas(replicas);
-        if matches!(slot, Slot::Open(_)) {
+        let Some(record) = self.replicas.find_mut(group) else { return };
+        record.assignment.target_replicas = replicas;
+        if record.replica().is_some() {
             self.raft.set_floor(group, self.floor_of(group));
             self.aim_anew(group);
             self.follow_takeover(group);
@@ -47,7 +49,7 @@ impl Shard {
     pub(super) fn aim_anew(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(group) {
             (replica.stage, replica.aimed_after) = (Stage::Queued, replica.track.last_index());
-            self.reconfiguring.insert(group);
+            self.work.reconfiguring.insert(group);
         }
     }
 
@@ -62,11 +64,15 @@ impl Shard {
             // No disk is given up, or this one is waiting itself.
             return Vec::new();
         }
-        let is_changing = |group: GroupId, target: &[ReplicaId]| {
-            let Some(Status { membership, leader, .. }) = self.raft.status(group) else { return false };
+        let is_changing = |group: GroupId| {
+            let Some(Status { membership, leader, .. }) = self.raft.status(group) else {
+                impossible!("Raft lacks the open group {group}");
+                return false;
+            };
+            let target = self.replicas.targets(group);
             let (me, moving) = (self.context.me, image.moves().of(group));
             if moving.is_some_and(|one| one.adds(me)) && leader.is_some_and(|leader| leader != me) {
-                // It may still be copying entries with members of long ago. Its leader answers.
+                // This replica may still be copying entries with members of long ago. Its leader answers.
                 return false;
             }
             let has_lost_voter =
@@ -81,8 +87,7 @@ impl Shard {
                 && (has_lost_voter || !has_usual_learners)
                 && !is_settled(&membership, target, joining)
         };
-        let changing = self.replicas.iter().filter(|(group, it)| is_changing(*group, &it.target_replicas));
-        changing.map(|(group, _)| group).collect()
+        self.replicas.groups().into_iter().filter(|group| is_changing(*group)).collect()
     }
 
     /// The nodes that don't vote follow the metadata as learners.
@@ -101,8 +106,8 @@ impl Shard {
         let is_copying =
             |it: &&GroupId| self.replicas.get(**it).is_some_and(|it| matches!(it.stage, Stage::Copying(_)));
         let mut copying_bytes =
-            self.reconfiguring.iter().filter(is_copying).map(|it| self.counted_bytes(*it)).sum();
-        for group in self.reconfiguring.clone() {
+            self.work.reconfiguring.iter().filter(is_copying).map(|it| self.counted_bytes(*it)).sum();
+        for group in self.work.reconfiguring.clone() {
             let is_silent = self.replicas.get(group).is_some_and(|it| matches!(it.stage, Stage::Silent(_)));
             if is_silent
                 && !self.ticks.is_multiple_of(SILENT_TICKS)
@@ -112,12 +117,12 @@ impl Shard {
             }
             self.guarded(group, |shard| {
                 if !shard.reconcile_group(group, &mut copying_bytes) {
-                    shard.reconfiguring.remove(&group);
+                    shard.work.reconfiguring.remove(&group);
                 }
             });
         }
-        self.context.metrics.groups_changing(self.reconfiguring_reported, self.reconfiguring.len());
-        self.reconfiguring_reported = self.reconfiguring.len();
+        self.context.metrics.groups_changing(self.reconfiguring_reported, self.work.reconfiguring.len());
+        self.reconfiguring_reported = self.work.reconfiguring.len();
     }
 
     /// Returns whether the group needs another step.
@@ -126,17 +131,20 @@ impl Shard {
             return true;
         }
         let image = self.context.image.load_full();
-        let Some(replica) = self.replicas.get(group).filter(|replica| replica.leads()) else {
+        if !self.replicas.get(group).is_some_and(Replica::leads) {
             // The leader checks for itself.
             return false;
+        }
+        let Some(status) = self.raft.status(group) else {
+            impossible!("Raft lacks the open group {group}");
+            return false;
         };
-        let Some(status) = self.raft.status(group) else { return false };
         if let Some(shrunk) = self.shrinking_step(group, &status.membership) {
             self.change_members(group, &shrunk);
             return true;
         }
         let is_current = group == METADATA_GROUP && !image.voters().is_empty();
-        let voters = if is_current { image.voters().to_vec() } else { replica.target_replicas.clone() };
+        let voters = if is_current { image.voters() } else { self.replicas.targets(group) }.to_vec();
         let target = Membership {
             learners: self.learners_of(group, &image).collect(),
             ..Membership::of_voters(voters)
@@ -257,7 +265,7 @@ impl Shard {
 
     /// Whether a disk is a target of the group's move, and has room for all that the group has by now.
     pub(super) fn may_copy(&self, group: GroupId, to: ReplicaId) -> bool {
-        let is_left = || self.replicas.get(group).is_some_and(|it| !it.target_replicas.contains(&to));
+        let is_left = || !self.replicas.targets(group).contains(&to);
         self.copy_permits.get(&(group, to)).is_some_and(|max_bytes| self.bytes_of(group) <= *max_bytes)
             || (planted("left-target-is-filled") && is_left())
     }
@@ -315,11 +323,11 @@ impl Shard {
                     status.last_index.0.saturating_sub(progress.map_or(0, |progress| progress.matched.0));
                 behind.min(entries) as f64 / entries as f64
             };
-            let new = replica.target_replicas.iter().filter(|disk| !status.membership.is_voter(**disk));
+            let new = self.replicas.targets(group).iter().filter(|disk| !status.membership.is_voter(**disk));
             let bytes_left = (new.map(lacks).sum::<f64>() * self.bytes_of(group) as f64) as u64;
             Some(Changing { group, term, stage, bytes_left })
         };
-        self.reconfiguring.iter().filter_map(changing).collect()
+        self.work.reconfiguring.iter().filter_map(changing).collect()
     }
 
     /// This node's image has been current at some moment of these terms.
@@ -330,10 +338,4 @@ impl Shard {
             }
         }
     }
-}
-
-/// Whether a member would count in a majority now. The leader has no progress of its own.
-fn is_live(status: &Status, member: ReplicaId) -> bool {
-    let progress = status.progress.iter().find(|progress| progress.replica == member);
-    progress.map_or(status.leader == Some(member), |progress| progress.heard && !progress.recovering)
 }

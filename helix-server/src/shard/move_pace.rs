@@ -11,7 +11,7 @@ const RISE_FACTOR: f64 = 1.25;
 const TOLERATED_FACTOR: f64 = 1.5;
 /// A lasting rise may have another cause. The usual latency then doubles in about three minutes.
 const DRIFT_FACTOR: f64 = 1.001;
-/// Each of them needs all that is produced.
+/// Assume three new replicas. Each must copy everything that producers write.
 const NEW_REPLICAS: u64 = 3;
 /// The rate is so many 64ths of the limit.
 const STEPS: std::ops::RangeInclusive<u64> = 12..=64;

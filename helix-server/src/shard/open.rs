@@ -1,21 +1,22 @@
 //! Opens replicas, both new ones and those recovered from the WAL.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use helix_raft::{
     Body, Durability, Entry, GroupId, GroupOptions, HardState, Index, Membership, ReplicaId, Term, planted,
     term_runs,
 };
-use helix_wal::{Bounds, ReadLimit, RecoveredGroup, StoredRecord};
+use helix_wal::{Bounds, Offset, ReadLimit, RecoveredGroup, StoredRecord};
 use tracing::{debug, warn};
 
-use crate::config::topic::TopicConfig;
 use crate::controller::commands::METADATA_GROUP;
 use crate::controller::machine::MetadataMachine;
 use crate::durable::votes::StoredVote;
 use crate::entry::{Command, OffsetTrack, ToRaft, ToWal};
 use crate::env::{Event, relay};
+use crate::invariant::impossible;
+use crate::log_dirs::Location;
 use crate::partition::Partition;
 use crate::partition::batcher::BatcherLimits;
 use crate::partition::checkpoint::PartitionCheckpoint;
@@ -24,9 +25,10 @@ use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries};
 use crate::shard::head::opened_head;
+use crate::shard::life_cycle::{AtDamage, Origin, ReplicaEvent};
 use crate::shard::mailbox::WantedPartition;
+use crate::shard::record::{Assignment, Contents, Prepared, TopicSettings};
 use crate::shard::replica::{Machine, Replica};
-use crate::shard::slots::{AfterReset, AwaitsRepair, Marking, Members, Opening, Resetting, Slot};
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
@@ -40,20 +42,11 @@ const SCAN_BYTES: u64 = 4 << 20;
 struct Resume {
     /// The last entry that the checkpoint includes.
     applied: Index,
-    next_offset: helix_wal::Offset,
+    next_offset: Offset,
     /// The state of the metadata in the checkpoint, if there is one.
     state: Option<Vec<u8>>,
     /// The configuration in the checkpoint.
     membership: Option<Membership>,
-}
-
-/// What to do about a damaged entry after the checkpoint.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AtDamage {
-    /// Open the replica once the entry has been repaired.
-    Wait,
-    /// Truncate the log before the entry.
-    Truncate,
 }
 
 /// The entries after a checkpoint.
@@ -75,8 +68,9 @@ impl AfterCheckpoint {
         }
         self.tail_bytes += entry.len_bytes();
         self.tail.push_back(entry);
-        while self.tail_bytes > RECOVERED_TAIL_BYTES {
-            let Some(oldest) = self.tail.pop_front() else { break };
+        while self.tail_bytes > RECOVERED_TAIL_BYTES
+            && let Some(oldest) = self.tail.pop_front()
+        {
             self.tail_bytes -= oldest.len_bytes();
         }
     }
@@ -88,89 +82,165 @@ impl Shard {
     /// # Errors
     /// If its data on disk cannot be decoded.
     pub(crate) fn open_metadata(&mut self, founders: Vec<ReplicaId>) -> Result<(), String> {
-        let members = Members { target_replicas: founders.clone(), founders, is_new: false };
-        self.open_metadata_of(members, AtDamage::Wait)
-    }
-
-    fn open_metadata_of(&mut self, members: Members, at_damage: AtDamage) -> Result<(), String> {
-        let recovered = self.recovered.remove(&METADATA_GROUP);
-        let mut machine = self.empty_metadata();
-        if self.context.unusable.contains(&METADATA_GROUP) {
-            let machine = Machine::metadata(machine, Index::ZERO);
-            return self.reset_at_start(METADATA_GROUP, members.target_replicas, machine);
-        }
-        let resume = resume_metadata(recovered.as_ref())?;
-        if let Some(state) = &resume.state {
-            machine.restore(resume.applied, state).map_err(|error| error.to_string())?;
-        }
-        let machine = Machine::metadata(machine, resume.applied);
-        let found = recovered.as_ref();
-        if let Some(damaged) =
-            self.open(METADATA_GROUP, members.clone(), found, &resume, machine, at_damage)?
-        {
-            self.await_repair(
-                METADATA_GROUP,
-                AwaitsRepair { opening: Opening::Metadata(members), recovered, damaged },
-            );
-        }
-        Ok(())
+        self.replicas.assign(METADATA_GROUP, Assignment::of_metadata(founders));
+        let primary = Location::Online(self.context.dirs.primary().number);
+        self.try_change_state(METADATA_GROUP, ReplicaEvent::Assigned(primary))
     }
 
     /// Opens the replica of a partition, with the data that the WAL has of it.
     pub(super) fn create_partition(&mut self, wanted: WantedPartition) {
         let group = wanted.group;
-        if self.replicas.contains(group) {
-            return self.reopen_after_release(wanted);
+        let event = ReplicaEvent::Assigned(self.locate(group));
+        if self.accepts(group, event) {
+            self.replicas.assign(group, Assignment::of_partition(wanted));
+            self.change_state(group, event);
         }
-        let Some(wanted) = self.find_directory(wanted) else { return };
-        if let Err(reason) = self.open_partition(wanted, AtDamage::Wait) {
-            return self.fail_group(group, &reason);
+    }
+
+    /// Opens a replica whose directory is online.
+    pub(super) fn open_from(&mut self, group: GroupId, origin: Origin) -> Result<(), String> {
+        if group != METADATA_GROUP {
+            self.avoid_cordoned_directory(group);
+        }
+        if origin == Origin::Release {
+            self.recovered.remove(&group);
+            self.open_empty(group, false)?;
+        } else {
+            self.load(group, AtDamage::Wait)?;
         }
         for message in self.early.take(group) {
             self.step(message);
         }
-    }
-
-    fn open_partition(&mut self, wanted: WantedPartition, at_damage: AtDamage) -> Result<(), String> {
-        let WantedPartition { group, founders, replicas: target_replicas, config, numbering, is_new } =
-            wanted.clone();
-        let recovered = self.recovered.remove(&group);
-        let released = self.released.remove(&group);
-        if released.is_some()
-            || (self.context.unusable.contains(&group) && !self.reopening.contains_key(&group))
-        {
-            let partition = self.partition_from(group, config, PartitionCheckpoint::default());
-            let machine = Machine::Partition(Box::new(partition.with_numbering(numbering)));
-            return match released {
-                Some(hard_state) => self.add_empty(
-                    group,
-                    Resetting { machine, hard_state, target_replicas, after: AfterReset::Open },
-                ),
-                None => self.reset_at_start(group, target_replicas, machine),
-            };
-        }
-        let (resume, checkpoint, extras) = resume_partition(recovered.as_ref(), self.context.env.stamp_ms())?;
-        let head = recovered.as_ref().map(|recovered| opened_head(recovered, &checkpoint));
-        let partition = self.partition_from(group, config, checkpoint).with_numbering(numbering);
-        partition.view().set_head(head.unwrap_or_default());
-        extras.publish(partition.view());
-        let machine = Machine::Partition(Box::new(partition));
-        let members = Members { founders, target_replicas, is_new };
-        if let Some(damaged) = self.open(group, members, recovered.as_ref(), &resume, machine, at_damage)? {
-            self.await_repair(
-                group,
-                AwaitsRepair { opening: Opening::Partition(wanted), recovered, damaged },
-            );
+        // The replica may have led until its move. If another one leads, this changes nothing.
+        if origin == Origin::Move && self.hard_state(group)?.vote == Some(self.context.me) {
+            self.raft.campaign(group);
         }
         Ok(())
     }
 
-    /// Keeps a replica with a damaged entry after its checkpoint out of service until the entry has been
+    /// Reads a replica's log, and takes the replica to the state that the log allows.
+    pub(super) fn load(&mut self, group: GroupId, at_damage: AtDamage) -> Result<(), String> {
+        let recovered = match std::mem::take(&mut self.replicas.record_mut(group).contents) {
+            Contents::Recovered(recovered) => Some(*recovered),
+            _ => self.recovered.remove(&group),
+        };
+        if self.context.unusable.contains(&group) && !self.has_been_open(group) {
+            return self.reset_at_start(group);
+        }
+        let (mut prepared, applied) = self.restore(group, recovered.as_ref())?;
+        let Prepared { options, track, .. } = &mut prepared;
+        let damaged = match &recovered {
+            Some(found) => self.load_log(group, options, found.bounds, applied, track),
+            None => Ok(None),
+        };
+        match damaged {
+            Ok(None) => self.prepare(group, prepared, ReplicaEvent::Loaded),
+            Ok(Some(index)) if at_damage == AtDamage::Truncate => self.truncate(group, prepared, index),
+            Ok(Some(index)) | Err(Unreadable::NotNow(index)) => {
+                if let Some(recovered) = recovered {
+                    self.replicas.record_mut(group).contents = Contents::Recovered(Box::new(recovered));
+                }
+                self.try_change_state(group, ReplicaEvent::EntryUnreadable(index))
+            }
+            Err(Unreadable::Damaged(index)) => {
+                warn!(%group, %index, "the term of a damaged entry is unknown: resetting this replica");
+                self.reset_at_start(group)
+            }
+            Err(Unreadable::Other(reason)) => Err(reason),
+        }
+    }
+
+    /// What the start of the node has found out about a log no longer holds once the replica has been open.
+    fn has_been_open(&self, group: GroupId) -> bool {
+        self.replicas.record(group).hard_state.is_some()
+    }
+
+    /// Returns a replica as of its checkpoint, and the last entry that the checkpoint includes.
+    fn restore(
+        &self,
+        group: GroupId,
+        recovered: Option<&RecoveredGroup>,
+    ) -> Result<(Prepared, Index), String> {
+        let assignment = &self.replicas.record(group).assignment;
+        let (resume, machine) = match &assignment.topic {
+            Some(topic) => self.restore_partition(group, topic, recovered)?,
+            None => self.restore_metadata(recovered)?,
+        };
+        let membership = resume.membership.unwrap_or_else(|| assignment.initial_membership(self.context.me));
+        let mut options = GroupOptions::new(membership, self.required_of(group));
+        options.hard_state = self.hard_state(group)?;
+        options.recovering = (!assignment.is_new || planted("young-is-suspect"))
+            && self.context.recovering.contains(group)
+            && !self.has_been_open(group)
+            && !planted("recovering-votes");
+        if options.recovering {
+            warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
+        }
+        let track = OffsetTrack::new(resume.applied, resume.next_offset);
+        Ok((Prepared { options, track, machine }, resume.applied))
+    }
+
+    fn restore_metadata(&self, recovered: Option<&RecoveredGroup>) -> Result<(Resume, Machine), String> {
+        let resume = resume_metadata(recovered)?;
+        let mut machine = self.empty_metadata();
+        if let Some(state) = &resume.state {
+            machine.restore(resume.applied, state).map_err(|error| error.to_string())?;
+        }
+        let machine = Machine::metadata(machine, resume.applied);
+        Ok((resume, machine))
+    }
+
+    fn restore_partition(
+        &self,
+        group: GroupId,
+        topic: &TopicSettings,
+        recovered: Option<&RecoveredGroup>,
+    ) -> Result<(Resume, Machine), String> {
+        let (resume, checkpoint, extras) = resume_partition(recovered, self.context.env.stamp_ms())?;
+        let head = recovered.map(|recovered| opened_head(recovered, &checkpoint));
+        let partition = self.partition_from(group, topic, checkpoint);
+        partition.view().set_head(head.unwrap_or_default());
+        extras.publish(partition.view());
+        Ok((resume, Machine::Partition(Box::new(partition))))
+    }
+
+    /// Opens a replica whose log ends before a damaged entry that no other replica has.
+    fn truncate(&mut self, group: GroupId, mut prepared: Prepared, damaged: Index) -> Result<(), String> {
+        let options = &mut prepared.options;
+        let newest = options.memberships.last().map_or(&options.membership, |(_, members)| members);
+        let may_be_lone = newest.lone_voter() == Some(self.context.me) || self.may_be_lone(group);
+        let is_marked = options.recovering && self.context.damaged.contains(group);
+        if is_marked && !may_be_lone {
+            return self.prepare(group, prepared, ReplicaEvent::Loaded);
+        }
+        // The replica's votes and acknowledgements must not count until a leader has confirmed its log, also
+        // after a crash.
+        warn!(%group, %damaged, "no other replica has the damaged entry: truncating the local log before it and marking this replica as recovering");
+        options.recovering = true;
+        self.prepare(group, prepared, ReplicaEvent::LoadedUpToDamage)?;
+        self.give_up(group, Some(damaged.prev()), may_be_lone);
+        Ok(())
+    }
+
+    /// Opens a replica without entries and members. Its leader sends both.
+    pub(super) fn open_empty(&mut self, group: GroupId, is_recovering: bool) -> Result<(), String> {
+        let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
+        options.hard_state = self.hard_state(group)?;
+        options.recovering = is_recovering;
+        let track = OffsetTrack::new(Index::ZERO, Offset(0));
+        let machine = self.empty_machine(group);
+        self.prepare(group, Prepared { options, track, machine }, ReplicaEvent::Loaded)
+    }
+
+    fn prepare(&mut self, group: GroupId, prepared: Prepared, event: ReplicaEvent) -> Result<(), String> {
+        self.replicas.record_mut(group).contents = Contents::Prepared(Box::new(prepared));
+        self.try_change_state(group, event)
+    }
+
+    /// A replica with a damaged entry after its checkpoint stays out of service until the entry has been
     /// repaired, or no reachable node has it.
-    fn await_repair(&mut self, group: GroupId, waiting: AwaitsRepair) {
-        let damaged = waiting.damaged;
+    pub(super) fn request_repair(&self, group: GroupId, damaged: Index) {
         warn!(%group, index = %damaged, "cannot read an entry after the last checkpoint: this replica opens once the entry is readable or repaired from another node");
-        self.replicas.insert(group, Slot::AwaitsRepair(Box::new(waiting)));
         self.context.repairs.report(group, damaged);
     }
 
@@ -181,34 +251,13 @@ impl Shard {
         if group == METADATA_GROUP {
             self.trim_over_damage(index);
         }
-        let (health, is_enabled) =
-            (self.context.cluster.health().view(), self.pairs.enabled.contains_key(&group));
         // This may be the only copy of later entries, and the absent replica may have the damaged one.
-        let awaits = |it: &[ReplicaId]| {
-            is_enabled && it.len() == 2 && it.iter().any(|it| !health.nodes.contains_key(it))
-        };
-        if let Some(Slot::AwaitsRepair(waiting)) =
-            self.replicas.slot_mut(group).filter(|it| !awaits(it.target_replicas()))
-            && waiting.damaged == index
-        {
-            self.open_waiting(group, AtDamage::Truncate);
-        }
-    }
-
-    /// Opens a replica that has been waiting for a repair.
-    pub(super) fn open_waiting(&mut self, group: GroupId, at_damage: AtDamage) {
-        if !matches!(self.replicas.slot_mut(group), Some(Slot::AwaitsRepair(_))) {
-            return;
-        }
-        let Some(Slot::AwaitsRepair(waiting)) = self.replicas.remove(group) else { return };
-        let AwaitsRepair { opening, recovered, .. } = *waiting;
-        self.recovered.extend(recovered.map(|recovered| (group, recovered)));
-        let opened = match opening {
-            Opening::Metadata(members) => self.open_metadata_of(members, at_damage),
-            Opening::Partition(wanted) => self.open_partition(wanted, at_damage),
-        };
-        if let Err(reason) = opened {
-            self.fail_group(group, &reason);
+        let targets = self.replicas.targets(group);
+        let awaits_partner = self.pairs.enabled.contains_key(&group)
+            && targets.len() == 2
+            && targets.iter().any(|disk| !self.peers.is_present(*disk));
+        if !awaits_partner {
+            self.change_state(group, ReplicaEvent::NotRepaired(index));
         }
     }
 
@@ -217,16 +266,26 @@ impl Shard {
         if group == METADATA_GROUP { Durability::Synced } else { self.context.required }
     }
 
-    /// The initial state of the cluster's metadata.
-    pub(super) fn empty_metadata(&self) -> MetadataMachine {
+    /// The state of a group before its first entry.
+    pub(super) fn empty_machine(&self, group: GroupId) -> Machine {
+        match &self.replicas.record(group).assignment.topic {
+            Some(topic) => {
+                let partition = self.partition_from(group, topic, PartitionCheckpoint::default());
+                Machine::Partition(Box::new(partition))
+            }
+            None => Machine::metadata(self.empty_metadata(), Index::ZERO),
+        }
+    }
+
+    fn empty_metadata(&self) -> MetadataMachine {
         let levels = self.context.config.started().levels.clone();
         MetadataMachine::new(Arc::clone(&self.context.image), self.context.applied.clone(), levels)
     }
 
-    pub(super) fn partition_from(
+    fn partition_from(
         &self,
         group: GroupId,
-        config: Arc<TopicConfig>,
+        topic: &TopicSettings,
         checkpoint: PartitionCheckpoint,
     ) -> Partition {
         let broker = self.context.config.get();
@@ -235,63 +294,7 @@ impl Shard {
             max_bytes: broker.batch_max_bytes,
             max_requests: broker.batch_max_requests,
         };
-        Partition::new(group, config, limits, checkpoint)
-    }
-
-    /// Opens a replica, or returns the damaged entry that prevents it.
-    fn open(
-        &mut self,
-        group: GroupId,
-        members: Members,
-        recovered: Option<&RecoveredGroup>,
-        resume: &Resume,
-        machine: Machine,
-        at_damage: AtDamage,
-    ) -> Result<Option<Index>, String> {
-        let membership =
-            resume.membership.clone().unwrap_or_else(|| members.initial_membership(self.context.me));
-        let mut options = GroupOptions::new(membership, self.required_of(group));
-        options.hard_state = self.hard_state(group)?;
-        options.recovering = (!members.is_new || planted("young-is-suspect"))
-            && self.context.recovering.contains(group)
-            && !self.reopening.contains_key(&group)
-            && !planted("recovering-votes");
-        if options.recovering {
-            warn!(%group, "this replica's log may lack entries after a machine crash: its vote does not count until a leader has confirmed the log");
-        }
-        let mut track = OffsetTrack::new(resume.applied, resume.next_offset);
-        let target_replicas = members.target_replicas;
-        let damaged = match recovered {
-            Some(found) => self.load_log(group, &mut options, found.bounds, resume.applied, &mut track),
-            None => Ok(None),
-        };
-        let newest = options.memberships.last().map_or(&options.membership, |(_, it)| it);
-        let may_be_lone = matches!(damaged, Ok(Some(_)))
-            && (newest.lone_voter() == Some(self.context.me) || self.may_be_lone(group, &target_replicas));
-        match damaged {
-            Ok(None) => self.add(group, Marking { options, track, machine, target_replicas })?,
-            Ok(Some(damaged)) if at_damage == AtDamage::Wait => return Ok(Some(damaged)),
-            Ok(Some(_)) if options.recovering && self.context.damaged.contains(group) && !may_be_lone => {
-                self.add(group, Marking { options, track, machine, target_replicas })?;
-            }
-            Ok(Some(damaged)) => {
-                // Its votes and acknowledgements must not count until a leader has confirmed its log, also
-                // after a crash.
-                warn!(%group, %damaged, "no other replica has the damaged entry: truncating the local log before it and marking this replica as recovering");
-                options.recovering = true;
-                let marking = Marking { options, track, machine, target_replicas };
-                self.replicas.insert(group, Slot::Marking(Box::new(marking)));
-                self.give_up(group, Some(damaged.prev()), may_be_lone);
-            }
-            Err(Unreadable::Other(reason)) => return Err(reason),
-            Err(Unreadable::NotNow(index)) => return Ok(Some(index)),
-            Err(Unreadable::Damaged(index)) => {
-                warn!(%group, %index, "the term of a damaged entry is unknown: resetting this replica");
-                let machine = self.initial_machine(group, &machine);
-                self.reset_at_start(group, target_replicas, machine)?;
-            }
-        }
-        Ok(None)
+        Partition::new(group, Arc::clone(&topic.config), limits, checkpoint).with_numbering(topic.numbering)
     }
 
     /// Sets the options that describe a group's log in the WAL. Returns the first damaged entry after the
@@ -333,19 +336,25 @@ impl Shard {
         Ok(after.damaged)
     }
 
+    /// A replica's current term and vote.
     pub(super) fn hard_state(&self, group: GroupId) -> Result<HardState, String> {
-        self.reopening.get(&group).map_or_else(|| loaded_state(&self.context, group), |it| Ok(*it))
+        self.replicas.record(group).hard_state.map_or_else(|| loaded_state(&self.context, group), Ok)
     }
 
-    /// Puts a replica in service.
-    pub(super) fn add(&mut self, group: GroupId, replica: Marking) -> Result<(), String> {
-        let Marking { mut options, track, machine, target_replicas } = replica;
+    /// Puts a prepared replica in service.
+    pub(super) fn serve(&mut self, group: GroupId) -> Result<(), String> {
+        let record = self.replicas.record_mut(group);
+        let Contents::Prepared(prepared) = std::mem::take(&mut record.contents) else {
+            impossible!("group {group} opens before its log is read");
+            return Err("its log has not been read".to_owned());
+        };
+        let Prepared { mut options, track, machine } = *prepared;
+        record.hard_state = Some(options.hard_state);
+        record.assignment.founders = Vec::new();
         options.floor = self.floor_of(group);
         self.generations += 1;
-        self.reopening.remove(&group);
         let replica = Replica {
             generation: self.generations,
-            hard_state: options.hard_state,
             track,
             machine,
             starts_after: options.start_index,
@@ -363,11 +372,11 @@ impl Shard {
             confirming: VecDeque::new(),
             min_durability: self.context.required,
             stalled: None,
-            target_replicas,
             stage: Stage::Queued,
             aimed_after: Index::ZERO,
             confirmed_in: Term::ZERO,
             kept_for: Term::ZERO,
+            throttled: BTreeSet::new(),
         };
         let last = (options.last_index, options.last_term);
         let (start, applied, recovering) = (options.start_index, options.committed, options.recovering);
@@ -381,7 +390,7 @@ impl Shard {
             partition.view().set_dir(self.context.dir(group).number);
             self.context.partitions.insert(Arc::clone(partition.view()));
         }
-        self.replicas.insert(group, Slot::Open(Box::new(replica)));
+        self.replicas.record_mut(group).contents = Contents::Open(Box::new(replica));
         if recovering && self.context.damaged.contains(group) {
             self.note_damage(group);
         }
@@ -465,7 +474,7 @@ fn loaded_state(context: &ShardContext, group: GroupId) -> Result<HardState, Str
     match context.loaded_votes.of(group) {
         StoredVote::Promised(state) => Ok(state),
         StoredVote::Nothing => Ok(HardState::default()),
-        // It may have voted in a later term. Voting again as the same replica could elect two leaders.
+        // The replica may have voted in a later term. Voting again as the same replica could elect two leaders.
         StoredVote::Unknown => {
             Err("the votes file does not show how this replica has voted, so it must not vote again \
              under its replica id; give the node an empty data directory"
@@ -484,7 +493,7 @@ fn newest_checkpoint(recovered: &RecoveredGroup) -> Result<Option<(Index, GroupC
 }
 
 fn resume_metadata(recovered: Option<&RecoveredGroup>) -> Result<Resume, String> {
-    let next_offset = helix_wal::Offset(0);
+    let next_offset = Offset(0);
     let without_checkpoint = |applied| Resume { applied, next_offset, state: None, membership: None };
     let Some(recovered) = recovered else { return Ok(without_checkpoint(Index::ZERO)) };
     Ok(match newest_checkpoint(recovered)? {
@@ -510,7 +519,7 @@ fn resume_partition(
     now_ms: i64,
 ) -> Result<(Resume, PartitionCheckpoint, Extras), String> {
     let Some(recovered) = recovered else {
-        let next_offset = helix_wal::Offset(0);
+        let next_offset = Offset(0);
         let resume = Resume { applied: Index::ZERO, next_offset, state: None, membership: None };
         return Ok((resume, PartitionCheckpoint::default(), Extras::default()));
     };
@@ -530,7 +539,7 @@ fn resume_partition(
     };
     let resume = Resume {
         applied: checkpoint.applied,
-        next_offset: helix_wal::Offset(checkpoint.next_offset as u64),
+        next_offset: Offset(checkpoint.next_offset as u64),
         state: None,
         membership,
     };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use helix_raft::{GroupId, Incarnation, ReplicaId};
+use helix_raft::GroupId;
 use uuid::Uuid;
 
 use crate::controller::image::ClusterImage;
@@ -14,20 +14,25 @@ pub(super) struct Pairs {
     pub(super) image: Arc<ClusterImage>,
     /// This shard's partitions of the topics with the setting, each with its topic and number.
     pub(super) enabled: BTreeMap<GroupId, (Uuid, u32)>,
-    /// The last process of each disk that has announced its stop.
-    pub(super) stopping: BTreeMap<ReplicaId, Incarnation>,
 }
 
 #[derive(Default)]
 pub(super) struct Arbitration {
-    /// The last process of each disk that was out of reach, and the tick of its return.
-    pub(super) outages: BTreeMap<ReplicaId, (Incarnation, Option<u64>)>,
     /// The pairs that wait for their other replica, each since this tick.
     pub(super) stuck: BTreeMap<GroupId, u64>,
     /// Pairs that have been active since the last check.
     pub(super) unchecked: BTreeSet<GroupId>,
     /// Damaged replicas that wait for the current votes.
-    pub(super) damaged: Vec<GroupId>,
+    pub(super) damaged: BTreeSet<GroupId>,
     /// This node has won a forced election of the metadata, with an image from below level 20.
     pub(super) is_suspension_due: bool,
+}
+
+impl Arbitration {
+    /// Drops all checks of a replica that has left service.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.stuck.remove(&group);
+        self.unchecked.remove(&group);
+        self.damaged.remove(&group);
+    }
 }

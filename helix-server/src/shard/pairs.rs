@@ -8,6 +8,7 @@ use helix_raft::{GroupId, Incarnation, Membership, ReplicaId, Status};
 use super::core::Shard;
 use super::mailbox::PairMessage;
 use super::pair_state::Pairs;
+use super::replica::Replica;
 use crate::levels::Level;
 
 impl Shard {
@@ -21,7 +22,7 @@ impl Shard {
         }
     }
 
-    /// Follows the image, at the cost of what has changed in it.
+    /// Updates the list of pairs from the image, at the cost of what has changed in it.
     pub(super) fn list_pairs(&mut self) {
         let (image, context) = (self.context.image.load_full(), &self.context);
         if Arc::ptr_eq(&image, &self.pairs.image) {
@@ -31,10 +32,13 @@ impl Shard {
             for partition in change.before.iter().filter(|it| it.shrinks_isr()).flat_map(|it| &it.partitions)
             {
                 // A lone leader must learn at once that the setting is off.
-                self.newly_led.extend(self.pairs.enabled.remove(&partition.group).map(|_| partition.group));
+                if self.pairs.enabled.remove(&partition.group).is_some() {
+                    self.work.newly_led.insert(partition.group);
+                }
             }
             let Some(topic) = change.now.filter(|it| it.shrinks_isr()) else { continue };
-            self.newly_led
+            self.work
+                .newly_led
                 .extend(topic.partitions.iter().map(|it| it.group).filter(|it| self.replicas.contains(*it)));
             let all = (0..).zip(&topic.partitions).map(|(number, it)| (it.group, (topic.topic_id, number)));
             self.pairs.enabled.extend(all.filter(|it| context.shards.shard_of(it.0) == context.number));
@@ -42,40 +46,38 @@ impl Shard {
         self.pairs.image = image;
     }
 
+    /// Whether an open replica belongs to a pair that may continue on one replica.
     pub(super) fn may_shrink(&self, group: GroupId) -> bool {
         let Pairs { image, enabled, .. } = &self.pairs;
         let was_pair = || image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
-        self.replicas.get(group).is_some_and(|it| it.target_replicas.len() == 2 || was_pair())
-            && enabled.contains_key(&group)
+        enabled.contains_key(&group)
+            && (self.replicas.targets(group).len() == 2 || was_pair())
             && image.levels().helix() >= Level::ISR_SHRINKING
             && self.context.partitions.get(group).is_some_and(|it| it.config().min_insync_replicas < 2)
     }
 
-    /// For a replica that is not open. The setting may have been turned off while it was alone.
-    pub(super) fn may_be_lone(&mut self, group: GroupId, target_replicas: &[ReplicaId]) -> bool {
+    /// Whether a replica that is not open may have continued alone. The setting may have been turned off
+    /// since.
+    pub(super) fn may_be_lone(&mut self, group: GroupId) -> bool {
         self.list_pairs();
         let Pairs { image, enabled, .. } = &self.pairs;
         let was_pair = image.moves().of(group).is_some_and(|one| one.before.len() <= 2);
-        (target_replicas.len() == 2 || was_pair)
+        (self.replicas.targets(group).len() == 2 || was_pair)
             && (enabled.contains_key(&group) || image.arbiter().vote_in(group).is_some())
     }
 
     fn on_stopping(&mut self, disk: ReplicaId, process: Incarnation) {
-        let known = self.pairs.stopping.entry(disk).or_default();
-        *known = process.max(*known);
-        let led = self.pairs.enabled.keys().filter(|it| self.replicas.get(**it).is_some_and(|it| it.leads()));
-        self.reconfiguring.extend(led);
-    }
-
-    fn is_stopping(&self, disk: ReplicaId) -> bool {
-        self.pairs.stopping.get(&disk).is_some_and(|process| *process >= self.raft.incarnation_of(disk))
+        self.peer_news.note_stop(disk, process);
+        let is_led = |group: &&GroupId| self.replicas.get(**group).is_some_and(Replica::leads);
+        let led = self.pairs.enabled.keys().filter(is_led);
+        self.work.reconfiguring.extend(led);
     }
 
     /// The configuration for a leader whose only other voter is stopping, or was lost in a takeover.
     pub(super) fn shrinking_step(&self, group: GroupId, members: &Membership) -> Option<Membership> {
         let me = self.context.me;
-        let is_due = partner(members, me).is_some_and(|it| self.is_stopping(it)) && !self.is_stopping(me);
-        let wants_copies = self.replicas.get(group).is_some_and(|it| it.target_replicas.len() > 1);
+        let is_due = partner(members, me).is_some_and(|other| self.peers.outlasts(other));
+        let wants_copies = self.replicas.targets(group).len() > 1;
         let is_survivor = members.voters == [me]
             && !members.is_joint()
             && self.pairs.image.moves().of(group).is_none_or(|it| it.before.len() > 1 && wants_copies);
@@ -86,15 +88,14 @@ impl Shard {
     /// Whether a lone leader would soon have to drop this learner again.
     pub(super) fn is_kept_out(&self, group: GroupId, status: &Status, learner: ReplicaId) -> bool {
         status.membership.lone_voter().is_some_and(|lone| lone != learner)
-            && (self.is_stopping(learner) || self.is_unreliable(learner) || self.is_impaired(group, learner))
+            && !self.peers.may_rejoin(group, learner)
             && self.may_shrink(group)
     }
 
     /// Whether this stopping node still has a vote that another replica is about to take.
     pub(super) fn awaits_shrinking(&self) -> bool {
-        let health = self.context.cluster.health().view();
         let waits = |(group, status): (GroupId, Status)| {
-            let is_able = |other| !self.is_stopping(other) && health.stores_records(other, group);
+            let is_able = |other| self.peers.can_outlast_me(group, other);
             [&status.membership, &status.committed_membership.membership]
                 .into_iter()
                 .any(|members| partner(members, self.context.me).is_some_and(is_able))

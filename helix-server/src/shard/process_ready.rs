@@ -19,6 +19,7 @@ use crate::durable::suspect::SuspectLogUpdate;
 use crate::entry::{self, Command, EntryTag, OffsetTrack, ToRaft, ToWal};
 use crate::env::Event;
 use crate::env::relay::Gathering;
+use crate::invariant::impossible;
 use crate::log_dirs::LogDir;
 use crate::ops::fatal::Fatal;
 use crate::partition::checkpoint::PartitionCheckpoint;
@@ -27,8 +28,8 @@ use crate::shard::Shards;
 use crate::shard::checkpoint::{GroupCheckpoint, snapshot_with_head};
 use crate::shard::core::Shard;
 use crate::shard::entries::{MAX_RECORDS_PER_READ, Unreadable, read_entries, to_wal};
+use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::ShardMessage;
-use crate::shard::open::AtDamage;
 use crate::shard::replica::{Machine, Replica};
 
 /// Bytes read from the WAL at a time for committed entries that are not in memory.
@@ -167,8 +168,10 @@ impl Shard {
             }
         }
         if ready.membership.is_some() {
-            self.reconfiguring.insert(group);
-            self.newly_led.extend(self.may_shrink(group).then_some(group));
+            self.work.reconfiguring.insert(group);
+            if self.may_shrink(group) {
+                self.work.newly_led.insert(group);
+            }
         }
         if let Some(change) = ready.role_changed {
             self.on_role_changed(group, change);
@@ -185,9 +188,7 @@ impl Shard {
     }
 
     fn persist_vote(&mut self, group: GroupId, state: HardState) {
-        if let Some(replica) = self.replicas.get_mut(group) {
-            replica.hard_state = state;
-        }
+        self.replicas.record_mut(group).hard_state = Some(state);
         let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
         self.context.votes.persist(group, state, move |result| match result {
             Ok(()) => shards.send(group, ShardMessage::VotePersisted { group, state }),
@@ -203,7 +204,9 @@ impl Shard {
         required: Durability,
         writes: &mut WalWrites,
     ) {
-        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            return impossible!("Raft has entries for group {group}, which is not open");
+        };
         let durability = required.max(replica.min_durability);
         let show = |part: &[Entry<Command>]| {
             if !part.is_empty() {
@@ -219,7 +222,7 @@ impl Shard {
             let record = entry::to_record(group, entry, base_offset);
             let is_large = dir.wal.is_large(&record);
             if is_large {
-                // It is stored apart from the others.
+                // The WAL stores a large entry apart from the others.
                 show(&entries[shown..at]);
                 show(&entries[at..=at]);
                 shown = at + 1;
@@ -274,12 +277,14 @@ impl Shard {
     }
 
     fn awaits_follower(&mut self, group: GroupId, index: Index) -> bool {
-        self.replicas.get_mut(group).and_then(Replica::partition).is_some_and(|it| it.awaits_follower(index))
+        self.replicas.partition(group).is_some_and(|it| it.awaits_follower(index))
     }
 
     /// Syncs everything handed to the WAL so far, with one sync for all groups that need it.
     fn sync(&self, dir: &LogDir, positions: Vec<(GroupId, Index, Term)>) {
-        let Some(&(shard_of, ..)) = positions.first() else { return };
+        let Some(&(shard_of, ..)) = positions.first() else {
+            return impossible!("no group has asked for this sync");
+        };
         let (shards, fatal) = (self.context.shards.clone(), dir.fatal.clone());
         dir.append(Vec::new(), helix_wal::Durability::Synced, move |result| match result {
             Ok(()) => {
@@ -294,7 +299,9 @@ impl Shard {
         if entries.is_empty() {
             return;
         }
-        let Some(replica) = self.replicas.get_mut(group) else { return };
+        let Some(replica) = self.replicas.get_mut(group) else {
+            return impossible!("Raft has committed entries of group {group}, which is not open");
+        };
         let now_ms = self.context.env.stamp_ms();
         let mut published = None;
         let mut new_log_start = None;
@@ -390,7 +397,9 @@ impl Shard {
             }
             Err(Unreadable::Other(reason)) => return self.fail_group(group, &reason),
         };
-        let Some(last) = entries.last().map(|entry| entry.index) else { return };
+        let Some(last) = entries.last().map(|entry| entry.index) else {
+            return impossible!("a read of group {group} has succeeded without entries");
+        };
         self.apply_all(group, entries);
         if last < through {
             self.read_committed(group, CommittedRange { from: last.next(), through });
@@ -404,7 +413,7 @@ impl Shard {
         if let Some(range) = self.replicas.get_mut(group).and_then(|replica| replica.stalled.take()) {
             self.read_committed(group, range);
         }
-        self.open_waiting(group, AtDamage::Wait);
+        self.change_state(group, ReplicaEvent::Repaired);
     }
 
     fn read_for_follower(&mut self, group: GroupId, request: ReadRequest) {
@@ -416,7 +425,7 @@ impl Shard {
         let is_throttled = is_moving || self.is_refill_paced(group, to);
         if self.is_left_behind(group, to)
             || (is_moving && !self.may_copy(group, to))
-            || (is_throttled && !self.throttled.insert((group, to)))
+            || (is_throttled && !self.begin_throttled_read(group, to))
         {
             // The disk may be full or no target any more, or an earlier read waits for the throttle. Without
             // entries, the core asks again later.
@@ -451,6 +460,17 @@ impl Shard {
                 shards.send(group, message);
             }
         });
+    }
+
+    /// Returns false if an earlier read for this follower still waits for the throttle.
+    fn begin_throttled_read(&mut self, group: GroupId, to: ReplicaId) -> bool {
+        self.replicas.get_mut(group).is_some_and(|replica| replica.throttled.insert(to))
+    }
+
+    pub(super) fn end_throttled_read(&mut self, group: GroupId, to: ReplicaId) {
+        if let Some(replica) = self.replicas.get_mut(group) {
+            replica.throttled.remove(&to);
+        }
     }
 
     /// Provides a snapshot for a follower that needs entries from before the start of the log.
@@ -548,7 +568,7 @@ impl Shard {
         while let Some((group, age_bytes)) = self.tails.oldest()
             && age_bytes > memory.kept_tail_bytes
         {
-            if let Some(partition) = self.replicas.get_mut(group).and_then(Replica::partition) {
+            if let Some(partition) = self.replicas.partition(group) {
                 let has_room = age_bytes <= memory.tail_bytes;
                 if has_room && partition.view().is_oldest_being_read(Instant::now()) {
                     break;

@@ -3,7 +3,6 @@
 use helix_raft::{GroupId, ReplicaId};
 
 use super::replica::Replica;
-use crate::ops::conditions::Fitness;
 use crate::partition::producers::ProducerBatch;
 use crate::shard::core::{Shard, TICK};
 use crate::shard::mailbox::{MemberStatus, QuorumStatus};
@@ -23,8 +22,7 @@ impl Shard {
         if !self.in_sync(group, &status).contains(&to) {
             return Err("it is not in sync with the leader".to_owned());
         }
-        let health = self.context.cluster.health();
-        if health.fitness(to) > health.fitness(self.context.me).max(Fitness::Recovered) {
+        if !self.peers.may_lead(to) {
             return Err("its node is sick or demoted: see `helix-server cluster health`".to_owned());
         }
         self.raft.transfer_leadership(group, to).map_err(|refused| refused.to_string())
@@ -54,7 +52,7 @@ impl Shard {
 
     /// The last batch of every producer that a partition remembers.
     pub(super) fn producers(&mut self, group: GroupId) -> Option<Vec<ProducerBatch>> {
-        let partition = self.replicas.get_mut(group).and_then(Replica::partition)?;
+        let partition = self.replicas.partition(group)?;
         Some(partition.last_batches())
     }
 }

@@ -1,8 +1,8 @@
-//! A group's replica as its shard holds it: the state machine, and the offsets of the entries in its log.
+//! A replica that is in service: the state machine, and the offsets of the entries in its log.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use helix_raft::{CommittedRange, Durability, HardState, Index, ReplicaId, Term};
+use helix_raft::{CommittedRange, Durability, Index, ReplicaId, Term};
 use helix_wal::Offset;
 use tokio::sync::oneshot;
 
@@ -16,13 +16,11 @@ use crate::partition::head::Head;
 use crate::shard::stage::Stage;
 use crate::versioned::VersionedError;
 
-/// A group's replica on this node.
+/// A group's open replica. Its assignment, term and vote are in its record.
 #[derive(Debug)]
 pub(super) struct Replica {
     /// Distinguishes the replicas that the group has had on this node since the process started.
     pub(super) generation: u64,
-    /// The last term and vote that were handed to the votes file.
-    pub(super) hard_state: HardState,
     /// The next offset after each uncommitted entry.
     pub(super) track: OffsetTrack,
     /// The state machine to which committed entries are applied.
@@ -30,7 +28,7 @@ pub(super) struct Replica {
     /// The index before the first entry of the log, once everything handed to the WAL is stored. The Raft
     /// core learns of it only then. Writing a snapshot at an earlier index would discard the log.
     pub(super) starts_after: Index,
-    /// The offset at which the log then begins.
+    /// The offset of the first entry after `starts_after`.
     pub(super) start_offset: Offset,
     /// The head for the snapshot at this index, while the Raft core decides on that snapshot.
     pub(super) filled: Option<(Index, Head)>,
@@ -49,16 +47,16 @@ pub(super) struct Replica {
     pub(super) min_durability: Durability,
     /// Committed entries that cannot be applied until they are repaired.
     pub(super) stalled: Option<CommittedRange>,
-    /// The replicas that the metadata assigns to the group.
-    pub(super) target_replicas: Vec<ReplicaId>,
-    /// As leader: how far it is on the way there.
+    /// As leader: how far the group is on its way to the members that the metadata assigns.
     pub(super) stage: Stage,
-    /// The end of the log when it got this target, or began to lead.
+    /// The end of the log when the replica got its current target replicas, or began to lead.
     pub(super) aimed_after: Index,
-    /// The last term of its leadership in which its image has been current.
+    /// The last term of this replica's leadership in which the node's image has been current.
     pub(super) confirmed_in: Term,
-    /// Takeovers up to this term take no records from it that are not in a file.
+    /// Takeovers up to this term take no records from this replica that are not in a file.
     pub(super) kept_for: Term,
+    /// As leader: the learners for which entries are being read, or wait for the throttle.
+    pub(super) throttled: BTreeSet<ReplicaId>,
 }
 
 /// A group's state machine.
@@ -82,7 +80,7 @@ pub(super) struct MetadataReplica {
 pub(super) struct PendingCommand {
     pub(super) index: Index,
     pub(super) term: Term,
-    /// The address that it registers.
+    /// The address that the command registers.
     pub(super) address: Option<HostPort>,
     pub(super) reply: oneshot::Sender<Proposed>,
 }
@@ -91,12 +89,12 @@ pub(super) struct PendingCommand {
 /// the machine, the logs of a node that always syncs are assumed to be complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Relaxation {
-    /// No topic has needed it yet.
+    /// No topic has needed unsynced acknowledgements yet.
     #[default]
     NotRequested,
     /// The state file is being written.
     Requested,
-    /// The state file says so.
+    /// The state file allows unsynced acknowledgements.
     Recorded,
 }
 
@@ -176,10 +174,9 @@ impl MetadataReplica {
         let result = command.map(|bytes| self.machine.apply(index, bytes)).transpose()?;
         self.applied = index;
         self.machine.note_term(term);
-        while let Some(first) = self.pending.front()
-            && first.index <= index
+        while self.pending.front().is_some_and(|first| first.index <= index)
+            && let Some(first) = self.pending.pop_front()
         {
-            let Some(first) = self.pending.pop_front() else { break };
             if first.index == index
                 && first.term == term
                 && let Some(result) = &result

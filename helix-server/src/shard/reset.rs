@@ -7,23 +7,20 @@
 
 use std::sync::Arc;
 
-use helix_raft::{GroupId, GroupOptions, Index, Membership, Position, ReplicaId, Term};
+use helix_raft::{GroupId, Index, Membership, Position, Term};
 use helix_wal::Offset;
 use tracing::{error, warn};
 
-use crate::durable::directories::DirChange;
 use crate::durable::suspect::SuspectLogUpdate;
-use crate::entry::OffsetTrack;
 use crate::env::Event;
 use crate::ids::METADATA_GROUP;
-use crate::partition::checkpoint::PartitionCheckpoint;
+use crate::invariant::impossible;
 use crate::partition::head::Head;
 use crate::shard::checkpoint::GroupCheckpoint;
 use crate::shard::core::{Shard, ShardContext};
 use crate::shard::entries::snapshot_record;
+use crate::shard::life_cycle::{AfterReset, ReplicaEvent};
 use crate::shard::mailbox::{MoveMessage, ShardMessage};
-use crate::shard::replica::{Machine, Replica};
-use crate::shard::slots::{AfterReset, Marking, Resetting, Slot};
 
 impl Shard {
     /// The entry committed here at `position` is not in the leader's log.
@@ -35,13 +32,10 @@ impl Shard {
         // The leader may not know of the loss, as after a start with an older copy of a disk.
         self.context.metrics.unclean_recovery();
         let file = (group != METADATA_GROUP).then(|| self.given_up_file(group));
-        let Some(replica) = self.remove_replica(group) else { return };
-        let Replica { machine, hard_state, target_replicas, .. } = replica;
-        let machine = self.initial_machine(group, &machine);
-        self.begin_reset(
-            group,
-            Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
-        );
+        if !self.change_state(group, ReplicaEvent::Diverged) {
+            return;
+        }
+        self.context.metrics.replica_reset();
         match file {
             Some(file) => self.keep(group, file, MoveMessage::KeptBeforeReset(group)),
             None => self.mark_suspect(group),
@@ -52,27 +46,20 @@ impl Shard {
     ///
     /// # Errors
     /// If there is no other replica, or this one's vote is lost too.
-    pub(super) fn reset_at_start(
-        &mut self,
-        group: GroupId,
-        target_replicas: Vec<ReplicaId>,
-        machine: Machine,
-    ) -> Result<(), String> {
+    pub(super) fn reset_at_start(&mut self, group: GroupId) -> Result<(), String> {
         // The metadata group may have grown since it was founded, and a move leaves replicas behind.
         let has_further = match group {
             METADATA_GROUP => !self.context.cluster.nodes().is_empty(),
             _ => self.context.image.load().moves().of(group).is_some(),
         };
-        if !has_further && target_replicas.iter().all(|replica| *replica == self.context.me) {
+        if !has_further && self.replicas.targets(group).iter().all(|replica| *replica == self.context.me) {
             return Err("its log is damaged beyond repair, and there is no other replica".to_owned());
         }
         warn!(%group, "the log of this replica is damaged beyond repair: resetting it");
-        let may_be_lone = self.may_be_lone(group, &target_replicas);
-        let hard_state = self.hard_state(group)?;
-        self.begin_reset(
-            group,
-            Resetting { machine, hard_state, target_replicas, after: AfterReset::Recover },
-        );
+        let may_be_lone = self.may_be_lone(group);
+        self.replicas.record_mut(group).hard_state = Some(self.hard_state(group)?);
+        self.try_change_state(group, ReplicaEvent::LogUnusable)?;
+        self.context.metrics.replica_reset();
         self.give_up(group, None, may_be_lone);
         Ok(())
     }
@@ -87,11 +74,6 @@ impl Shard {
         self.keep(group, file, MoveMessage::KeptBeforeReset(group));
     }
 
-    pub(super) fn begin_reset(&mut self, group: GroupId, resetting: Resetting) {
-        self.context.metrics.replica_reset();
-        self.replicas.insert(group, Slot::Resetting(Box::new(resetting)));
-    }
-
     /// Records in the node's state file that the log of a group is suspect. `on_marked_recovering` continues
     /// once that is durable.
     pub(super) fn mark_suspect(&self, group: GroupId) {
@@ -102,43 +84,22 @@ impl Shard {
         }
     }
 
-    /// The initial state of a group's state machine.
-    pub(super) fn initial_machine(&self, group: GroupId, machine: &Machine) -> Machine {
-        match machine {
-            Machine::Metadata(_) => Machine::metadata(self.empty_metadata(), Index::ZERO),
-            Machine::Partition(partition) => {
-                let config = partition.view().config();
-                let fresh = self.partition_from(group, config, PartitionCheckpoint::default());
-                Machine::Partition(Box::new(fresh.with_numbering(partition.numbering())))
-            }
-        }
-    }
-
     /// The state file records the replica as recovering, so its log may now be truncated or deleted.
     pub(super) fn on_marked_recovering(&mut self, group: GroupId) {
         self.context.damaged.mark([group]);
-        match self.replicas.remove(group) {
-            Some(Slot::Marking(marking)) => {
-                if let Err(reason) = self.add(group, *marking) {
-                    self.fail_group(group, &reason);
-                }
-            }
-            Some(Slot::Resetting(resetting)) => {
-                self.delete_log(group, &resetting);
-                self.replicas.insert(group, Slot::Resetting(resetting));
-            }
-            Some(other) => self.replicas.insert(group, other),
-            // The group has been deleted in the meantime.
-            None => {}
-        }
+        self.change_state(group, ReplicaEvent::MarkedRecovering);
     }
 
-    pub(super) fn delete_log(&self, group: GroupId, resetting: &Resetting) {
+    /// Replaces a replica's log with an empty one, and sends `LogDeleted` once that is durable.
+    pub(super) fn delete_log(&self, group: GroupId) {
+        let Some(hard_state) = self.replicas.record(group).hard_state else {
+            return impossible!("group {group} is reset without its term and vote");
+        };
         // The configuration is empty, so that the leader has to send it, also after a restart.
         let checkpoint =
-            GroupCheckpoint { membership: Membership::default(), state: resetting.machine.state() };
+            GroupCheckpoint { membership: Membership::default(), state: self.empty_machine(group).state() };
         let snapshot = checkpoint.into_snapshot(Index::ZERO, Term::ZERO, Offset(0));
-        let (votes, hard_state) = (Arc::clone(&self.context.votes), resetting.hard_state);
+        let votes = Arc::clone(&self.context.votes);
         let (shards, fatal) = (self.context.shards.clone(), self.context.fatal.clone());
         let (record, of_dir) = (snapshot_record(group, &snapshot), self.context.dir(group).fatal.clone());
         self.context.dir(group).append(vec![record], helix_wal::Durability::Synced, move |written| {
@@ -153,29 +114,24 @@ impl Shard {
         });
     }
 
-    /// The log has been deleted: adds the replica again, empty, unless it is released.
     pub(super) fn on_log_deleted(&mut self, group: GroupId) {
-        match self.replicas.slot_mut(group) {
-            Some(Slot::Resetting(it)) if it.after == AfterReset::Refill => {
-                return self.record_directory(group, DirChange::Emptied, self.context.dir(group));
-            }
-            Some(Slot::Resetting(_)) => {}
-            _ => return,
-        }
-        let Some(Slot::Resetting(resetting)) = self.replicas.remove(group) else { return };
+        self.change_state(group, ReplicaEvent::LogDeleted);
+    }
+
+    /// The log has been deleted: opens the replica again, empty, unless it is released.
+    pub(super) fn end_reset(&mut self, group: GroupId, after: AfterReset) -> Result<(), String> {
         self.context.env.show(group, &Event::LogDiscarded);
         let obsolete = self.name_pieces(group, &Head::default());
         self.delete_obsolete(group, &obsolete);
         // No group counts on a released log, whatever it has lost.
-        if resetting.after != AfterReset::Recover
+        if after != AfterReset::Recover
             && self.context.findings.send(SuspectLogUpdate::Verified(group)).is_err()
         {
             tracing::debug!(%group, "the node is stopping; its next start drops the mark of a released log");
         }
-        if resetting.after == AfterReset::Close {
-            self.released.insert(group, resetting.hard_state);
-        } else if let Err(reason) = self.add_empty(group, *resetting) {
-            self.fail_group(group, &reason);
+        match after {
+            AfterReset::Close => Ok(()),
+            _ => self.open_empty(group, after == AfterReset::Recover),
         }
     }
 
@@ -188,14 +144,5 @@ impl Shard {
                 _ => hosted.get().find(group)?.2.founders.clone(),
             }))
         });
-    }
-
-    pub(super) fn add_empty(&mut self, group: GroupId, replica: Resetting) -> Result<(), String> {
-        let Resetting { machine, hard_state, target_replicas, after } = replica;
-        let mut options = GroupOptions::new(Membership::default(), self.required_of(group));
-        options.hard_state = hard_state;
-        options.recovering = after == AfterReset::Recover;
-        let track = OffsetTrack::new(Index::ZERO, Offset(0));
-        self.add(group, Marking { options, track, machine, target_replicas })
     }
 }

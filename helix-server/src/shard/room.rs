@@ -5,40 +5,26 @@ use helix_raft::{Body, Entry, GroupId, Message, MessageBody, ReplicaId};
 use helix_wal::SpaceClass;
 
 use super::core::Shard;
-use crate::controller::commands::METADATA_GROUP;
 use crate::entry::Command;
-use crate::ops::conditions::Fitness;
 
-/// Deletions and the markers of transactions are smaller.
+/// An upper bound for deletions and the markers of transactions.
 const SMALL_APPEND_BYTES: usize = 64 << 10;
 
 impl Shard {
     /// Whether a group can't commit without a node whose disk is full.
     pub(super) fn needs_full_disk(&self, group: GroupId) -> bool {
-        let Some(status) = self.without_room.first().and_then(|_| self.raft.status(group)) else {
-            return false;
-        };
-        let (health, members) = (self.context.cluster.health().view(), &status.membership);
-        let stores = |voter: &&ReplicaId| health.stores_records(**voter, group);
-        [&members.voters, &members.outgoing].into_iter().any(|voters| {
-            voters.iter().any(|voter| self.is_full(group, *voter))
-                && 2 * voters.iter().filter(stores).count() <= voters.len()
-        })
+        self.peers.has_full_disks()
+            && self.raft.status(group).is_some_and(|it| self.peers.needs_full_disk(group, &it.membership))
     }
 
     /// Whether a follower would drop the entries that it lacks.
     pub(super) fn is_left_behind(&self, group: GroupId, follower: ReplicaId) -> bool {
-        self.context.cluster.health().is_offline(follower, group)
-            || (self.is_full(group, follower) && group != METADATA_GROUP && !self.needs_full_disk(group))
+        self.peers.is_left_behind(group, follower, || self.needs_full_disk(group))
     }
 
-    fn is_full(&self, group: GroupId, disk: ReplicaId) -> bool {
-        self.without_room.contains(&disk)
-            && self.context.cluster.health().replica_fitness(disk, group) == Fitness::Full
-    }
-
-    /// Half of the reserve is for what leaders send before they know. After that a follower falls behind,
-    /// unless its group needs it to commit a deletion.
+    /// Whether the disk has room for a message's entries. Half of the reserve is for what leaders send before
+    /// they know that the disk is full. After that a follower falls behind, unless its group needs it to
+    /// commit a deletion.
     pub(super) fn has_room_for(&self, message: &Message<Command>) -> bool {
         let MessageBody::Append(append) = &message.body else { return true };
         let reserve_bytes = self.context.config.started().broker.disk_reserve_bytes;
@@ -53,9 +39,7 @@ impl Shard {
 
     /// The leader of this epoch has committed a log start, in an entry for which this replica has no room.
     pub(super) fn follow_log_start(&mut self, group: GroupId, epoch: i32, log_start: i64) {
-        let Some(partition) = self.replicas.get_mut(group).and_then(|replica| replica.partition()) else {
-            return;
-        };
+        let Some(partition) = self.replicas.partition(group) else { return };
         let leadership = partition.view().leadership();
         if leadership.epoch == epoch
             && !leadership.serving

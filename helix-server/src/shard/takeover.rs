@@ -12,7 +12,7 @@ impl Shard {
         let takeover = self.context.image.load().takeovers().of(group);
         let is_under_way = takeover.is_some_and(|takeover| self.raft.follow_takeover(group, takeover));
         if is_under_way {
-            self.reconfiguring.insert(group);
+            self.work.reconfiguring.insert(group);
         }
         is_under_way
     }

@@ -70,8 +70,7 @@ impl Shard {
         else {
             return true;
         };
-        let (stores, image, me) =
-            (&self.context.cluster.health().view().stores, self.context.image.load(), self.context.me);
+        let (stores, image, me) = (&self.peers.health().stores, self.context.image.load(), self.context.me);
         let is_down = |disk: ReplicaId| disk != me && stores.peers.get(&disk).is_none_or(|it| !it.is_alive);
         let is_lost = |disk| {
             image

@@ -3,7 +3,7 @@
 //! What this node knows of the others may be out of date: one may have died, restarted or begun to stop a
 //! moment ago. So it asks them before it counts them.
 
-mod majority;
+mod groups;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,6 +15,8 @@ use helix_raft::{GroupId, Membership};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::cluster::peer_rules::stop::{Effect, Nodes};
+use crate::cluster::peer_rules::{PeerSnapshot, Reach};
 use crate::config::topic::ISR_SHRINK;
 use crate::controller::commands::{BrokerRegistration, METADATA_GROUP};
 use crate::controller::image::ClusterImage;
@@ -23,7 +25,7 @@ use crate::durable::founded::FoundedCluster;
 
 use crate::ops::readiness::Readiness;
 use crate::peers::hello::Identity;
-use majority::{Effect, Groups, Nodes};
+use groups::Groups;
 
 /// How long the other nodes may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +44,7 @@ pub(super) struct CanStop {
 struct Member {
     me: Identity,
     founded: Arc<FoundedCluster>,
-    /// It is gone when the node stops.
+    /// The broker is gone when the node stops.
     broker: Weak<Broker>,
 }
 
@@ -177,16 +179,21 @@ async fn ask_others(broker: &Broker, image: &ClusterImage, me: ReplicaId) -> (Ve
         // Leaders of the first release count a restarted replica as in sync until it has lagged for this long.
         least_time += Duration::from_millis(broker.config().replica_lag_time_max_ms);
     }
-    let answers = join_all(others.into_iter().map(|other| ask(broker, other, least_time))).await;
+    // Each node answers for itself whether it is reachable, stopping or just back.
+    let peers = PeerSnapshot::new(me, broker.health().view(), Reach::default());
+    let answers = join_all(others.into_iter().map(|other| ask(broker, &peers, other, least_time))).await;
     let (ready, absent): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
     (ready.into_iter().flatten().collect(), absent.into_iter().filter_map(Result::err).collect())
 }
 
 /// Asks a node whether it is ready.
-async fn ask(broker: &Broker, other: &BrokerRegistration, least_time: Duration) -> Result<ReplicaId, String> {
-    // If this node stores no records either, its stop makes nothing worse, and may be the cure.
-    let fitness = broker.health().fitness(other.replica);
-    if !fitness.stores_records() && fitness > broker.fitness(broker.node()) {
+async fn ask(
+    broker: &Broker,
+    peers: &PeerSnapshot,
+    other: &BrokerRegistration,
+    least_time: Duration,
+) -> Result<ReplicaId, String> {
+    if !peers.counts_without_me(other.replica) {
         return Err(format!("the disk of node {} stores no records", other.node));
     }
     let answer = if broker.liveness().is_alive(other.replica) {

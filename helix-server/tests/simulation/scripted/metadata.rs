@@ -50,3 +50,27 @@ fn added_partitions_appear_only_with_their_leaders() {
         tokio::time::timeout(60 * SETTLED, all).await.expect("all nodes show all partitions");
     });
 }
+
+/// The sum of `helix_leaders` over all nodes.
+fn leaderships(world: &World) -> i64 {
+    let of_node = |machine: &crate::machine::Machine| {
+        let text = machine.metrics().text_without_survey();
+        text.lines().find_map(|line| line.strip_prefix("helix_leaders ")).unwrap().parse::<i64>().unwrap()
+    };
+    world.machines.iter().map(of_node).sum()
+}
+
+/// Sleeps pass in simulated time.
+#[test]
+fn the_leaderships_of_a_deleted_topic_leave_the_metrics() {
+    block_on(async {
+        let world = calm_cluster(0).await;
+        let before = leaderships(&world);
+        admin::create(&world.nodes, &Ledger::new(Arc::clone(&world.witness)), "brief", 5, 3).await;
+        tokio::time::sleep(SETTLED).await;
+        assert_eq!(leaderships(&world), before + 5);
+        admin::delete(&world.nodes, "brief").await;
+        tokio::time::sleep(10 * SETTLED).await;
+        assert_eq!(leaderships(&world), before);
+    });
+}

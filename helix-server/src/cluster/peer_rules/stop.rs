@@ -1,47 +1,43 @@
 //! Decides what the stop of this node would do to a group.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
-use helix_raft::{Membership, ReplicaId};
+use helix_raft::{Membership, ReplicaId, quorum};
 
 use crate::cluster::leaders::LeaderInfo;
 
-/// How many groups an answer names for each effect.
-const MAX_NAMES: usize = 10;
-
-/// The nodes as the answer counts them.
+/// The nodes as `/health/can-stop` counts them.
 #[derive(Debug)]
-pub(super) struct Nodes {
+pub(crate) struct Nodes {
     /// The disk of this node.
-    pub(super) me: ReplicaId,
+    pub(crate) me: ReplicaId,
     /// The disks of the other nodes that are alive and ready.
-    pub(super) ready: BTreeSet<ReplicaId>,
+    pub(crate) ready: BTreeSet<ReplicaId>,
 }
 
 /// What the stop of this node would do to a group, from harmless to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Effect {
-    /// Nothing: this node has no replica of it.
+pub(crate) enum Effect {
+    /// This node has no replica of the group.
     NoReplica,
-    /// A majority of its replicas continues.
+    /// A majority of the group's replicas continues.
     Continues,
-    /// It stops whenever one of its replicas does, because it has only one or two.
+    /// The group stops whenever one of its replicas does, because it has only one or two.
     Pauses,
-    /// It has no leader now that could say which replicas are in sync.
+    /// The group has no leader now that could say which replicas are in sync.
     NoLeader,
-    /// It would stop until this node is back: too few of its other replicas are in sync.
+    /// The group would stop until this node is back: too few of its other replicas are in sync.
     Stops,
 }
 
 impl Nodes {
     /// The replicas that would stay in sync.
-    pub(super) fn left_in_sync(&self, info: Option<&LeaderInfo>) -> usize {
+    pub(crate) fn left_in_sync(&self, info: Option<&LeaderInfo>) -> usize {
         info.map_or(0, |info| info.in_sync.iter().filter(|replica| self.ready.contains(replica)).count())
     }
 
     /// The effect on a partition that may continue on one of its two replicas.
-    pub(super) fn effect_on_pair(&self, info: Option<&LeaderInfo>) -> Effect {
+    pub(crate) fn effect_on_pair(&self, info: Option<&LeaderInfo>) -> Effect {
         match info.and_then(|it| it.leader).filter(|it| *it == self.me || self.ready.contains(it)) {
             None => Effect::NoLeader,
             Some(_) if self.left_in_sync(info) > 0 => Effect::Continues,
@@ -50,14 +46,14 @@ impl Nodes {
     }
 
     /// The effect on a group that is changing its voters. Both halves of a joint configuration need a majority.
-    pub(super) fn effect_on(&self, members: &Membership, info: Option<&LeaderInfo>) -> Effect {
+    pub(crate) fn effect_on(&self, members: &Membership, info: Option<&LeaderInfo>) -> Effect {
         let halves = [&members.voters, &members.outgoing].into_iter().filter(|half| half.contains(&self.me));
         halves.map(|half| self.effect(half, info)).max().unwrap_or(Effect::NoReplica)
     }
 
     /// The effect on a group that should have these replicas. `info` is what its leader has announced. Only
     /// verified voters are in sync, so a replica that is still being filled doesn't count.
-    pub(super) fn effect(&self, replicas: &[ReplicaId], info: Option<&LeaderInfo>) -> Effect {
+    pub(crate) fn effect(&self, replicas: &[ReplicaId], info: Option<&LeaderInfo>) -> Effect {
         // While replicas change, one that is to be removed still votes.
         let votes = info.is_some_and(|info| info.in_sync.contains(&self.me));
         if !votes && !replicas.contains(&self.me) {
@@ -74,32 +70,7 @@ impl Nodes {
             **replica != self.me && info.in_sync.contains(replica) && self.ready.contains(replica)
         };
         let left = replicas.iter().filter(continues).count();
-        if left > replicas.len() / 2 { Effect::Continues } else { Effect::Stops }
-    }
-}
-
-/// A list of groups that stays short however many there are.
-#[derive(Debug, Default)]
-pub(super) struct Groups {
-    first: Vec<String>,
-    more: usize,
-}
-
-impl Groups {
-    pub(super) fn add(&mut self, name: impl FnOnce() -> String) {
-        if self.first.len() < MAX_NAMES { self.first.push(name()) } else { self.more += 1 }
-    }
-
-    /// The list after a text that says what they have in common; `None` if it is empty.
-    pub(super) fn after(&self, text: &str) -> Option<String> {
-        (!self.first.is_empty()).then(|| format!("{text}: {self}"))
-    }
-}
-
-impl fmt::Display for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.first.join(", "))?;
-        if self.more > 0 { write!(f, " and {} more", self.more) } else { Ok(()) }
+        if left >= quorum::majority(replicas.len()) { Effect::Continues } else { Effect::Stops }
     }
 }
 
@@ -156,16 +127,6 @@ mod tests {
         }
         let nodes = Nodes { me: ReplicaId(1), ready: BTreeSet::new() };
         assert_eq!(nodes.effect(&[1, 2, 3].map(ReplicaId), None), NoLeader);
-    }
-
-    #[test]
-    fn long_lists_are_cut() {
-        let mut groups = Groups::default();
-        assert_eq!(groups.after("lost"), None);
-        (0..2).for_each(|number| groups.add(|| format!("t-{number}")));
-        assert_eq!(groups.after("lost").unwrap(), "lost: t-0, t-1");
-        (2..10_000).for_each(|number| groups.add(|| format!("t-{number}")));
-        assert_eq!(groups.to_string(), "t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9 and 9990 more");
     }
 
     #[test]
