@@ -8,7 +8,6 @@ use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::config::{LogFormat, ServerConfig, effective};
 
@@ -32,13 +31,15 @@ pub fn start(config: &ServerConfig) -> WorkerGuard {
         .with_writer(queue)
         // A lost terminal or a full disk must not cause a panic.
         .log_internal_errors(false);
-    match config.log_format {
-        LogFormat::Text => filtered.with(lines.with_ansi(ansi)).init(),
+    // The subscriber's own `init` would also log the records of the crate `log`, in builds with loom.
+    let started = match config.log_format {
+        LogFormat::Text => tracing::subscriber::set_global_default(filtered.with(lines.with_ansi(ansi))),
         LogFormat::Json => {
             let lines = lines.json().flatten_event(true).with_current_span(false).with_span_list(false);
-            filtered.with(lines).init();
+            tracing::subscriber::set_global_default(filtered.with(lines))
         }
-    }
+    };
+    started.expect("logging starts once");
     writing
 }
 
