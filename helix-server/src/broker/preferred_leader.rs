@@ -1,5 +1,5 @@
-//! Chooses the replica that should lead a partition. Leader return, the steward and ElectLeaders share this
-//! choice, or they would undo each other's transfers.
+//! Chooses the replica that should lead a partition. Leader return, the cluster reconciler and ElectLeaders
+//! share this choice, or they would undo each other's transfers.
 
 use helix_raft::{GroupId, ReplicaId};
 

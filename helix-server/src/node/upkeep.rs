@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::catching_up::CatchingUp;
+use super::cluster_reconciler::ClusterReconciler;
 use super::engine::Engine;
 use super::leader_return::LeaderReturn;
 use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
-use super::steward::Steward;
 use super::{announcements, arbitration, cut_links, dev, dir_moves, refill, sweep, takeover};
 use crate::api::Services;
 use crate::broker::Broker;
@@ -89,7 +89,7 @@ fn start_replication_jobs(engine: &Engine, broker: &Arc<Broker>) -> [Task<()>; 6
         env.start_restarting_job(Job::IsrShrink, arbitrating, |(broker, due)| arbitration::run(broker, due)),
         env.start_restarting_job(Job::Reassignments, Mover::new(engine, Arc::clone(broker)), Mover::run),
         env.start_restarting_job(Job::ClusterReconciler, Arc::clone(broker), |broker| {
-            Steward::new(broker).run()
+            ClusterReconciler::new(broker).run()
         }),
     ]
 }

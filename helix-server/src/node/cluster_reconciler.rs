@@ -23,6 +23,9 @@ use crate::controller::voters;
 use crate::levels::Level;
 use crate::ops::conditions::Fitness;
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::node::steward";
+
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a plan that has found nothing to do, while something is left.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -33,14 +36,14 @@ const REVIEW_PAUSE_PER_REPLICA: Duration = Duration::from_micros(200);
 /// Leaderships that are handed over at the same time.
 const MAX_TRANSFERS: usize = 64;
 
-pub(super) struct Steward {
+pub(super) struct ClusterReconciler {
     broker: Arc<Broker>,
     next_plan: Instant,
     next_balance: Instant,
     next_review: Instant,
 }
 
-impl Steward {
+impl ClusterReconciler {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let now = Instant::now();
         Self { broker, next_plan: now, next_balance: now + BALANCE_INTERVAL, next_review: now }
@@ -59,7 +62,7 @@ impl Steward {
                 continue;
             }
             if let Some(voters) = voters::next(&image, |node| self.broker.is_alive(node)) {
-                info!(?voters, "choosing the voters of the cluster's metadata");
+                info!(target: LOG_TARGET, ?voters, "choosing the voters of the cluster's metadata");
                 self.submit(MetadataCommand::SetVoters(voters)).await;
             }
             self.remove_drained(&image).await;
@@ -75,7 +78,7 @@ impl Steward {
     async fn review(&mut self) {
         let image = self.broker.image();
         if let Err(error) = replanning::review(&self.broker, &image).await {
-            debug!(%error, "cannot change the plans now");
+            debug!(target: LOG_TARGET, %error, "cannot change the plans now");
         }
         let replicas: usize = image.brokers().map(|it| image.load_of(it.node).replicas).sum();
         self.next_review = Instant::now() + RETRY_PAUSE.max(REVIEW_PAUSE_PER_REPLICA * replicas as u32);
@@ -83,7 +86,7 @@ impl Steward {
 
     async fn submit(&self, command: MetadataCommand) {
         if let Err(error) = self.broker.controller().submit(command, SUBMIT_TIMEOUT).await {
-            debug!(%error, "cannot change the nodes now");
+            debug!(target: LOG_TARGET, %error, "cannot change the nodes now");
         }
     }
 
@@ -98,7 +101,7 @@ impl Steward {
             if BTreeSet::from_iter(members.map(|member| member.replica))
                 == BTreeSet::from_iter(image.voting_disks())
             {
-                info!(%node, "removing a drained node from the cluster");
+                info!(target: LOG_TARGET, %node, "removing a drained node from the cluster");
                 self.submit(MetadataCommand::SetNode { node, state: NodeState::Gone }).await;
             }
         }
@@ -135,7 +138,7 @@ impl Steward {
         let is_complete = balance == Balance::Off
             || image.staying_nodes().all(|node| facts.responds(node) || image.is_dead(node));
         for node in joining.into_iter().filter(|node| !needs_nodes && is_complete && facts.responds(*node)) {
-            info!(%node, "a new node has its share of the replicas");
+            info!(target: LOG_TARGET, %node, "a new node has its share of the replicas");
             self.submit(MetadataCommand::SetNode { node, state: NodeState::Active }).await;
         }
     }
