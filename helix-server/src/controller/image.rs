@@ -291,7 +291,12 @@ impl ClusterImage {
 
     /// The dead nodes whose replicas of a partition are being replaced.
     pub(crate) fn healed_of<'a>(&'a self, partition: &'a PartitionImage) -> impl Iterator<Item = NodeId> {
-        let avoided = self.intents.detours.get(&partition.group).into_iter().flat_map(|detour| &detour.nodes);
+        let avoided = self
+            .intents
+            .temporary_reassignments
+            .get(&partition.group)
+            .into_iter()
+            .flat_map(|temporary| &temporary.nodes);
         avoided.copied().filter(|node| self.is_dead(*node) && !partition.target_nodes().contains(node))
     }
 

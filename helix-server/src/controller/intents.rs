@@ -1,5 +1,5 @@
-//! Why partitions are where they are, from level 10 on. A *detour* is a target that avoids a draining or dead
-//! node. It is undone if that node stays after all.
+//! Why partitions are where they are, from level 10 on. A *temporary reassignment* has a target that avoids a
+//! draining or dead node. It is undone if that node stays after all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::ids::NodeId;
 
 /// What a moving partition was to have before the cluster changed that.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Detour {
+pub(crate) struct TemporaryReassignment {
     pub(crate) nodes: Vec<NodeId>,
     /// `None` if it was not moving.
     pub(crate) reason: Option<Reason>,
@@ -22,10 +22,10 @@ pub(crate) struct Detour {
 /// Copies share each part until it changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Intents {
-    pub(crate) detours: Arc<BTreeMap<GroupId, Detour>>,
+    pub(crate) temporary_reassignments: Arc<BTreeMap<GroupId, TemporaryReassignment>>,
     /// Partitions that the balancer leaves alone.
     pub(crate) by_hand: Arc<BTreeSet<GroupId>>,
-    /// Partitions that a detour has cost a rack, with their topics and numbers.
+    /// Partitions that a temporary reassignment has cost a rack, with their topics and numbers.
     pub(crate) crowded: Arc<BTreeMap<GroupId, (Uuid, u32)>>,
     /// Nodes that have been down for so long that others take their replicas.
     pub(crate) dead: BTreeSet<NodeId>,
@@ -41,8 +41,10 @@ impl Intents {
         }
     }
 
-    pub(super) fn end_detour(&mut self, group: GroupId) -> Option<Detour> {
-        self.detours.contains_key(&group).then(|| Arc::make_mut(&mut self.detours).remove(&group))?
+    pub(super) fn end_temporary_reassignment(&mut self, group: GroupId) -> Option<TemporaryReassignment> {
+        self.temporary_reassignments
+            .contains_key(&group)
+            .then(|| Arc::make_mut(&mut self.temporary_reassignments).remove(&group))?
     }
 
     pub(super) fn uncrowd(&mut self, group: GroupId) {
@@ -53,7 +55,7 @@ impl Intents {
 
     pub(super) fn forget(&mut self, group: GroupId) {
         self.set_by_hand(group, false);
-        self.end_detour(group);
+        self.end_temporary_reassignment(group);
         self.uncrowd(group);
     }
 }

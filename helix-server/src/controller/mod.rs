@@ -7,7 +7,6 @@ pub(crate) mod arbiter;
 pub(crate) mod attachments;
 pub(crate) mod balance;
 pub mod commands;
-mod detours;
 pub mod group_configs;
 pub(crate) mod healing;
 pub(crate) mod hosted;
@@ -17,6 +16,7 @@ pub(crate) mod internal_topics;
 pub(crate) mod later_commands;
 pub(crate) mod levels;
 pub mod machine;
+mod temporary_reassignments;
 
 pub mod moves;
 mod node_settings;

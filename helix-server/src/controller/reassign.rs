@@ -114,7 +114,7 @@ impl ClusterImage {
             (NodeState::Draining, NodeState::Joining) => {
                 self.nodes.changing.insert(node, state);
                 if self.has_intents() && !planted("cancel-goes-back") {
-                    self.undo_detours(node);
+                    self.undo_temporary_reassignments(node);
                 } else {
                     self.cancel_moves(|before, target| is_on(before, node) && !is_on(target, node));
                 }
@@ -129,8 +129,8 @@ impl ClusterImage {
         Ok(CommandOutcome::Done)
     }
 
-    /// Cancels those of the cluster's own moves that have become needless. From level 10 on, those that may add
-    /// replicas get a detour instead.
+    /// Cancels those of the cluster's own moves that have become needless. From level 10 on, those that may
+    /// add replicas get a temporary reassignment instead.
     fn cancel_moves(&mut self, is_needless: impl Fn(&[ReplicaAssignment], &[ReplicaAssignment]) -> bool) {
         let own = self.moves.iter().map(|(_, one)| one).filter(|one| one.reason != Reason::Operator);
         let own = own.filter(|one| {

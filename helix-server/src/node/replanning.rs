@@ -1,5 +1,5 @@
-//! Lets plans follow the facts: heals dead nodes, finds other targets for copies that can't go on, and spreads
-//! partitions again that a detour has cost a rack.
+//! Lets plans follow the facts: heals dead nodes, finds other targets for copies that can't go on, and
+//! spreads partitions again that a temporary reassignment has cost a rack.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,9 +143,14 @@ impl Review<'_> {
 
     /// Who has chosen the node of a copy.
     fn chooser(&self, copy: &NewReplica) -> Option<Reason> {
-        let detour =
-            self.image.intents().detours.get(&copy.group).filter(|it| it.nodes.contains(&copy.place.node));
-        let earlier = detour.and_then(|detour| detour.reason).filter(|reason| *reason == Reason::Operator);
+        let temporary = self
+            .image
+            .intents()
+            .temporary_reassignments
+            .get(&copy.group)
+            .filter(|it| it.nodes.contains(&copy.place.node));
+        let earlier =
+            temporary.and_then(|temporary| temporary.reason).filter(|reason| *reason == Reason::Operator);
         earlier.or(self.image.moves().of(copy.group).map(|one| one.reason))
     }
 

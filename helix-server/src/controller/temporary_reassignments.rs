@@ -1,4 +1,4 @@
-//! Keeps the [`Intents`](super::intents::Intents) in step with moves, and undoes detours.
+//! Keeps the [`Intents`](super::intents::Intents) in step with moves, and undoes temporary reassignments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::commands::{CommandResult, MetadataCommand};
 use super::image::{ClusterImage, PartitionImage};
-use super::intents::Detour;
+use super::intents::TemporaryReassignment;
 use super::moves::{Move, Reason, Reassignment};
 use super::node_states::NodeState;
 use crate::ids::NodeId;
@@ -39,7 +39,7 @@ impl ClusterImage {
             self.nodes.changing.remove(&node);
         } else if !is_dead && self.intents.dead.remove(&node) {
             self.nodes.changing.insert(node, NodeState::Joining);
-            self.undo_detours(node);
+            self.undo_temporary_reassignments(node);
         }
     }
 
@@ -53,7 +53,7 @@ impl ClusterImage {
         let (group, nodes) = (partition.group, partition.target_nodes());
         let under_way = self.moves.of(group).map(|one| one.reason);
         let Some(target) = target.filter(|_| reason != Reason::Operator) else {
-            self.intents.end_detour(group);
+            self.intents.end_temporary_reassignment(group);
             // An arrival at the nodes that it has counts as a cancelled move.
             let settled = self.moves.of(group).map_or(&partition.replicas, |one| &one.before);
             let settled = Vec::from_iter(settled.iter().map(|place| place.node));
@@ -65,9 +65,9 @@ impl ClusterImage {
         };
         if nodes.iter().any(|node| (self.is_draining(*node) || self.is_dead(*node)) && !target.contains(node))
         {
-            Arc::make_mut(&mut self.intents.detours)
+            Arc::make_mut(&mut self.intents.temporary_reassignments)
                 .entry(group)
-                .or_insert(Detour { nodes, reason: under_way });
+                .or_insert(TemporaryReassignment { nodes, reason: under_way });
         }
     }
 
@@ -76,9 +76,13 @@ impl ClusterImage {
         let Some(nodes) = self.moving(one).map(|(_, partition)| partition.target_nodes()) else { return };
         let before: Vec<NodeId> = one.before.iter().map(|place| place.node).collect();
         let pairs = |nodes: &[NodeId]| nodes.iter().map(|it| self.in_rack_of(*it, nodes) - 1).sum::<usize>();
-        let detour = self.intents.detours.get(&group).filter(|detour| !are_same(&detour.nodes, &nodes));
-        if let Some(detour) = detour {
-            if pairs(&nodes) > pairs(&detour.nodes) {
+        let temporary = self
+            .intents
+            .temporary_reassignments
+            .get(&group)
+            .filter(|temporary| !are_same(&temporary.nodes, &nodes));
+        if let Some(temporary) = temporary {
+            if pairs(&nodes) > pairs(&temporary.nodes) {
                 Arc::make_mut(&mut self.intents.crowded).insert(group, (one.topic_id, one.partition));
             }
             self.intents.set_by_hand(group, false);
@@ -87,26 +91,32 @@ impl ClusterImage {
         } else if !self.is_crowded(&nodes) {
             self.intents.uncrowd(group);
         }
-        self.intents.end_detour(group);
+        self.intents.end_temporary_reassignment(group);
     }
 
     /// Gives a node back the places that unfinished moves have given to others.
-    pub(super) fn undo_detours(&mut self, node: NodeId) {
-        let detours = Arc::clone(&self.intents.detours);
-        let undone: Vec<_> = detours.iter().filter_map(|(group, it)| self.undone(*group, it, node)).collect();
+    pub(super) fn undo_temporary_reassignments(&mut self, node: NodeId) {
+        let temporary_reassignments = Arc::clone(&self.intents.temporary_reassignments);
+        let undone: Vec<_> =
+            temporary_reassignments.iter().filter_map(|(group, it)| self.undone(*group, it, node)).collect();
         for reason in [Reason::Operator, Reason::Nodes, Reason::Balance] {
             let wanted = undone.iter().filter(|(of, _)| *of == reason).map(|(_, one)| one.clone());
             self.reassign(reason, &wanted.collect::<Vec<_>>());
         }
     }
 
-    fn undone(&self, group: GroupId, detour: &Detour, node: NodeId) -> Option<(Reason, Reassignment)> {
-        let one = self.moves.of(group).filter(|_| detour.nodes.contains(&node))?;
+    fn undone(
+        &self,
+        group: GroupId,
+        temporary: &TemporaryReassignment,
+        node: NodeId,
+    ) -> Option<(Reason, Reassignment)> {
+        let one = self.moves.of(group).filter(|_| temporary.nodes.contains(&node))?;
         let mut nodes = Some(self.moving(one)?.1.target_nodes()).filter(|nodes| !nodes.contains(&node))?;
-        let substitutes = nodes.iter_mut().filter(|other| !detour.nodes.contains(other));
+        let substitutes = nodes.iter_mut().filter(|other| !temporary.nodes.contains(other));
         *substitutes.max_by_key(|other| self.rack_of(**other) == self.rack_of(node))? = node;
-        let (reason, nodes) = if are_same(&nodes, &detour.nodes) {
-            (detour.reason, detour.nodes.clone())
+        let (reason, nodes) = if are_same(&nodes, &temporary.nodes) {
+            (temporary.reason, temporary.nodes.clone())
         } else {
             (None, nodes)
         };
