@@ -246,7 +246,7 @@ async fn checks_and_passes_hold_no_whole_record() {
     let partition = FetchPartition::default().with_partition_max_bytes(1 << 20);
     let topic = FetchTopic::default().with_topic(topic_name()).with_partitions(vec![partition]);
     let request = FetchRequest::default().with_topics(vec![topic]);
-    until("a thinned batch", async || {
+    until("a filtered batch", async || {
         let response: FetchResponse = call(&mut connection, ApiKey::Fetch, 12, &request).await;
         let records = response.responses[0].partitions[0].records.as_ref()?;
         BatchHeader::parse(records).ok().filter(|header| header.record_count == 1)

@@ -204,8 +204,8 @@ mod tests {
     fn reading_goes_on_after_a_batch_that_has_lost_its_last_records() {
         let batch =
             to_batch(&[record("a", Some("1")), record("b", None), record("c", None)], 0).expect("small");
-        let thinned = thin::thin(&batch.chunks(40, 3).concat(), &[40]).expect("just written");
-        let slice = Slice { bytes: thinned.len(), chunks: vec![thinned], cut: true };
+        let filtered = thin::thin(&batch.chunks(40, 3).concat(), &[40]).expect("just written");
+        let slice = Slice { bytes: filtered.len(), chunks: vec![filtered], cut: true };
         let read = from_slice(slice, 40).expect("valid").expect("a batch");
         assert_eq!((read.records, read.next), (vec![(40, Logged::Record(record("a", Some("1"))))], 43));
     }

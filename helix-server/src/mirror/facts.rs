@@ -39,7 +39,7 @@ pub(crate) struct LastBatch {
 }
 
 impl LastBatch {
-    /// `None` if it is thinned: another replica may have more of it.
+    /// `None` if compaction has filtered it: another replica may have more of it.
     pub(super) fn of(header: &BatchHeader) -> Option<Self> {
         let (end, records) = (header.next_offset(), header.record_count);
         (records > header.last_offset_delta).then_some(Self {

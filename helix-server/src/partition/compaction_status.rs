@@ -16,7 +16,8 @@ pub(crate) enum Activity {
     Failed(String),
 }
 
-/// A batch that passes can't read or thin. It may hold an old value of any key, so all later tombstones stay.
+/// A batch that passes can't read or filter. It may hold an old value of any key, so all later tombstones
+/// stay.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeptBatch {
     pub(crate) offsets: Range<i64>,

@@ -19,7 +19,7 @@ const fn malformed(reason: &'static str) -> BatchError {
     BatchError::Record { ordinal: 0, reason }
 }
 
-/// Checks a batch of any age. Unlike a produced one, it may be thinned, empty, or a marker.
+/// Checks a batch of any age. Unlike a produced one, it may be filtered, empty, or a marker.
 pub(crate) fn check(header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
     let (stored, computed) = (header.checksum, header.compute_checksum(&batch[BATCH_HEADER_BYTES..]));
     if stored != computed {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::config::StoredCompression;
 
-/// The producer may have compressed far better. A thinned batch may have twice the size, and this much more.
+/// The producer may have compressed far better. A filtered batch may have twice the size, and this much more.
 const MAX_GROWTH_BYTES: usize = 1 << 20;
 
 /// What compaction needs of a record.
@@ -52,11 +52,11 @@ pub(crate) fn for_each_key<H: Hasher + Clone, E: From<BatchError>>(
 /// # Errors
 /// If the batch is malformed, lacks one of them, or would grow far beyond its size.
 pub fn thin(batch: &[u8], kept: &[i64]) -> Result<Bytes, BatchError> {
-    thin_to(batch, kept.iter().copied(), &Allowance::new(Effort::Full))
+    filter_batch(batch, kept.iter().copied(), &Allowance::new(Effort::Full))
 }
 
 /// Like [`thin`].
-pub(crate) fn thin_to(
+pub(crate) fn filter_batch(
     batch: &[u8],
     kept: impl Iterator<Item = i64>,
     allowance: &Allowance,
@@ -79,13 +79,13 @@ pub(crate) fn thin_to(
     if count == 0 || kept.peek().is_some() {
         return Err(BatchError::Record { ordinal: count, reason: "it is missing" });
     }
-    let mut thinned = output.finish().map_err(failed)?.bytes;
-    header.length = (thinned.len() - LENGTH_OVERHEAD_BYTES) as i32;
+    let mut filtered = output.finish().map_err(failed)?.bytes;
+    header.length = (filtered.len() - LENGTH_OVERHEAD_BYTES) as i32;
     header.record_count = count;
     header.max_timestamp_ms = max_timestamp_ms;
-    header.checksum = header.compute_checksum(&thinned[BATCH_HEADER_BYTES..]);
-    thinned[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode());
-    Ok(thinned.into())
+    header.checksum = header.compute_checksum(&filtered[BATCH_HEADER_BYTES..]);
+    filtered[..BATCH_HEADER_BYTES].copy_from_slice(&header.encode());
+    Ok(filtered.into())
 }
 
 /// The header of a committed batch that is to outlive its marker. Readers would wait for the marker
@@ -155,13 +155,14 @@ mod tests {
                 prop_assert!(thin(&batch, &kept).is_err(), "a batch is never empty");
                 return Ok(());
             };
-            let thinned = thin(&batch, &kept).unwrap();
-            prop_assert_eq!(&read_records(&thinned), &expected);
-            let (before, after) = (BatchHeader::parse(&batch).unwrap(), BatchHeader::parse(&thinned).unwrap());
+            let filtered = thin(&batch, &kept).unwrap();
+            prop_assert_eq!(&read_records(&filtered), &expected);
+            let before = BatchHeader::parse(&batch).unwrap();
+            let after = BatchHeader::parse(&filtered).unwrap();
             let BatchHeader { length, checksum, .. } = after;
             let record_count = kept.len() as i32;
             prop_assert_eq!(after, BatchHeader { length, checksum, record_count, max_timestamp_ms, ..before });
-            let again = thin(&thinned, &kept[..1]).unwrap();
+            let again = thin(&filtered, &kept[..1]).unwrap();
             prop_assert_eq!(&read_records(&again)[..], &expected[..1]);
         }
 

@@ -13,7 +13,7 @@ use super::error::CompactionError;
 use super::parts::{CompactionParts, STEP_UNPACKED_BYTES, Steps};
 use super::piece_writer::PieceWriter;
 use super::select::{Count, Survivors};
-use crate::partition::batch::thin::thin_to;
+use crate::partition::batch::thin::filter_batch;
 use crate::partition::batch::{Allowance, BatchHeader, Compression, Effort, newest_record};
 use crate::partition::compaction_status::KeptBatch;
 use crate::partition::head::{LOOK_AGAIN, Piece};
@@ -171,8 +171,8 @@ impl Sweep {
         }
         let is_whole = is_unreadable || kept.count == header.record_count as usize;
         let offsets = kept.iter().map(|position| header.base_offset + position as i64);
-        let batch = match (!is_whole).then(|| thin_to(&batch, offsets, allowance)).transpose() {
-            Ok(thinned) => thinned.unwrap_or(batch),
+        let batch = match (!is_whole).then(|| filter_batch(&batch, offsets, allowance)).transpose() {
+            Ok(filtered) => filtered.unwrap_or(batch),
             Err(error) => self.keep_whole(KeptBatch::new(&header, &error)).map(|()| batch)?,
         };
         // The first releases stored the largest timestamp that the producer claimed for compressed records.

@@ -146,8 +146,8 @@ fn compact(batch: &Bytes) {
         read.map(|()| offsets)
     };
     let kept: Vec<i64> = offsets(batch).unwrap_or_default().into_iter().step_by(2).collect();
-    if let Ok(thinned) = at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || thin::thin(batch, &kept)) {
-        assert_eq!(offsets(&thinned), Ok(kept));
+    if let Ok(filtered) = at_most(DECOMPRESSOR_BYTES, UNPACKING_MS, || thin::thin(batch, &kept)) {
+        assert_eq!(offsets(&filtered), Ok(kept));
     }
 }
 

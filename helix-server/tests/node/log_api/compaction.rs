@@ -220,7 +220,7 @@ async fn a_batch_that_would_grow_stays_whole_until_all_its_records_are_dead() {
 }
 
 #[tokio::test]
-async fn batches_that_take_several_steps_or_have_many_records_are_thinned() {
+async fn batches_that_take_several_steps_or_have_many_records_are_filtered() {
     let directory = tempfile::tempdir().unwrap();
     let (node, mut connection) = start(Level::NEWEST, directory.path(), &AT_ONCE[1..]).await;
     for key in ["a", "b", "c"] {
