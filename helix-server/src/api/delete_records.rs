@@ -16,7 +16,7 @@ use super::errors;
 use crate::broker::Broker;
 use crate::broker::delete_records::LogStartMove;
 use crate::controller::internal_topics;
-use crate::ops::compaction_report::{MEND_TAG, Mended};
+use crate::ops::compaction_report::{REPAIR_TAG, Repaired};
 use crate::partition::log_start_request::DeleteRecordsError;
 
 /// The log start in the response for a partition that was not changed.
@@ -32,12 +32,12 @@ struct RequestedTopic {
 pub(super) async fn handle(context: &mut Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let broker = context.broker();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
-    let mend_request = request.unknown_tagged_fields.get(&MEND_TAG).cloned();
+    let repair_request = request.unknown_tagged_fields.get(&REPAIR_TAG).cloned();
     let requested = merged(request);
-    if let Some(json) = mend_request {
-        let answer = serde_json::to_vec(&mend(broker, &requested, &json).await)
+    if let Some(json) = repair_request {
+        let answer = serde_json::to_vec(&repair(broker, &requested, &json).await)
             .expect("numbers and texts can be written as JSON");
-        return DeleteRecordsResponse::default().with_unknown_tagged_field(MEND_TAG, answer.into());
+        return DeleteRecordsResponse::default().with_unknown_tagged_field(REPAIR_TAG, answer.into());
     }
     // Start all of them before waiting for the first.
     let moves = requested.iter().flat_map(|topic| {
@@ -63,7 +63,7 @@ pub(super) async fn handle(context: &mut Context, request: DeleteRecordsRequest)
 }
 
 /// `topics drop-damaged`, which needs the same right.
-async fn mend(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> Result<Mended, String> {
+async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> Result<Repaired, String> {
     let request = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let first = requested.first().and_then(|topic| Some((&topic.name, topic.partitions.first()?.0)));
     let (topic, index) = first.ok_or("you need the right Delete on the topic")?;
@@ -82,7 +82,7 @@ async fn mend(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> Res
         join_all(partition.replicas.iter().map(|it| it.node).filter(|node| *node != broker.node()).map(ask))
             .await;
     let _turn = broker.budgets().costly_search.acquire(1).await;
-    broker.repairs().fills().mend(view, &others, request).await.map_err(|error| error.to_string())
+    broker.repairs().fills().repair(view, &others, request).await.map_err(|error| error.to_string())
 }
 
 /// Collects the partitions by topic. If a partition is named more than once, the last offset counts, as in

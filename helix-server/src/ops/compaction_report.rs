@@ -27,19 +27,20 @@ pub struct CompactionReport {
     pub reason: String,
 }
 
-/// In DeleteRecords for one partition, a [`MendRequest`] as JSON; in the response, a [`Mended`] or a reason.
-pub(crate) const MEND_TAG: i32 = 0x4858;
+/// In DeleteRecords for one partition, a [`RepairRequest`] as JSON; in the response, a [`Repaired`] or a
+/// reason.
+pub(crate) const REPAIR_TAG: i32 = 0x4858;
 
 /// Asks a leader to drop the damaged records in the next stretch of a compacted partition.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct MendRequest {
+pub(crate) struct RepairRequest {
     pub(crate) from: i64,
     pub(crate) is_dry_run: bool,
 }
 
 /// What it has found.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Mended {
+pub(crate) struct Repaired {
     /// The offsets that are still to be searched.
     pub(crate) left: Range<i64>,
     /// The damaged offsets, each with the node that has their records.

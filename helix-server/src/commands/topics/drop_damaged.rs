@@ -11,7 +11,7 @@ use crate::commands::failure::Failure;
 use crate::commands::output::Output;
 use crate::commands::progress::StatusLine;
 use crate::commands::table::Table;
-use crate::ops::compaction_report::{MEND_TAG, MendRequest, Mended};
+use crate::ops::compaction_report::{REPAIR_TAG, RepairRequest, Repaired};
 
 #[derive(Debug, PartialEq, Eq, Args)]
 pub(super) struct DropDamagedArgs {
@@ -36,13 +36,13 @@ impl DropDamagedArgs {
         let (mut table, mut is_due) = (new_table(), true);
         if self.confirmation.is_needed() && !self.dry_run {
             let mut preview = new_table();
-            self.mend_all(cluster, true, &mut preview).await?;
+            self.repair_all(cluster, true, &mut preview).await?;
             is_due = !preview.is_empty();
             if is_due {
                 self.confirmation.ask(&format!("These offsets of {} are damaged:\n{preview}", self.topic))?;
             }
         }
-        let outcome = if is_due { self.mend_all(cluster, self.dry_run, &mut table).await } else { Ok(()) };
+        let outcome = if is_due { self.repair_all(cluster, self.dry_run, &mut table).await } else { Ok(()) };
         // What was dropped before an error is shown too.
         if !table.is_empty() || (outcome.is_ok() && output.is_json()) {
             output.table(&table)?;
@@ -52,7 +52,7 @@ impl DropDamagedArgs {
         outcome
     }
 
-    async fn mend_all(
+    async fn repair_all(
         &self,
         cluster: &mut Cluster,
         is_dry_run: bool,
@@ -66,10 +66,10 @@ impl DropDamagedArgs {
                 let mut left = 0..i64::MAX;
                 while !left.is_empty() {
                     status.show(&format!("reading partition {index} from offset {}", left.start));
-                    let mended = self
-                        .mend(cluster, leader, index, MendRequest { from: left.start, is_dry_run })
+                    let repaired = self
+                        .repair(cluster, leader, index, RepairRequest { from: left.start, is_dry_run })
                         .await?;
-                    for (offsets, node) in mended.damaged {
+                    for (offsets, node) in repaired.damaged {
                         let records = node.map_or(format!("{verb}dropped"), |node| {
                             format!("{verb}copied from node {node}")
                         });
@@ -80,31 +80,33 @@ impl DropDamagedArgs {
                             records.into(),
                         ]);
                     }
-                    left = mended.left.start..left.end.min(mended.left.end);
+                    left = repaired.left.start..left.end.min(repaired.left.end);
                 }
             }
         }
         Ok(())
     }
 
-    async fn mend(
+    async fn repair(
         &self,
         cluster: &mut Cluster,
         leader: i32,
         index: i32,
-        mend: MendRequest,
-    ) -> Result<Mended, Failure> {
+        repair: RepairRequest,
+    ) -> Result<Repaired, Failure> {
         // With offset 0, a broker that ignores the tag deletes no records.
         let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(0);
         let topic =
             DeleteRecordsTopic::default().with_name(topic_name(&self.topic)).with_partitions(vec![partition]);
-        let json = serde_json::to_vec(&mend).expect("numbers can be written as JSON");
+        let json = serde_json::to_vec(&repair).expect("numbers can be written as JSON");
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![topic])
-            .with_unknown_tagged_field(MEND_TAG, json.into());
+            .with_unknown_tagged_field(REPAIR_TAG, json.into());
         let response = cluster.node(leader, &request, 2..=2).await?;
-        let answer =
-            response.unknown_tagged_fields.get(&MEND_TAG).and_then(|json| serde_json::from_slice(json).ok());
+        let answer = response
+            .unknown_tagged_fields
+            .get(&REPAIR_TAG)
+            .and_then(|json| serde_json::from_slice(json).ok());
         answer
             .unwrap_or_else(|| {
                 Err(format!("node {leader} doesn't know this command: it needs a newer release of Helix"))

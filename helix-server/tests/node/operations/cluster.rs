@@ -122,7 +122,7 @@ impl Cluster {
         node.process = spawn(&node.arguments, &self.files.path().join(format!("{id}-{disk}")));
     }
 
-    /// Cuts these links, and mends all others.
+    /// Cuts these links, and restores all others.
     pub(crate) fn cut(&self, links: &[Link]) {
         self.cut.send_replace(links.iter().map(|[a, b]| [*a.min(b), *a.max(b)]).collect());
     }

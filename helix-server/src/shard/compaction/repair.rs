@@ -15,7 +15,7 @@ use super::fill::Fills;
 use super::source;
 use crate::entry::ToWal;
 use crate::ids::NodeId;
-use crate::ops::compaction_report::{MendRequest, Mended};
+use crate::ops::compaction_report::{RepairRequest, Repaired};
 use crate::partition::batch::BatchHeader;
 use crate::partition::head::Head;
 use crate::partition::reader::head::is_complete;
@@ -24,10 +24,13 @@ use crate::partition::view::PartitionView;
 use crate::peers::codec::repair::{HeadPart, WantedRecords};
 use crate::shard::mailbox::{HeadCause, NewHead};
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::shard::compaction::mend";
+
 const SECOND_CHANCE: Duration = Duration::from_secs(2);
 
 /// A partition that this node leads.
-struct Mending<'a> {
+struct Repair<'a> {
     fills: &'a Fills,
     view: Arc<PartitionView>,
     head: Arc<Head>,
@@ -37,36 +40,36 @@ struct Mending<'a> {
 }
 
 impl Fills {
-    /// Searches one piece, or as much of the log, and mends it.
-    pub(crate) async fn mend(
+    /// Searches one piece, or as much of the log, and repairs it.
+    pub(crate) async fn repair(
         &self,
         view: Arc<PartitionView>,
         others: &[(NodeId, bool)],
-        request: MendRequest,
-    ) -> Result<Mended, CompactionError> {
+        request: RepairRequest,
+    ) -> Result<Repaired, CompactionError> {
         let (head, end, mut next) = (view.head(), view.stable_end(), request.from.max(view.log_start()));
         let number = head.piece_at(next);
         let piece_end = head.pieces.get(number).map(|piece| piece.end);
         let start =
             if piece_end.is_some() { head.pieces[..number].last().map_or(0, |it| it.end) } else { head.end };
-        let mut mending = Mending { fills: self, view, head, others, damaged: Vec::new() };
+        let mut repair = Repair { fills: self, view, head, others, damaged: Vec::new() };
         let mut read_bytes = 0;
         next = next.max(start);
         while next < piece_end.unwrap_or(end)
             && (piece_end.is_some() || read_bytes < self.parts().sizes.piece_bytes)
         {
             let part;
-            (part, next) = mending.read(next..piece_end.unwrap_or(end)).await?;
+            (part, next) = repair.read(next..piece_end.unwrap_or(end)).await?;
             read_bytes += part.batches.len() as u64;
         }
-        if let Some((last, _)) = mending.damaged.last().filter(|_| !request.is_dry_run) {
-            mending.rewrite(start..piece_end.unwrap_or(last.end)).await?;
+        if let Some((last, _)) = repair.damaged.last().filter(|_| !request.is_dry_run) {
+            repair.rewrite(start..piece_end.unwrap_or(last.end)).await?;
         }
-        Ok(Mended { left: next..end, damaged: mending.damaged })
+        Ok(Repaired { left: next..end, damaged: repair.damaged })
     }
 }
 
-impl Mending<'_> {
+impl Repair<'_> {
     async fn rewrite(&mut self, offsets: Range<i64>) -> Result<(), CompactionError> {
         let (parts, group) = (self.fills.parts(), self.view.group);
         let mut copied =
@@ -84,7 +87,7 @@ impl Mending<'_> {
         parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
         self.fills.retry(group);
         for (offsets, _) in self.damaged.iter().filter(|(_, node)| node.is_none()) {
-            warn!(%group, ?offsets, "an operator has dropped damaged records");
+            warn!(target: LOG_TARGET, %group, ?offsets, "an operator has dropped damaged records");
         }
         Ok(())
     }
