@@ -20,7 +20,7 @@ use crate::peers::hello::Protocol;
 
 /// Pages and commands show the rest without a slow node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
+const OBJECT_DELETION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// By partition, the leader's epoch and its log start.
 pub(crate) type LogStarts = BTreeMap<GroupId, (i32, i64)>;
@@ -98,7 +98,7 @@ impl Broker {
             let led = groups.iter().copied().filter(|it| self.leader_node(*it) == Some(node));
             LaterRequest::LogStarts(led.collect(), returns)
         };
-        self.ask_about_tiers(SWEEP_TIMEOUT, request)
+        self.ask_about_tiers(OBJECT_DELETION_TIMEOUT, request)
             .await
             .into_iter()
             .flat_map(|(_, found)| found)

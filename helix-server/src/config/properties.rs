@@ -186,7 +186,7 @@ macro_rules! properties {
             DEFAULT_ISR_SHRINK,
             TRANSACTIONS_MIN_ISR,
             REMOTE_STORE,
-            SWEEP_INTERVAL,
+            OBJECT_DELETION_INTERVAL,
             UPLOAD_RATE,
             REGISTRY_LISTEN,
             RESTORED,
@@ -445,7 +445,7 @@ const LOGIN_DELAY: Property = Property {
     ..CONNECTIONS_PER_IP
 };
 
-const SWEEP_INTERVAL: Property = Property {
+const OBJECT_DELETION_INTERVAL: Property = Property {
     name: "helix.remote.sweep.interval.ms",
     doc: "Objects are deleted from the object store one to two such intervals after their records were \
           deleted.",
@@ -455,9 +455,9 @@ const SWEEP_INTERVAL: Property = Property {
     narrow_kind: ConfigKind::Long,
     dynamic: false,
     set: |config, text, range| {
-        u64::read(text, range).map(|ms| config.node_options_mut().remote.sweep_interval_ms = ms)
+        u64::read(text, range).map(|ms| config.node_options_mut().remote.deletion_interval_ms = ms)
     },
-    show: |config| config.remote().sweep_interval_ms.show(),
+    show: |config| config.remote().deletion_interval_ms.show(),
 };
 
 const UPLOAD_RATE: Property = Property {

@@ -13,13 +13,13 @@ pub(crate) const STORE_FORMS: &str =
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Remote {
     pub(crate) store: Option<String>,
-    pub(crate) sweep_interval_ms: u64,
+    pub(crate) deletion_interval_ms: u64,
     pub(crate) upload_bytes_per_s: i64,
 }
 
 impl Default for Remote {
     fn default() -> Self {
-        Self { store: None, sweep_interval_ms: 3_600_000, upload_bytes_per_s: i64::MAX }
+        Self { store: None, deletion_interval_ms: 3_600_000, upload_bytes_per_s: i64::MAX }
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Attachment {
     pub(crate) origins: Vec<(Folder, i64)>,
 }
 
-/// Those of deleted partitions stay until the sweep has dealt with their objects.
+/// Those of deleted partitions stay until object deletion has dealt with their objects.
 pub(crate) type Attachments = BTreeMap<GroupId, Attachment>;
 
 impl Folder {

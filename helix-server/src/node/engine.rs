@@ -262,7 +262,7 @@ fn tier(parts: &Parts, dirs: &Arc<LogDirs>, founded: &FoundedCluster, cluster: &
         partitions: Arc::clone(&parts.partitions),
         dirs: Arc::clone(dirs),
         hosted: HostedIndex::new(&parts.image, cluster.own_disk()),
-        sweep_error: Default::default(),
+        deletion_error: Default::default(),
         cluster: cluster.clone(),
         probe: Default::default(),
 

@@ -27,6 +27,7 @@ pub mod listeners;
 mod log_jobs;
 mod mover;
 mod notes;
+mod object_deletion;
 mod own_directory;
 mod parts;
 mod raise_levels;
@@ -41,7 +42,6 @@ mod secondary_dirs;
 mod storage;
 mod supervisor;
 mod suspect_log_keeper;
-mod sweep;
 mod takeover;
 mod upkeep;
 

@@ -9,7 +9,7 @@ use super::leader_return::LeaderReturn;
 use super::mover::Mover;
 use super::raise_levels::LevelRaiser;
 use super::registration::Registration;
-use super::{announcements, arbitration, cut_links, dev, dir_moves, refill, sweep, takeover};
+use super::{announcements, arbitration, cut_links, dev, dir_moves, object_deletion, refill, takeover};
 use crate::api::Services;
 use crate::broker::Broker;
 use crate::env::{Job, Task};
@@ -102,7 +102,7 @@ fn start_storage_jobs(engine: &Engine, broker: &Arc<Broker>, leftovers: Leftover
         env.start_restarting_job(Job::TieredStorage, tiering, |(tier, shards, repairs)| {
             worker::run(tier, shards, repairs)
         }),
-        env.start_restarting_job(Job::ObjectDeletion, Arc::clone(broker), sweep::run),
+        env.start_restarting_job(Job::ObjectDeletion, Arc::clone(broker), object_deletion::run),
         env.start_job(Job::LogDirMoves, dir_moves::run(Arc::clone(broker), leftovers)),
         env.start_restarting_job(Job::LogDirRecovery, Arc::clone(broker), refill::run),
         env.start_restarting_job(Job::FullDiskRetention, Arc::clone(broker), |broker| async move {

@@ -17,10 +17,10 @@ use crate::store::StoreError;
 /// Partitions with missing objects are checked again after this time, so that the alert ends soon.
 const RECHECK: Duration = Duration::from_secs(60);
 
-/// Checks each partition once in an interval of the sweep. Runs until it is dropped.
+/// Checks each partition once in an interval of object deletion. Runs until it is dropped.
 pub(super) async fn run(tier: &Tier) {
     let (interval, mut due) =
-        (Duration::from_millis(tier.config.get().remote().sweep_interval_ms), Instant::now());
+        (Duration::from_millis(tier.config.get().remote().deletion_interval_ms), Instant::now());
     loop {
         sleep(interval.min(RECHECK)).await;
         let is_due = Instant::now() >= due && tier.is_proven();

@@ -1,6 +1,6 @@
 //! Tiered topics: leaders `upload` segments to the store and `describe` them there, each replica `trim`s its
 //! own log, and clients `read` the rest. A partition that has lost its disks can `attach` its history again.
-//! Only `node::sweep` deletes objects.
+//! Only `node::object_deletion` deletes objects.
 
 mod attach;
 mod audit;
@@ -61,7 +61,7 @@ pub(crate) struct Tier {
     pub(crate) cluster: ClusterLink,
     pub(crate) probe: Mutex<Probe>,
 
-    pub(crate) sweep_error: Mutex<Option<String>>,
+    pub(crate) deletion_error: Mutex<Option<String>>,
 }
 
 impl std::fmt::Debug for Tier {

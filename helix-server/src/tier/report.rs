@@ -74,8 +74,8 @@ impl Tier {
     pub(crate) fn sample(&self) -> TierSample {
         let views = self.partitions.all();
         let led = views.iter().filter(|view| view.leadership().serving);
-        let sweep_error = self.sweep_error.lock().clone();
-        let errors = Vec::from_iter(views.iter().filter_map(|view| self.error(view)).chain(sweep_error));
+        let deletion_error = self.deletion_error.lock().clone();
+        let errors = Vec::from_iter(views.iter().filter_map(|view| self.error(view)).chain(deletion_error));
         TierSample {
             remote_bytes: led.map(|view| view.segments().bytes_up_to(i64::MAX)).sum(),
             requests: self.remote.requests.load(Ordering::Relaxed),

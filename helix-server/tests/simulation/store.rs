@@ -167,7 +167,7 @@ impl ObjectStore for Store {
             for name in &names {
                 store.seen().delete(name).await?;
                 if is_segment(name) && store.mood.lock().is_faulty {
-                    store.witness.reach(Path::SweptUnderFaults);
+                    store.witness.reach(Path::ObjectDeletedUnderFaults);
                 }
             }
             Ok(stream::iter(names).map(Ok))

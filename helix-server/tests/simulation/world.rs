@@ -328,7 +328,7 @@ async fn run_phases(
     let steps_before = world.steps();
     let visitors = sicken(world, plan, ledger).await?;
     if plan.extras.store.is_some_and(|seed| seed % 2 == 0) {
-        prepare_sweep(world, ledger).await;
+        prepare_object_deletion(world, ledger).await;
     }
     let steps = plan.steps + world.steps() - steps_before;
     if plan.fleet.has_stranger {
@@ -376,9 +376,9 @@ async fn sicken(world: &mut World, plan: &Plan, ledger: &Ledger) -> Result<Optio
     Ok(Some(visitors))
 }
 
-/// Nodes need seconds to prove their store, and many schedules are shorter. This one begins with a sweep under
-/// way.
-async fn prepare_sweep(world: &World, ledger: &Ledger) {
+/// Nodes need seconds to prove their store, and many schedules are shorter. This one begins with an object
+/// deletion under way.
+async fn prepare_object_deletion(world: &World, ledger: &Ledger) {
     let partition = Partition { topic: format!("{TEMPORARY}-swept"), number: 0 };
     let preparing = async {
         admin::create(&world.nodes, ledger, &partition.topic, 1, 3).await;

@@ -6,6 +6,7 @@
 
 pub(crate) mod ages;
 mod allow;
+mod cleaner_copy;
 pub(super) mod copied;
 mod due;
 mod error;
@@ -18,5 +19,4 @@ mod repair;
 mod select;
 mod sorter;
 mod source;
-mod sweep;
 pub(crate) mod worker;

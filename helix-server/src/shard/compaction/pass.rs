@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::cleaner_copy::{CleanerCopy, CopiedRange};
 use super::due::PassPlan;
 use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
 use super::select::{Selection, Survivors};
-use super::sweep::{Sweep, Swept};
 use crate::partition::head::{HeadChange, LOOK_AGAIN};
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, NewHead};
@@ -31,10 +31,10 @@ pub(super) async fn run(
     let (first_tombstone, loses_tombstones) = (survivors.first_tombstone, survivors.gone > 0);
     let (bytes_before, keyless_records) =
         (plan.head.bytes() + survivors.log_bytes, survivors.keyless_records);
-    let mut sweep = Sweep::new(parts, plan.clone(), survivors);
+    let mut copy = CleanerCopy::new(parts, plan.clone(), survivors);
     for version in plan.head.version.. {
-        let (next, Swept { range, pieces, is_last }) = until_result(parts, sweep, is_urgent).await?;
-        sweep = next;
+        let (next, CopiedRange { range, pieces, is_last }) = until_result(parts, copy, is_urgent).await?;
+        copy = next;
         if plan.is_withdrawn() {
             delete_pieces(parts.wal(&plan.view), pieces.iter().map(|piece| piece.id));
             return Err(CompactionError::Overtaken);
@@ -43,7 +43,7 @@ pub(super) async fn run(
             progress.stamp = parts.env.random_u64();
         }
         if is_last {
-            progress.first_tombstone = if sweep.kept().is_some() { LOOK_AGAIN } else { first_tombstone };
+            progress.first_tombstone = if copy.kept().is_some() { LOOK_AGAIN } else { first_tombstone };
         }
         let change =
             HeadChange { version, from: range.start, to: range.end, pieces, progress: progress.clone() };
@@ -55,7 +55,7 @@ pub(super) async fn run(
         parts.wait_for_space(&plan.view).await;
     }
     let mut status = plan.view.compaction_status();
-    status.kept = sweep.kept().map(|batch| (batch.clone(), first_tombstone));
+    status.kept = copy.kept().map(|batch| (batch.clone(), first_tombstone));
     if plan.purges {
         status.purged_start = plan.start;
     }

@@ -166,9 +166,9 @@ async fn a_damaged_object_stops_consumers_until_it_is_back_or_its_records_are_de
         Vec::from_iter(read.lines().map(|it| serde_json::from_str::<Value>(it).unwrap()["offset"].clone())),
         [2, 3]
     );
-    until("the sweep", async || (objects(&folder) == paths[2..]).then_some(())).await;
+    until("the deletion", async || (objects(&folder) == paths[2..]).then_some(())).await;
     cluster.run("topics delete topic").ok();
-    until("the sweep", async || objects(&folder).is_empty().then_some(())).await;
+    until("the deletion", async || objects(&folder).is_empty().then_some(())).await;
 }
 
 #[tokio::test]
@@ -292,7 +292,7 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
     until_trimmed(&mut connection, 3).await;
     assert_has(cluster.run(&format!("tier attach {url}")).ok(), "attached before");
     cluster.run("topics delete topic").ok();
-    until("the sweep of its own object", async || (objects(&folder) == history).then_some(())).await;
+    until("the deletion of its own object", async || (objects(&folder) == history).then_some(())).await;
 
     cluster.run(&format!("tier attach {url} --take-over")).ok();
     assert_eq!(cluster.run("consume topic --json").ok().lines().count(), 2);
@@ -303,7 +303,7 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
     .await;
     assert_eq!(objects(&folder), history);
     old.node.end().await;
-    until("the sweep", async || (objects(&folder) == history[1..]).then_some(())).await;
+    until("the deletion", async || (objects(&folder) == history[1..]).then_some(())).await;
     assert!(
         cluster
             .run(&format!("tier list {url} --json"))
@@ -314,7 +314,7 @@ async fn attached_history_is_deleted_only_after_a_takeover_and_the_end_of_its_cl
             .all(|it| it["start"] == 1)
     );
     cluster.run("topics delete topic").ok();
-    until("the sweep", async || objects(&folder).is_empty().then_some(())).await;
+    until("the deletion", async || objects(&folder).is_empty().then_some(())).await;
 }
 
 #[tokio::test]
@@ -338,7 +338,7 @@ async fn earlier_history_is_described_and_checked_once_its_cluster_owns_it() {
     assert_eq!(objects(&folder), history);
     assert_has(cluster.run(&format!("tier list {url}")).failure(), "describes no history");
     cluster.run(&format!("tier take-over {url}")).ok();
-    until("the sweep", async || (objects(&folder) == history[1..]).then_some(())).await;
+    until("the deletion", async || (objects(&folder) == history[1..]).then_some(())).await;
     until("the description", async || {
         cluster.run(&format!("tier list {url}")).out.contains(TOPIC).then_some(())
     })

@@ -146,7 +146,7 @@ fn an_object_that_is_lost_before_the_trim_is_uploaded_again() {
 }
 
 #[test]
-fn nothing_is_swept_while_a_copy_of_the_cluster_runs() {
+fn no_object_is_deleted_while_a_copy_of_the_cluster_runs() {
     block_on(async {
         let world = cluster().await;
         leader(&world).await;
@@ -294,7 +294,7 @@ fn an_outage_does_not_hide_a_copy_of_the_cluster() {
         let before = world.store.segments().await;
         let cluster = before.first().unwrap().as_ref().split_once('/').unwrap().0;
         admin::delete(&world.nodes, TOPIC).await;
-        // Some outage covers nearly all the wait of a sweep.
+        // Some outage covers nearly all the wait before an object deletion.
         for mark in 0..200 {
             let name = format!("{cluster}/sweepers/other-{mark}").into();
             world.store.objects.put(&name, "".into()).await.unwrap();

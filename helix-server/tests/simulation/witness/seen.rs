@@ -69,7 +69,7 @@ paths! {
     OffsetCopied,
     ReadFromStore,
     StoreResponseLost,
-    SweptUnderFaults,
+    ObjectDeletedUnderFaults,
     SchemaRegistered,
     Redelivery,
     DeadLetter,

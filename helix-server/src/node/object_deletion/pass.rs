@@ -1,4 +1,5 @@
-//! One sweep of the objects that one cluster has written: what it sees before its wait, and deletes after it.
+//! One round of deletion among the objects that one cluster has written: what it sees before its wait, and
+//! deletes after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,7 +113,7 @@ impl<'a> Pass<'a> {
         self.remote.call(move |store| async move { description::of_cluster(&store, cluster).await }).await
     }
 
-    /// Fails if another process has swept here during the wait.
+    /// Fails if another process has deleted objects here during the wait.
     pub(super) async fn check_marks(&self, marker: &Marker) -> Result<(), String> {
         let marks = self.remote.names(format!("{}/{MARKS}", self.cluster)).await?;
         let has_clone = marks.iter().any(|it| marker.is_foreign(it) && self.marks.binary_search(it).is_err());

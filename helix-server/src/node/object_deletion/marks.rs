@@ -1,4 +1,4 @@
-//! A sweeping node leaves marks in the store, so that a copy of its cluster sees it. Pure.
+//! A node that deletes objects leaves marks in the store, so that a copy of its cluster sees it. Pure.
 
 use std::time::Duration;
 

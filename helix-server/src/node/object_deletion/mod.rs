@@ -24,9 +24,12 @@ use crate::ids::{ClusterId, GroupId};
 use crate::tier::members::NOT_OWNED;
 use crate::tier::remote::{PATIENCE, watched};
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::node::sweep";
+
 const GROUPS_PER_COMMAND: usize = 10_000;
 
-struct Sweep<'a> {
+struct ObjectDeletion<'a> {
     broker: &'a Broker,
     interval: Duration,
     marker: Marker,
@@ -36,20 +39,24 @@ pub(super) async fn run(broker: Arc<Broker>) {
     if !broker.tier().remote.exists() {
         return;
     }
-    let interval = Duration::from_millis(broker.config().remote().sweep_interval_ms);
-    let sweep = Sweep { broker: &broker, interval, marker: Marker::new(broker.env().random_u64(), interval) };
+    let interval = Duration::from_millis(broker.config().remote().deletion_interval_ms);
+    let deletion = ObjectDeletion {
+        broker: &broker,
+        interval,
+        marker: Marker::new(broker.env().random_u64(), interval),
+    };
     loop {
-        let outcome = match sweep.term() {
-            Some(term) => sweep.once(term).await,
+        let outcome = match deletion.term() {
+            Some(term) => deletion.once(term).await,
             None => Ok(()),
         };
         let rest = if outcome.is_ok() { Duration::from_secs(1) } else { PATIENCE };
-        sweep.note(outcome.err().map(|why| format!("old objects are not deleted: {why}")));
-        sleep(rest.min(sweep.marker.pause)).await;
+        deletion.note(outcome.err().map(|why| format!("old objects are not deleted: {why}")));
+        sleep(rest.min(deletion.marker.pause)).await;
     }
 }
 
-impl Sweep<'_> {
+impl ObjectDeletion<'_> {
     /// The term in which this node leads the metadata, with the cluster's store. After a takeover it still
     /// leaves marks, so that its successor deletes nothing while it runs.
     fn term(&self) -> Option<Term> {
@@ -59,9 +66,9 @@ impl Sweep<'_> {
     }
 
     fn note(&self, error: Option<String>) {
-        let mut known = self.broker.tier().sweep_error.lock();
+        let mut known = self.broker.tier().deletion_error.lock();
         if let Some(error) = error.as_ref().filter(|_| known.is_none()) {
-            tracing::warn!("{error}");
+            tracing::warn!(target: LOG_TARGET, "{error}");
         }
         *known = error;
     }
@@ -110,7 +117,7 @@ impl Sweep<'_> {
             let mark = self.marker.name(tier.remote.cluster, self.broker.env().random_u64());
             let begun = Instant::now();
             if tier.remote.put(mark, vec!["helix".into()]).await.is_ok() {
-                tier.sweep_error
+                tier.deletion_error
                     .lock()
                     .take_if(|it| ![CLONE, STILL_RUNS, UNDELETED].iter().any(|lasting| it.contains(lasting)));
                 self.detach_foreign().await?;

@@ -21,7 +21,7 @@ use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
 /// New pieces for a range of offsets.
-pub(super) struct Swept {
+pub(super) struct CopiedRange {
     pub(super) range: Range<i64>,
     pub(super) pieces: Vec<Piece>,
     /// The pass ends with it.
@@ -48,8 +48,8 @@ impl Positions {
     }
 }
 
-/// A sweep in progress.
-pub(super) struct Sweep {
+/// The copying phase of a pass, in progress.
+pub(super) struct CleanerCopy {
     wal: Wal,
     plan: PassPlan,
     piece_bytes: u64,
@@ -63,7 +63,7 @@ pub(super) struct Sweep {
     moved_bytes: u64,
 }
 
-impl Sweep {
+impl CleanerCopy {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, survivors: Survivors) -> Self {
         Self {
             wal: parts.wal(&plan.view).clone(),
@@ -84,7 +84,7 @@ impl Sweep {
         self.survivors.kept.as_ref()
     }
 
-    fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<Swept>, CompactionError> {
+    fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<CopiedRange>, CompactionError> {
         if !self.is_in_piece {
             let Count { records, survivors } = self.survivors.counts[number];
             let stays = survivors == records && records > 0 && !self.is_joined(number);
@@ -118,10 +118,10 @@ impl Sweep {
         is_small(&head.pieces[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
     }
 
-    fn cut(&mut self, is_last: bool) -> Result<Option<Swept>, CompactionError> {
+    fn cut(&mut self, is_last: bool) -> Result<Option<CopiedRange>, CompactionError> {
         let end = self.range.end;
         let pieces = self.writer.take_pieces()?;
-        Ok(Some(Swept { range: std::mem::replace(&mut self.range, end..end), pieces, is_last }))
+        Ok(Some(CopiedRange { range: std::mem::replace(&mut self.range, end..end), pieces, is_last }))
     }
 
     fn next_survivor(&self, end: i64) -> Option<i64> {
@@ -201,10 +201,10 @@ impl Sweep {
     }
 }
 
-impl Steps for Sweep {
-    type Result = Swept;
+impl Steps for CleanerCopy {
+    type Result = CopiedRange;
 
-    fn step(&mut self) -> Result<Option<Swept>, CompactionError> {
+    fn step(&mut self) -> Result<Option<CopiedRange>, CompactionError> {
         // Retention continues meanwhile.
         self.skip_below(self.plan.view.log_start())?;
         let number = self.plan.head.piece_at(self.range.end);
