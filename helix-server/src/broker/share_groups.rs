@@ -14,7 +14,7 @@ impl Broker {
         ShareSettings::of(&self.config(), self.image().group_configs().of(group))
     }
 
-    /// Letters are written without a user's rights, so the topic itself has to allow them.
+    /// Dead-letter records are written without a user's rights, so the topic itself has to allow them.
     pub(crate) fn dead_letter_topic(&self, name: &str) -> Result<(Arc<TopicImage>, TopicConfig), String> {
         let (image, config) = (self.image(), self.config());
         let prefix = config.dead_letter_prefix();

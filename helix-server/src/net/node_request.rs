@@ -67,7 +67,7 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             returns.encode(&share::ask_here(&services.groups, &group, partition, call).await)
         }
         NodeCall::DeadLetters(partition, batch, returns) => {
-            returns.encode(&share::letters::write_here(&services.broker, &partition, batch.into()).await)
+            returns.encode(&share::dead_letters::write_here(&services.broker, &partition, batch.into()).await)
         }
         NodeCall::Held(group, topics, returns) => returns.encode(&services.shares.held(&group, &topics)),
         NodeCall::RecordsEnds(groups, returns) => {

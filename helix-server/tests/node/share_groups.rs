@@ -166,7 +166,7 @@ async fn dead_letters_wait_for_their_topic() {
     .await;
     assert_eq!(start_and_lag(&cluster), [0, 2]);
     cluster.run("configs set --topic dlq.jobs errors.deadletterqueue.group.enable=true").ok();
-    until("the letters", async || (start_and_lag(&cluster) == [2, 0]).then_some(())).await;
+    until("the dead-letter records", async || (start_and_lag(&cluster) == [2, 0]).then_some(())).await;
     assert_eq!(cluster.run("consume dlq.jobs").ok(), "rejected\nfailing\n");
     assert_eq!(cluster.node.metric("helix_share_records_exhausted_total").await, Some(1.0));
     assert_eq!(

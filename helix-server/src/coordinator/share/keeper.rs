@@ -8,8 +8,8 @@ use helix_raft::planted;
 use kafka_protocol::ResponseError;
 use tokio::time::{Instant, timeout_at};
 
+use super::dead_letters;
 use super::first_fetches::FirstFetches;
-use super::letters;
 use super::queue::{Queue, QueueState};
 use super::turns::TURN_PAUSE;
 use crate::broker::lookup;
@@ -60,7 +60,7 @@ impl Keeper<'_> {
                 biased;
                 error = keep_progress => error,
                 error = self.keep_time() => error,
-                error = letters::send_all(queue) => error,
+                error = dead_letters::send_all(queue) => error,
         };
         queue.end(&mut queue.lock(), reason);
         if is_loading {
@@ -211,7 +211,7 @@ impl Keeper<'_> {
     fn note_stored(&self, version: u64) {
         self.queue.stored.send_modify(|it| *it = it.and(Ok(version)));
         if self.queue.lock().window.open().any(|(_, it)| it.is_dead()) {
-            self.queue.has_letters.notify_one();
+            self.queue.has_dead_letters.notify_one();
         }
     }
 

@@ -2,14 +2,14 @@
 //!
 //! A member's [`session`] has a [`reader`] for each partition. All readers of a group share one [`queue`]
 //! there, whose [`window`] knows who holds which record. Fetches [`acquire`] records. The queue's [`keeper`]
-//! stores the progress with the group's coordinator, ends locks, and sends dead [`letters`].
+//! stores the progress with the group's coordinator, ends locks, and sends [`dead_letters`].
 
 pub(crate) mod acquire;
+pub(crate) mod dead_letters;
 pub(crate) mod first_fetches;
 pub(crate) mod given_up;
 pub(crate) mod held;
 mod keeper;
-pub(crate) mod letters;
 mod queue;
 mod read;
 pub(crate) mod reader;

@@ -46,7 +46,7 @@ pub(super) struct Queue {
     pub(super) stored: watch::Sender<Result<u64, ResponseError>>,
     /// These wake the parts of the keeper.
     pub(super) has_changes: Notify,
-    pub(super) has_letters: Notify,
+    pub(super) has_dead_letters: Notify,
     pub(super) has_news: Arc<Notify>,
     /// Fetches take turns, because all of them would read the same records.
     pub(super) reading: tokio::sync::Mutex<()>,
@@ -104,7 +104,7 @@ impl Queue {
             state: Mutex::new(state),
             stored: watch::Sender::new(Ok(0)),
             has_changes: Notify::new(),
-            has_letters: Notify::new(),
+            has_dead_letters: Notify::new(),
             has_news: Arc::default(),
             reading: tokio::sync::Mutex::new(()),
             log: LogLimit::default(),

@@ -89,11 +89,14 @@ async fn book(mut connection: TcpStream, commits: bool) {
 }
 
 /// Rejects the next job, and waits until there are these dead letters.
-async fn reject(server: &Server, password: &str, letters: &str) {
+async fn reject(server: &Server, password: &str, dead_letters: &str) {
     let mut member = Member::new(server.log_in("shop", password).await.unwrap(), "worker", 0).await;
     let (offset, _) = member.next(1).await[0];
     member.fetch(&[(offset, REJECT)], 0).await.unwrap();
-    until("the letter", async || (server.run("consume dlq.jobs").ok() == letters).then_some(())).await;
+    until("the dead-letter record", async || {
+        (server.run("consume dlq.jobs").ok() == dead_letters).then_some(())
+    })
+    .await;
     until("the start", async || {
         (server.run("groups describe workers --json").json()["offsets"][0]["offset"] == offset + 1)
             .then_some(())

@@ -29,7 +29,7 @@ use super::{admin, keyed, reader};
 use crate::plan::{GROUPS_PARTITIONS, TOPIC};
 use crate::witness::Path;
 
-const LETTERS: &str = "dlq.workers";
+const DEAD_LETTER_TOPIC: &str = "dlq.workers";
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// What the members know of a record. Times are steps.
@@ -54,7 +54,7 @@ struct Workers<'a> {
 pub(crate) async fn run(nodes: Nodes, ledger: Arc<Ledger>, stop: watch::Receiver<bool>) {
     let settings = [
         ("share.auto.offset.reset", "earliest"),
-        ("errors.deadletterqueue.topic.name", LETTERS),
+        ("errors.deadletterqueue.topic.name", DEAD_LETTER_TOPIC),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
     admin::configure_resource(&nodes, GROUP_RESOURCE, GROUP, &settings).await;
@@ -63,7 +63,7 @@ pub(crate) async fn run(nodes: Nodes, ledger: Arc<Ledger>, stop: watch::Receiver
     admin::create_with(
         &nodes,
         &ledger,
-        LETTERS,
+        DEAD_LETTER_TOPIC,
         (1, 3),
         &[("errors.deadletterqueue.group.enable", "true"), ("retention.bytes", "-1"), ("retention.ms", "-1")],
     )
@@ -155,15 +155,17 @@ impl Workers<'_> {
             sleep(PAUSE).await;
         }
         let mut dead = BTreeSet::new();
-        for letter in self
-            .records(LETTERS)
+        for dead_letter in self
+            .records(DEAD_LETTER_TOPIC)
             .await
             .iter()
             .filter(|it| it.headers[0].as_deref() == Some(self.topic.as_bytes()))
         {
             self.nodes.witness().reach(Path::DeadLetter);
             dead.extend(
-                letter.headers[2].as_deref().and_then(|it| String::from_utf8_lossy(it).parse::<i64>().ok()),
+                dead_letter.headers[2]
+                    .as_deref()
+                    .and_then(|it| String::from_utf8_lossy(it).parse::<i64>().ok()),
             );
         }
         // Another replica may have compacted more.
@@ -175,7 +177,7 @@ impl Workers<'_> {
             .rev()
             .filter(|it| self.topic == TOPIC || (keys.insert(it.key.clone()) && it.value.is_some()));
         for Record { offset, .. } in
-            lasting.filter(|it| it.offset < end && !self.ledger.has_lost(&first(LETTERS)))
+            lasting.filter(|it| it.offset < end && !self.ledger.has_lost(&first(DEAD_LETTER_TOPIC)))
         {
             self.check(
                 self.note(offset, |_| ()).may_be_accepted || dead.contains(&offset),

@@ -1,5 +1,5 @@
-//! Dead letters (KIP-1191). A record is first stored as given up, then written, then done. So a letter may
-//! repeat, but none is missing.
+//! Dead-letter records (KIP-1191). A record is first stored as given up, then written to the dead-letter
+//! topic, then done. So a dead-letter record may repeat, but none is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,26 +20,29 @@ use crate::partition::batch::codec::{self, Record, Sequence, committed_batches};
 use crate::partition::batch::stored::{StoredRecord, Visited, for_each_within};
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchError, ProduceRules, validate_produce};
 
-/// The usual limit of a batch of letters, and of a read for them.
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::coordinator::share::letters";
+
+/// The usual limit of a batch of dead-letter records, and of a read for them.
 const BATCH_BYTES: usize = 256 << 10;
-/// A letter that would be larger has no copy, whatever its topic allows.
-const MAX_LETTER_BYTES: usize = 16 << 20;
+/// A dead-letter record that would be larger has no copy, whatever its topic allows.
+const MAX_DEAD_LETTER_BYTES: usize = 16 << 20;
 const HEADER_PREFIX: &str = "__dlq.errors.";
 const PRODUCE_VERSION: i16 = 13;
 
-/// By the offsets of their records.
-type Letters = BTreeMap<i64, Record>;
+/// Dead-letter records, by the offsets of their original records.
+type DeadLetters = BTreeMap<i64, Record>;
 
 /// Returns when the queue has ended.
 pub(super) async fn send_all(queue: &Queue) -> ResponseError {
     loop {
-        queue.has_letters.notified().await;
+        queue.has_dead_letters.notified().await;
         let mut backoff = CALL_BACKOFF;
-        while let Some((letters, version)) = due(queue) {
+        while let Some((dead_letters, version)) = due(queue) {
             if let Err(reason) = queue.await_stored(version).await {
                 return reason;
             }
-            let sent = Box::pin(send(queue, letters)).await;
+            let sent = Box::pin(send(queue, dead_letters)).await;
             queue.update(|state| {
                 sent.iter().flatten().for_each(|offset| state.window.bury(*offset));
                 state.obstacle = sent.as_ref().err().cloned();
@@ -47,7 +50,12 @@ pub(super) async fn send_all(queue: &Queue) -> ResponseError {
             if let Err(reason) = &sent
                 && queue.log.admit().is_some()
             {
-                tracing::warn!(group = &*queue.group, reason, "can't write dead letters; trying again");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    group = &*queue.group,
+                    reason,
+                    "can't write dead letters; trying again"
+                );
             }
             if !sent.is_ok_and(|it| !it.is_empty()) {
                 backoff.pause().await;
@@ -56,22 +64,22 @@ pub(super) async fn send_all(queue: &Queue) -> ResponseError {
     }
 }
 
-/// The next letters, and the version of the window that has them.
-fn due(queue: &Queue) -> Option<(Letters, u64)> {
+/// The next dead-letter records, and the version of the window that has them.
+fn due(queue: &Queue) -> Option<(DeadLetters, u64)> {
     let state = queue.lock();
     let dead = state.window.open().filter(|(_, it)| it.is_dead());
-    let letters = dead.flat_map(|(offsets, it)| {
-        offsets.map(move |offset| (offset, letter(queue, offset, it.failures, it.fate)))
+    let dead_letters = dead.flat_map(|(offsets, it)| {
+        offsets.map(move |offset| (offset, dead_letter(queue, offset, it.failures, it.fate)))
     });
     // One is enough to find out whether an obstacle has gone.
-    let letters = first_within(letters, if state.obstacle.is_some() { 0 } else { BATCH_BYTES });
-    (!letters.is_empty()).then_some((letters, state.window.version))
+    let dead_letters = first_within(dead_letters, if state.obstacle.is_some() { 0 } else { BATCH_BYTES });
+    (!dead_letters.is_empty()).then_some((dead_letters, state.window.version))
 }
 
 /// At least one.
-fn first_within(letters: impl IntoIterator<Item = (i64, Record)>, max_bytes: usize) -> Letters {
+fn first_within(dead_letters: impl IntoIterator<Item = (i64, Record)>, max_bytes: usize) -> DeadLetters {
     let mut bytes = 0;
-    letters
+    dead_letters
         .into_iter()
         .take_while(|(_, it)| {
             bytes += it.size();
@@ -80,7 +88,7 @@ fn first_within(letters: impl IntoIterator<Item = (i64, Record)>, max_bytes: usi
         .collect_map()
 }
 
-fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
+fn dead_letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
     // Applications tell the causes apart by Kafka's texts.
     let cause = if fate == Fate::Rejected {
         "Offset rejected by client."
@@ -99,12 +107,12 @@ fn letter(queue: &Queue, offset: i64, deliveries: u8, fate: Fate) -> Record {
     Record { timestamp_ms: queue.broker.env().stamp_ms(), headers, ..Record::default() }
 }
 
-/// Writes the first of the letters, and returns their offsets.
-async fn send(queue: &Queue, mut letters: Letters) -> Result<Vec<i64>, String> {
+/// Writes the first of the dead-letter records, and returns their offsets.
+async fn send(queue: &Queue, mut dead_letters: DeadLetters) -> Result<Vec<i64>, String> {
     let (broker, settings) = (&queue.broker, queue.lock().window.settings.clone());
-    // A letter about a letter would come back for ever.
+    // A dead-letter record about another one would come back for ever.
     let Some(name) = settings.dead_letter_topic.filter(|it| *it != queue.partition.topic) else {
-        return Ok(letters.into_keys().collect());
+        return Ok(dead_letters.into_keys().collect());
     };
     let (topic, config) = broker.dead_letter_topic(&name)?;
     let partition = Member::of(&topic, queue.partition.partition % topic.partitions.len() as i32);
@@ -114,13 +122,13 @@ async fn send(queue: &Queue, mut letters: Letters) -> Result<Vec<i64>, String> {
     let max_bytes = config
         .max_message_bytes
         .min(config.segment_bytes)
-        .min(MAX_LETTER_BYTES)
+        .min(MAX_DEAD_LETTER_BYTES)
         .saturating_sub(BATCH_HEADER_BYTES);
     let mut memory = broker.budgets().slow_fetch.acquire(4 * BATCH_BYTES).await;
     if settings.copies_records {
-        letters = with_copies(queue, letters, max_bytes).await?;
+        dead_letters = with_copies(queue, dead_letters, max_bytes).await?;
     }
-    let (offsets, records): (Vec<_>, Vec<_>) = first_within(letters, max_bytes).into_iter().unzip();
+    let (offsets, records): (Vec<_>, Vec<_>) = first_within(dead_letters, max_bytes).into_iter().unzip();
     if !records.is_empty() {
         let batch = codec::encode(&records, Sequence::NONE, StoredCompression::Uncompressed);
         memory.resize(3 * batch.len());
@@ -135,58 +143,65 @@ async fn send(queue: &Queue, mut letters: Letters) -> Result<Vec<i64>, String> {
     Ok(offsets)
 }
 
-/// The letters that one read covers. Those of deleted or too large records stay without a copy.
-async fn with_copies(queue: &Queue, mut letters: Letters, max_bytes: usize) -> Result<Letters, String> {
-    let (first, log_start) = (letters.keys().next().copied().unwrap_or(0), queue.view.log_start());
+/// The dead-letter records that one read covers. Those whose originals are deleted or too large stay without
+/// a copy.
+async fn with_copies(
+    queue: &Queue,
+    mut dead_letters: DeadLetters,
+    max_bytes: usize,
+) -> Result<DeadLetters, String> {
+    let (first, log_start) = (dead_letters.keys().next().copied().unwrap_or(0), queue.view.log_start());
     if first < log_start {
-        letters.retain(|offset, _| *offset < log_start);
-        return Ok(letters);
+        dead_letters.retain(|offset, _| *offset < log_start);
+        return Ok(dead_letters);
     }
     let (slice, batches) = read(queue, first, BATCH_BYTES, false).await?;
-    letters.retain(|offset, _| batches.last().is_some_and(|last| *offset < last.offsets.end));
+    dead_letters.retain(|offset, _| batches.last().is_some_and(|last| *offset < last.offsets.end));
     let batches =
-        slice.only(|it| letters.range(it.base_offset..it.next_offset()).next().is_some()).into_bytes();
-    unpacking(&queue.broker, move || copy(batches, letters, max_bytes)).await
+        slice.only(|it| dead_letters.range(it.base_offset..it.next_offset()).next().is_some()).into_bytes();
+    unpacking(&queue.broker, move || copy(batches, dead_letters, max_bytes)).await
 }
 
-fn copy(batches: Bytes, mut letters: Letters, max_bytes: usize) -> Letters {
+fn copy(batches: Bytes, mut dead_letters: DeadLetters, max_bytes: usize) -> DeadLetters {
     let mut copied_bytes = 0;
     for batch in committed_batches(batches, Vec::new()).flatten() {
-        if letters.range(batch.header.base_offset..).next().is_none() {
+        if dead_letters.range(batch.header.base_offset..).next().is_none() {
             break;
         }
-        // A batch that can't be unpacked may be the very reason for the letters.
+        // A batch that can't be unpacked may be the very reason for the dead-letter records.
         let _unpacked = for_each_within::<BatchError>(&batch.bytes, max_bytes, |visited| {
             let Visited::Whole(record) = visited else { return Ok(()) };
             let bytes: usize = [record.key, record.value].iter().flatten().map(|it| it.len()).sum();
             if copied_bytes >= BATCH_BYTES {
-                drop(letters.split_off(&record.offset));
-            } else if let Some(letter) =
-                letters.get_mut(&record.offset).filter(|it| it.size() + bytes <= max_bytes)
+                drop(dead_letters.split_off(&record.offset));
+            } else if let Some(dead_letter) =
+                dead_letters.get_mut(&record.offset).filter(|it| it.size() + bytes <= max_bytes)
             {
-                [letter.key, letter.value] =
+                [dead_letter.key, dead_letter.value] =
                     [record.key, record.value].map(|it| it.map(Bytes::copy_from_slice));
-                copied_bytes += bytes + add_headers(letter, &record, max_bytes);
+                copied_bytes += bytes + add_headers(dead_letter, &record, max_bytes);
             }
             Ok(())
         });
     }
-    letters
+    dead_letters
 }
 
 /// Adds those of the record, if they fit. Returns their memory.
-fn add_headers(letter: &mut Record, record: &StoredRecord<'_>, max_bytes: usize) -> usize {
-    let (own, memory_bytes) =
-        (letter.headers.len(), record.decoded_bytes() - record.encoded.len() + record.encoded_headers.len());
-    // The record may have been a letter before.
-    let headers = record
-        .headers()
-        .filter(|(name, _)| memory_bytes <= MAX_LETTER_BYTES && !name.starts_with(HEADER_PREFIX.as_bytes()));
-    letter.headers.extend(headers.map(|(name, value)| {
+fn add_headers(dead_letter: &mut Record, record: &StoredRecord<'_>, max_bytes: usize) -> usize {
+    let (own, memory_bytes) = (
+        dead_letter.headers.len(),
+        record.decoded_bytes() - record.encoded.len() + record.encoded_headers.len(),
+    );
+    // The record may have been a dead-letter record before.
+    let headers = record.headers().filter(|(name, _)| {
+        memory_bytes <= MAX_DEAD_LETTER_BYTES && !name.starts_with(HEADER_PREFIX.as_bytes())
+    });
+    dead_letter.headers.extend(headers.map(|(name, value)| {
         (String::from_utf8_lossy(name).into_owned(), value.map(Bytes::copy_from_slice))
     }));
-    if letter.size() > max_bytes {
-        letter.headers.truncate(own);
+    if dead_letter.size() > max_bytes {
+        dead_letter.headers.truncate(own);
     }
     memory_bytes
 }
@@ -203,7 +218,7 @@ async fn unpacking<T: Send + 'static>(
     broker.env().spawn_blocking(work).await.map_err(|_| "the node is stopping".to_owned())
 }
 
-/// Appends a batch of letters to a partition that this node leads.
+/// Appends a batch of dead-letter records to a partition that this node leads.
 pub(crate) async fn write_here(broker: &Arc<Broker>, partition: &Member, batch: Bytes) -> Result<(), String> {
     let (_, config) = broker.dead_letter_topic(&partition.topic)?;
     let view = broker.partition(partition.group).ok_or("its partition has moved")?;
