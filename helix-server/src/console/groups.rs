@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::alarms::Alarm;
+use super::archived::Archived;
 use super::described_groups::{Described, Member};
-use super::given_up::GivenUp;
 use super::group_survey::{self, Surveyed};
 use super::held;
 use super::lag::{Commits, Extents, Lag};
@@ -66,7 +66,7 @@ pub(super) struct Group {
     alarms: Vec<Alarm>,
     /// Only in a share group.
     held: Option<Held>,
-    given_up: Option<GivenUp>,
+    given_up: Option<Archived>,
 }
 
 #[derive(Debug, Serialize)]
@@ -205,7 +205,7 @@ pub(super) async fn show(viewer: &Viewer, question: &GroupQuestion) -> Result<Gr
     }
     .unzip();
     let given_up = match held {
-        Some(_) => Some(GivenUp::find(viewer, &id, extents.keys().cloned().collect()).await),
+        Some(_) => Some(Archived::find(viewer, &id, extents.keys().cloned().collect()).await),
         None => None,
     };
     let dropped = Vec::from_iter(given_up.as_ref().and_then(|it| it.alarm(viewer)));

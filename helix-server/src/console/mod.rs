@@ -10,13 +10,13 @@
 mod access;
 mod alarms;
 mod answer;
+mod archived;
 mod assets;
 mod changes;
 mod client;
 mod configs;
 mod described_groups;
 mod events;
-mod given_up;
 mod group_survey;
 mod groups;
 mod health;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::groups::share::call::{LeaderCall, LeaderResponse};
 use super::groups::share::progress::Ends;
 use super::schema_registry::Forwarded;
-use super::share::given_up::GivenUpRun;
+use super::share::archived::ArchivedRun;
 use super::share::held::Held;
 use super::transactions::call::{Join, Request, TransactionError};
 use super::transactions::state::Member;
@@ -78,8 +78,8 @@ pub(crate) enum NodeCall {
     /// Tells a replica where its partition ended when this share group first fetched. The replica remembers
     /// those offsets until they are stored.
     FirstFetch(String, GroupId, Option<Ends>, Returns<()>),
-    /// Asks for the last records that this share group has given up in these topics.
-    GivenUp(String, BTreeSet<String>, Returns<Vec<GivenUpRun>>),
+    /// Asks for the last records that this share group has archived in these topics.
+    Archived(String, BTreeSet<String>, Returns<Vec<ArchivedRun>>),
     /// Asks for what only the node knows of its users and ports.
     Access(Returns<NodeAccess>),
 }
@@ -121,7 +121,7 @@ impl NodeCall {
             | Self::Held(..)
             | Self::RecordsEnds(..) => Protocol::HEALING,
             Self::FirstFetch(..)
-            | Self::GivenUp(..)
+            | Self::Archived(..)
             | Self::Access(_)
             | Self::Report(ReportCall::Racks(_)) => Protocol::STORES,
             Self::Report(ReportCall::WholeUsage(_)) => Protocol::ADMINISTRATION,
@@ -217,8 +217,8 @@ impl<'a> Callee<'a> {
         self.ask(|it| NodeCall::FirstFetch(group.to_owned(), partition, ends, it)).await
     }
 
-    pub(crate) async fn given_up(self, group: &str, topics: BTreeSet<String>) -> Option<Vec<GivenUpRun>> {
-        self.ask(|it| NodeCall::GivenUp(group.to_owned(), topics, it)).await
+    pub(crate) async fn archived(self, group: &str, topics: BTreeSet<String>) -> Option<Vec<ArchivedRun>> {
+        self.ask(|it| NodeCall::Archived(group.to_owned(), topics, it)).await
     }
 
     pub(crate) async fn access(self) -> Option<NodeAccess> {

@@ -77,8 +77,8 @@ async fn respond(services: &Services, body: &[u8]) -> Option<Bytes> {
             services.shares.first_fetches.note(&group, partition, ends);
             returns.encode(&())
         }
-        NodeCall::GivenUp(group, topics, returns) => {
-            returns.encode(&services.shares.given_up.of(&group, &topics))
+        NodeCall::Archived(group, topics, returns) => {
+            returns.encode(&services.shares.archived.of(&group, &topics))
         }
         NodeCall::Access(returns) => returns.encode(&access_warnings::here(services)),
         NodeCall::Report(call) => reports::answer(services, call).await?,

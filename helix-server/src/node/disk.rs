@@ -30,8 +30,8 @@ pub(super) struct DiskReport {
     pub(super) trouble: Option<Trouble>,
     /// The directories that refuse records while others take them.
     pub(super) full_dirs: Vec<(PathBuf, Trouble)>,
-    /// One of the files with records that the cluster has given up.
-    pub(super) given_up_file: Option<String>,
+    /// One of the files with the records of a diverged replica.
+    pub(super) diverged_file: Option<String>,
 }
 
 /// Why the disk needs attention.
@@ -158,17 +158,17 @@ impl Drop for DiskWatch {
 }
 
 async fn check(dirs: &Arc<LogDirs>, dir: &Arc<LogDir>, config: &LiveConfig) -> DiskReport {
-    let (dirs, queried, now, mut given_up_file) = (Arc::clone(dirs), Arc::clone(dir), config.get(), None);
+    let (dirs, queried, now, mut diverged_file) = (Arc::clone(dirs), Arc::clone(dir), config.get(), None);
     let response = dir.env.spawn_blocking(move || (dirs.measure(&queried, &now), queried.root.list()));
     let space = match response.await {
         Ok((space, files)) => {
-            given_up_file = files.into_iter().flatten().filter(|name| name.starts_with("given-up-")).min();
+            diverged_file = files.into_iter().flatten().filter(|name| name.starts_with("given-up-")).min();
             space.map_err(|error| error.to_string())
         }
         Err(error) => Err(error.to_string()),
     };
     let config = config.get();
-    DiskReport { given_up_file, ..report(space, refusal(&dir.wal, &config), config.wal_segment_bytes) }
+    DiskReport { diverged_file, ..report(space, refusal(&dir.wal, &config), config.wal_segment_bytes) }
 }
 
 fn refusal(wal: &Wal, config: &BrokerConfig) -> Option<OutOfSpace> {

@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::channel::{Nap, Receiver, Sender, channel};
+use super::diverged_file::DivergedFile;
 use super::entries::Unreadable;
-use super::given_up_file::GivenUpFile;
 use crate::config::topic::TopicConfig;
 use crate::controller::arbiter::VoteRequest;
 use crate::controller::commands::METADATA_GROUP;
@@ -176,12 +176,12 @@ pub(crate) enum MoveMessage {
     Room(Arc<BTreeMap<(GroupId, ReplicaId), u64>>),
     /// The shard has been sent the configurations and targets of metadata that is newer than this process.
     Current,
-    /// The records of a given-up replica are safe from leaders up to this term.
+    /// The records of a diverged replica are safe from leaders up to this term.
     Kept(GroupId, Term),
     /// The records of a replica that is being reset are safe in a file.
     KeptBeforeReset(GroupId),
     /// List the replicas that may be the last ones of their partitions.
-    ListSole(oneshot::Sender<Vec<GivenUpFile>>),
+    ListSole(oneshot::Sender<Vec<DivergedFile>>),
     /// These partitions have left this node, each with its floor. The reply has those that are released.
     Release(Arc<[(GroupId, Position)]>, oneshot::Sender<Vec<GroupId>>),
 }
@@ -444,7 +444,7 @@ impl Shards {
         self.ask_all(|reply| ShardMessage::Move(MoveMessage::Release(Arc::clone(&floors), reply))).await
     }
 
-    pub(crate) async fn sole_replicas(&self) -> Vec<GivenUpFile> {
+    pub(crate) async fn sole_replicas(&self) -> Vec<DivergedFile> {
         self.ask_all(|reply| ShardMessage::Move(MoveMessage::ListSole(reply))).await
     }
 

@@ -31,7 +31,7 @@ impl Shard {
         );
         // The leader may not know of the loss, as after a start with an older copy of a disk.
         self.context.metrics.unclean_recovery();
-        let file = (group != METADATA_GROUP).then(|| self.given_up_file(group));
+        let file = (group != METADATA_GROUP).then(|| self.diverged_file(group));
         if !self.change_state(group, ReplicaEvent::Diverged) {
             return;
         }
@@ -69,7 +69,7 @@ impl Shard {
         if !may_be_lone {
             return self.mark_suspect(group);
         }
-        let mut file = self.given_up_file(group);
+        let mut file = self.diverged_file(group);
         file.replica.after = after.map(|it| helix_wal::LogIndex(it.0));
         self.keep(group, file, MoveMessage::KeptBeforeReset(group));
     }

@@ -367,9 +367,9 @@ impl Machine {
         files.filter_map(|bytes| bytes.iter().rposition(|byte| *byte != 0)).sum()
     }
 
-    /// The text of each file with the records of a given-up replica.
+    /// The text of each file with the records of a diverged replica.
     #[allow(dead_code, reason = "only scripted schedules need it, which the program lacks")]
-    pub(crate) fn given_up_files(&self) -> Vec<String> {
+    pub(crate) fn diverged_files(&self) -> Vec<String> {
         let root = self.hardware.root();
         let names = root.list().expect("readable").into_iter().filter(|name| name.starts_with("given-up-"));
         names

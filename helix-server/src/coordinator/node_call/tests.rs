@@ -48,7 +48,7 @@ fn calls_about_share_groups_keep_their_bytes() {
     assert_eq!(bytes(|it| NodeCall::DeadLetters(member(), vec![9], it)), [1, 12, 1, b'a', 4, 7, 1, 9]);
     assert_eq!(bytes(|it| NodeCall::Held(name(), BTreeSet::new(), it)), [1, 13, 1, b'a', 0]);
     assert_eq!(bytes(|it| NodeCall::FirstFetch(name(), GROUP, None, it)), [1, 15, 1, b'a', 7, 0]);
-    assert_eq!(bytes(|it| NodeCall::GivenUp(name(), BTreeSet::new(), it)), [1, 16, 1, b'a', 0]);
+    assert_eq!(bytes(|it| NodeCall::Archived(name(), BTreeSet::new(), it)), [1, 16, 1, b'a', 0]);
 }
 
 #[test]

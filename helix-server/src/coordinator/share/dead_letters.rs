@@ -1,4 +1,4 @@
-//! Dead-letter records (KIP-1191). A record is first stored as given up, then written to the dead-letter
+//! Dead-letter records (KIP-1191). A record is first stored as archived, then written to the dead-letter
 //! topic, then done. So a dead-letter record may repeat, but none is missing.
 
 use std::collections::BTreeMap;

@@ -5,9 +5,9 @@
 //! stores the progress with the group's coordinator, ends locks, and sends [`dead_letters`].
 
 pub(crate) mod acquire;
+pub(crate) mod archived;
 pub(crate) mod dead_letters;
 pub(crate) mod first_fetches;
-pub(crate) mod given_up;
 pub(crate) mod held;
 mod keeper;
 mod queue;

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::given_up::GivenUp;
+use super::archived::Archived;
 use super::turns::Turns;
 use super::window::{Holder, Window};
 use crate::broker::Broker;
@@ -51,7 +51,7 @@ pub(super) struct Queue {
     /// Fetches take turns, because all of them would read the same records.
     pub(super) reading: tokio::sync::Mutex<()>,
     pub(super) log: LogLimit,
-    given_up: Arc<GivenUp>,
+    archived: Arc<Archived>,
 }
 
 pub(super) struct QueueState {
@@ -80,7 +80,7 @@ impl Queue {
         partition: Member,
         view: Arc<PartitionView>,
         memory: Permit,
-        given_up: Arc<GivenUp>,
+        archived: Arc<Archived>,
     ) -> Self {
         let state = QueueState {
             window: Window::new(broker.share_settings(&group)),
@@ -108,7 +108,7 @@ impl Queue {
             has_news: Arc::default(),
             reading: tokio::sync::Mutex::new(()),
             log: LogLimit::default(),
-            given_up,
+            archived,
         }
     }
 
@@ -171,7 +171,7 @@ impl Queue {
 
     fn note_exhausted(&self, state: &mut QueueState) {
         if !state.window.exhausted.is_empty() {
-            self.given_up.note(
+            self.archived.note(
                 &self.broker,
                 &self.group,
                 &self.partition,

@@ -9,8 +9,8 @@ use kafka_protocol::ResponseError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::archived::Archived;
 use super::first_fetches::FirstFetches;
-use super::given_up::GivenUp;
 use super::held::Held;
 use super::keeper::Keeper;
 use super::queue::{QUEUE_BYTES, Queue};
@@ -34,7 +34,7 @@ pub(crate) struct Shares {
     sessions: Mutex<BTreeMap<SessionKey, Arc<ShareSession>>>,
     queues: Mutex<Queues>,
     pub(crate) first_fetches: FirstFetches,
-    pub(crate) given_up: Arc<GivenUp>,
+    pub(crate) archived: Arc<Archived>,
     room: Room,
     refusals: LogLimit,
     sequence: AtomicU64,
@@ -51,7 +51,7 @@ impl Shares {
             sessions: Mutex::default(),
             queues: Mutex::default(),
             first_fetches: FirstFetches::new(),
-            given_up: Arc::default(),
+            archived: Arc::default(),
             refusals: LogLimit::default(),
             sequence: 1.into(),
             is_closing: false.into(),
@@ -191,7 +191,7 @@ impl Shares {
             partition,
             view,
             self.room.hold(QUEUE_BYTES),
-            Arc::clone(&self.given_up),
+            Arc::clone(&self.archived),
         ));
         let reader = Reader::new(&queue, &session.holder)?;
         if let Some(old) = queues.insert(key, Arc::clone(&queue)) {

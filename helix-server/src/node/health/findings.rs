@@ -40,7 +40,7 @@ pub(super) fn of_disk(node: NodeId, report: &DiskReport) -> impl Iterator<Item =
             if matches!(trouble, Trouble::Unknown(_)) { Condition::Unknown } else { Condition::DiskFull };
         condition.found(node, format!("At present {trouble}."))
     });
-    let lost = report.given_up_file.as_ref().map(|file| {
+    let lost = report.diverged_file.as_ref().map(|file| {
         let advice = format!(
             "See {file} in its data directory. Pass what you miss to `helix-server produce --input json`, \
              then delete the file."

@@ -196,7 +196,7 @@ fn records_after_damage_in_a_lone_log_are_kept_in_a_file() {
         world.machines[first].damage_bytes(MARKED.as_bytes());
         world.machines.iter_mut().for_each(|it| it.start());
         assert!(!writes(&world, first).await);
-        let [file] = &world.machines[first].given_up_files()[..] else { panic!("not one file") };
+        let [file] = &world.machines[first].diverged_files()[..] else { panic!("not one file") };
         assert_eq!(["early", "a late", "the last"].map(|it| file.contains(it)), [false, true, true]);
         // Each time another node may answer, also one without a replica.
         for _ in 0..20 {

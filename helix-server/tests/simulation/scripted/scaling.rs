@@ -144,7 +144,7 @@ fn a_blank_disk_waits_for_its_own_cluster() {
 }
 
 #[test]
-fn a_replica_that_was_given_up_is_kept_when_its_node_returns() {
+fn a_diverged_replica_is_kept_when_its_node_returns() {
     for has_left in [false, true] {
         block_on(async {
             let few_replicas = Some(FewReplicas { of_groups: 3, forced_up_to: 2 });
@@ -165,7 +165,7 @@ fn a_replica_that_was_given_up_is_kept_when_its_node_returns() {
             assert!(!is_moving(&world) && world.machines[2].return_disk() != has_left);
             world.machines[2].start();
             settle().await;
-            let [file] = &world.machines[2].given_up_files()[..] else { panic!("not one file: {has_left}") };
+            let [file] = &world.machines[2].diverged_files()[..] else { panic!("not one file: {has_left}") };
             let offset = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["offset"].as_u64();
             assert!(file.lines().map(offset).take(RECORDS + 1).eq((0..=RECORDS as u64).map(Some)));
         });

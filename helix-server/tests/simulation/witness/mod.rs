@@ -118,9 +118,9 @@ struct Inner {
     away: BTreeMap<Place, (OfDisk<Replica>, OfDisk<HardState>)>,
     /// The number of voters with which each group began.
     founders: BTreeMap<GroupId, usize>,
-    /// The term in which one replica has last continued a group alone, at the risk of a loss. Logs that end in
-    /// earlier terms may have entries that are given up.
-    given_up_before: BTreeMap<GroupId, Term>,
+    /// The term in which one replica has last continued a group alone, at the risk of a loss. Logs that end
+    /// in earlier terms may have diverged.
+    diverged_before: BTreeMap<GroupId, Term>,
     votes: Votes,
     holdings: Holdings,
     committed: Committed,
@@ -186,7 +186,7 @@ impl Witness {
             replicas: BTreeMap::new(),
             away: BTreeMap::new(),
             founders: BTreeMap::new(),
-            given_up_before: BTreeMap::new(),
+            diverged_before: BTreeMap::new(),
             votes: Votes::default(),
             holdings: Holdings::default(),
             committed: Committed::default(),
@@ -542,9 +542,9 @@ impl Inner {
         }
     }
 
-    /// Whether a replica's log may have entries that are given up. What it commits means nothing.
+    /// Whether a replica's log may have diverged. What it commits means nothing.
     fn is_left_behind(&self, group: GroupId, replica: &Replica) -> bool {
-        self.given_up_before.get(&group).is_some_and(|term| replica.log.last_term() < *term)
+        self.diverged_before.get(&group).is_some_and(|term| replica.log.last_term() < *term)
     }
 
     fn on_opened(
@@ -659,7 +659,7 @@ impl Inner {
         }
         let Some(replica) = self.replicas.get_mut(&(place, group)) else { return };
         replica.takes_over = takes_over;
-        let is_old = self.given_up_before.get(&group).is_some_and(|term| entry.term < *term);
+        let is_old = self.diverged_before.get(&group).is_some_and(|term| entry.term < *term);
         if is_old && Digest::of(&entry.body).base_offset().is_some() {
             self.report_violation(format!(
                 "node {}, group {group}: it takes records after a takeover",
@@ -881,7 +881,7 @@ impl Inner {
             self.verdict.get_or_insert(text);
         }
         if is_alone {
-            self.given_up_before.insert(group, term);
+            self.diverged_before.insert(group, term);
         }
     }
 }

@@ -10,11 +10,14 @@ use serde::{Deserialize, Serialize};
 use crate::broker::Broker;
 use crate::coordinator::transactions::state::Member;
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::coordinator::share::given_up";
+
 const MAX_GROUPS: usize = 200;
 pub(crate) const RUNS_PER_GROUP: usize = 100;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct GivenUpRun {
+pub(crate) struct ArchivedRun {
     topic: String,
     partition: i32,
     first: i64,
@@ -24,9 +27,9 @@ pub(crate) struct GivenUpRun {
 
 /// By group, the newest first.
 #[derive(Default)]
-pub(crate) struct GivenUp(Mutex<BTreeMap<Arc<str>, VecDeque<GivenUpRun>>>);
+pub(crate) struct Archived(Mutex<BTreeMap<Arc<str>, VecDeque<ArchivedRun>>>);
 
-impl GivenUp {
+impl Archived {
     pub(super) fn note(
         &self,
         broker: &Broker,
@@ -40,6 +43,7 @@ impl GivenUp {
             for offset in run.clone() {
                 broker.metrics().delivery_limit_reached(group, topic);
                 tracing::warn!(
+                    target: LOG_TARGET,
                     group = format!("{group:.255}"),
                     topic,
                     partition,
@@ -47,7 +51,7 @@ impl GivenUp {
                     "a record has reached share.delivery.count.limit"
                 );
             }
-            kept.push_front(GivenUpRun {
+            kept.push_front(ArchivedRun {
                 topic: topic.clone(),
                 partition: *partition,
                 first: run.start,
@@ -64,7 +68,7 @@ impl GivenUp {
         }
     }
 
-    pub(crate) fn of(&self, group: &str, topics: &BTreeSet<String>) -> Vec<GivenUpRun> {
+    pub(crate) fn of(&self, group: &str, topics: &BTreeSet<String>) -> Vec<ArchivedRun> {
         self.0
             .lock()
             .get(group)

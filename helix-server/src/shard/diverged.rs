@@ -7,7 +7,7 @@ use std::time::Duration;
 use helix_raft::{GroupId, Membership, TAKEOVER_TERMS, Term, is_takeover_between, planted};
 
 use super::core::Shard;
-use super::given_up_file::GivenUpFile;
+use super::diverged_file::DivergedFile;
 use super::mailbox::{MoveMessage, ShardMessage};
 use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
@@ -27,19 +27,19 @@ impl Shard {
         if !is_news || planted("given-up-is-deleted") {
             return true;
         }
-        if !self.may_be_given_up(group, term) {
+        if !self.may_have_diverged(group, term) {
             self.on_kept(group, term);
             return true;
         }
         if self.has_current_metadata() && !self.replicas.record(group).is_being_saved {
             self.replicas.record_mut(group).is_being_saved = true;
-            self.keep(group, self.given_up_file(group), MoveMessage::Kept(group, term));
+            self.keep(group, self.diverged_file(group), MoveMessage::Kept(group, term));
         }
         false
     }
 
     /// A takeover that was not forced has every committed entry. The metadata knows only the last one.
-    fn may_be_given_up(&self, group: GroupId, term: Term) -> bool {
+    fn may_have_diverged(&self, group: GroupId, term: Term) -> bool {
         let Some(status) = self.raft.status(group) else {
             impossible!("Raft lacks the open group {group}");
             return false;
@@ -56,7 +56,7 @@ impl Shard {
     }
 
     /// Sends `done` to the shard once the file is written.
-    pub(super) fn keep(&self, group: GroupId, file: GivenUpFile, done: MoveMessage) {
+    pub(super) fn keep(&self, group: GroupId, file: DivergedFile, done: MoveMessage) {
         let (file, turn) = (Arc::new(file), Arc::clone(&self.saving_turn));
         let (env, shards) = (self.context.env.clone(), self.context.shards.clone());
         self.context.env.spawn(async move {
@@ -82,7 +82,7 @@ impl Shard {
 
     /// For a node that was removed while it was down, and gets no metadata any more: the replicas that may be the
     /// last ones, and those of topics that it does not know.
-    pub(super) fn sole_replicas(&self) -> Vec<GivenUpFile> {
+    pub(super) fn sole_replicas(&self) -> Vec<DivergedFile> {
         let is_needed = |it: &Membership| {
             it.lone_voter().is_some() || (it.voters.len() <= 2 && it.voters.contains(&self.context.me))
         };
@@ -91,10 +91,10 @@ impl Shard {
         let mut groups: Vec<GroupId> =
             self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
         groups.sort_unstable();
-        groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.given_up_file(it)).collect()
+        groups.into_iter().filter(|group| *group != METADATA_GROUP).map(|it| self.diverged_file(it)).collect()
     }
 
-    pub(super) fn given_up_file(&self, group: GroupId) -> GivenUpFile {
+    pub(super) fn diverged_file(&self, group: GroupId) -> DivergedFile {
         let (image, config) = (self.context.image.load(), self.context.config.get());
         let named = image.topics().find_map(|topic| {
             Some((topic.name.clone(), topic.partitions.iter().position(|one| one.group == group)? as i32))
@@ -102,7 +102,7 @@ impl Shard {
         let (topic, partition) = named.unwrap_or_else(|| ("unknown".to_owned(), 0));
         let view = self.context.partitions.get(group);
 
-        GivenUpFile {
+        DivergedFile {
             replica: Salvage {
                 wal: self.context.dir(group).wal.clone(),
                 group,

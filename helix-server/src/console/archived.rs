@@ -1,4 +1,4 @@
-//! The records that a share group has given up, and the settings that decide on that.
+//! The records that a share group has archived, and the settings that decide on that.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use super::alarms::{Alarm, Level};
 use super::configs::{self, Config};
 use super::viewer::Viewer;
 use crate::coordinator::node_call::Callee;
-use crate::coordinator::share::given_up::{GivenUpRun, RUNS_PER_GROUP};
+use crate::coordinator::share::archived::{ArchivedRun, RUNS_PER_GROUP};
 use crate::ordered::OrderBy;
 use crate::security::acl::{Operation, ResourceKind};
 
@@ -20,21 +20,21 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const ALARM_MS: i64 = 3_600_000;
 
 #[derive(Debug, Serialize)]
-pub(super) struct GivenUp {
+pub(super) struct Archived {
     /// The newest first.
-    runs: Vec<GivenUpRun>,
+    runs: Vec<ArchivedRun>,
     /// Some nodes have not answered.
     is_partial: bool,
     /// `None` if the user may not see them.
     configs: Option<Vec<Config>>,
 }
 
-impl GivenUp {
+impl Archived {
     /// The user may see the group and the `topics`. Any node may have led them.
     pub(super) async fn find(viewer: &Viewer, group: &str, topics: BTreeSet<String>) -> Self {
         let ask = async |node| match node == viewer.node() {
-            true => Some(viewer.services.shares.given_up.of(group, &topics)),
-            false => timeout(PATIENCE, Callee::new(viewer.broker(), node).given_up(group, topics.clone()))
+            true => Some(viewer.services.shares.archived.of(group, &topics)),
+            false => timeout(PATIENCE, Callee::new(viewer.broker(), node).archived(group, topics.clone()))
                 .await
                 .ok()?,
         };

@@ -1,4 +1,5 @@
-//! Writes the records of a replica that was given up by force to a file in the data directory. Blocks on the disk.
+//! Writes the records of a replica that has diverged in a forced takeover to a file in the data directory.
+//! Blocks on the disk.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -9,22 +10,25 @@ use tracing::{error, warn};
 use crate::entry::ToWal;
 use crate::partition::reader::salvage::Salvage;
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::shard::given_up_file";
+
 const BUFFER_BYTES: usize = 1 << 20;
 
-pub(crate) struct GivenUpFile {
+pub(crate) struct DivergedFile {
     pub(super) replica: Salvage,
     pub(super) directory: Arc<dyn Disk>,
     /// What must stay free, so that the node keeps taking records.
     pub(super) free_bytes: u64,
 }
 
-impl std::fmt::Debug for GivenUpFile {
+impl std::fmt::Debug for DivergedFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("GivenUpFile").field(&self.replica.group).finish()
+        f.debug_tuple("DivergedFile").field(&self.replica.group).finish()
     }
 }
 
-impl GivenUpFile {
+impl DivergedFile {
     /// Returns whether the file exists now, or the replica has no records.
     pub(crate) fn write(&self) -> bool {
         let Salvage { wal, group, topic, partition, .. } = &self.replica;
@@ -45,6 +49,7 @@ impl GivenUpFile {
         let written = self.write_as(&unfinished, &file, least_bytes);
         match &written {
             Ok(unreadable) => warn!(
+                target: LOG_TARGET,
                 file,
                 unreadable,
                 "the cluster has given up this replica. Its records are kept in this file of the data directory, \
@@ -53,6 +58,7 @@ impl GivenUpFile {
             Err(error) => {
                 let _may_not_exist = self.directory.remove(&unfinished);
                 error!(
+                    target: LOG_TARGET,
                     file,
                     %error,
                     "a replica that was given up stays as it is, because its records can't be kept: free \
@@ -81,7 +87,7 @@ impl GivenUpFile {
 }
 
 struct Appender<'a> {
-    of: &'a GivenUpFile,
+    of: &'a DivergedFile,
     file: &'a dyn DiskFile,
     bytes: u64,
 }
