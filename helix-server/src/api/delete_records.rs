@@ -82,7 +82,12 @@ async fn repair(broker: &Broker, requested: &[RequestedTopic], json: &[u8]) -> R
         join_all(partition.replicas.iter().map(|it| it.node).filter(|node| *node != broker.node()).map(ask))
             .await;
     let _turn = broker.budgets().costly_search.acquire(1).await;
-    broker.repairs().fills().repair(view, &others, request).await.map_err(|error| error.to_string())
+    broker
+        .repairs()
+        .snapshot_transfers()
+        .repair(view, &others, request)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 /// Collects the partitions by topic. If a partition is named more than once, the last offset counts, as in

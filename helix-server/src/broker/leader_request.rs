@@ -205,13 +205,13 @@ impl LeaderRequests {
     /// Fails while a replica copies compacted records. Such a replica may be in sync, but the other replicas
     /// must not stop before the copy is complete.
     fn has_whole_heads(&self) -> Result<(), String> {
-        let (hosted, mut filling) =
-            (self.shared.tier.hosted.get(), self.shared.gauge.repairs.fills().wanted());
-        filling.retain(|group| {
-            self.shared.partitions.get(*group).is_some_and(|view| view.compaction_status().is_filling)
+        let (hosted, mut transferring) =
+            (self.shared.tier.hosted.get(), self.shared.gauge.repairs.snapshot_transfers().wanted());
+        transferring.retain(|group| {
+            self.shared.partitions.get(*group).is_some_and(|view| view.compaction_status().is_transferring)
                 && hosted.find(*group).is_some_and(|(.., it)| it.replicas.len() > 1)
         });
-        let names = partition_names(&hosted.image, &filling);
+        let names = partition_names(&hosted.image, &transferring);
         if names.is_empty() {
             Ok(())
         } else {

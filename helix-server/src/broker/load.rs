@@ -106,9 +106,9 @@ impl LoadGauge {
         let bytes_left = changing.iter().map(|one| one.bytes_left).sum();
         changing.order_by_key(|one| one.stage == Stage::Queued);
         changing.truncate(MAX_CHANGING);
-        // A leader fills its head only if that is damaged.
+        // A leader copies its head from others only if that is damaged.
         let heads =
-            views.iter().filter(|view| view.leadership().serving && view.compaction_status().is_filling);
+            views.iter().filter(|view| view.leadership().serving && view.compaction_status().is_transferring);
         let damaged =
             heads.map(|view| (view.group, Some(view.head().end))).chain(self.repairs.beyond_repair());
         let damaged = damaged.filter(|(group, _)| is_moving(group)).take(MAX_CHANGING).collect_map();

@@ -385,7 +385,8 @@ impl Broker {
         Ok(view)
     }
 
-    /// The number of stored pieces that belong to no head. Only running passes and fills should have any.
+    /// The number of stored pieces that belong to no head. Only running passes and snapshot transfers should
+    /// have any.
     pub fn loose_pieces(&self) -> usize {
         let views = self.parts.partitions.all();
         self.dirs().online().map(|dir| crate::partition::reader::head::loose_pieces(&dir.wal, &views)).sum()

@@ -75,7 +75,7 @@ pub enum Event<'a> {
         /// The log now begins after this index.
         index: Index,
     },
-    /// A pass or a fill has changed the head of a compacted partition.
+    /// A pass or a snapshot transfer has changed the head of a compacted partition.
     HeadChanged {
         /// Records have come from another replica.
         is_filled: bool,

@@ -36,9 +36,9 @@ use crate::peers::PeersHandle;
 use crate::peers::board::ShardDigests;
 use crate::peers::hello::Identity;
 use crate::shard::compaction::ages::Ages;
-use crate::shard::compaction::fill::Fills;
 use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
+use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::mailbox::{Mailbox, Mailboxes};
 use crate::shard::repair::{RepairParts, Repairs};
 use crate::shard::throttle::Throttle;
@@ -125,7 +125,8 @@ pub(super) fn start(
     let throttle = throttle(parts, &cluster);
     let tier = tier(parts, dirs, founded, &cluster);
     let (find_unread, added_to_tails) = (FindUnread::default(), Arc::default());
-    let (repairs, fills, log_jobs) = repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
+    let (repairs, snapshot_transfers, log_jobs) =
+        repair_and_compaction(parts, &disk, &cluster, &throttle, &find_unread);
     let ([moves_due, votes_due], unusable) = (<[Arc<Notify>; 2]>::default(), Arc::new(disk.logs.unusable));
     let (suspect_log_updates, received_updates) = mpsc::unbounded_channel();
 
@@ -154,7 +155,7 @@ pub(super) fn start(
         unusable: Arc::clone(&unusable),
         repairs: repairs.clone(),
         directory: Arc::clone(&dirs.primary().root),
-        fills: fills.clone(),
+        snapshot_transfers: snapshot_transfers.clone(),
         founded: Arc::clone(founded),
         throttle: Arc::clone(&throttle),
         moves_due: Arc::clone(&moves_due),
@@ -343,7 +344,7 @@ fn repair_and_compaction(
     cluster: &ClusterLink,
     throttle: &Arc<Throttle>,
     find_unread: &FindUnread,
-) -> (Repairs, Fills, LogJobs) {
+) -> (Repairs, SnapshotTransfers, LogJobs) {
     let (dirs, damaged) = (&disk.dirs, &disk.logs.damaged);
     let ages: Arc<[Ages]> = dirs
         .all()
@@ -359,22 +360,30 @@ fn repair_and_compaction(
         config: Arc::clone(&parts.live),
         sizes: parts.config.head_sizes,
     };
-    let fills =
-        Fills::new(compaction.clone(), cluster.clone(), Arc::clone(&parts.leaders), Arc::clone(throttle));
+    let snapshot_transfers = SnapshotTransfers::new(
+        compaction.clone(),
+        cluster.clone(),
+        Arc::clone(&parts.leaders),
+        Arc::clone(throttle),
+    );
     let repairs = Repairs::new(RepairParts {
         env: parts.env.clone(),
         dirs: Arc::clone(dirs),
         cluster: cluster.clone(),
         leaders: Arc::clone(&parts.leaders),
         shards: parts.shards.clone(),
-        fills: fills.clone(),
+        snapshot_transfers: snapshot_transfers.clone(),
         metrics: Arc::clone(&parts.metrics),
     });
     for (group, index) in damaged {
         repairs.report(*group, *index);
     }
     let find_unread = Arc::clone(find_unread);
-    (repairs.clone(), fills.clone(), LogJobs { compaction, repairs, fills, find_unread })
+    (
+        repairs.clone(),
+        snapshot_transfers.clone(),
+        LogJobs { compaction, repairs, snapshot_transfers, find_unread },
+    )
 }
 
 fn split_by_shard(

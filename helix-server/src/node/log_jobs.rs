@@ -8,9 +8,9 @@ use super::scrubber::Scrubber;
 use crate::env::{Job, Task};
 use crate::log_dirs::LogDir;
 use crate::shard::compaction::ages::Ages;
-use crate::shard::compaction::fill::Fills;
 use crate::shard::compaction::holds::FindUnread;
 use crate::shard::compaction::parts::CompactionParts;
+use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::compaction::worker::Worker;
 use crate::shard::repair::Repairs;
 
@@ -19,7 +19,7 @@ use crate::shard::repair::Repairs;
 pub(super) struct LogJobs {
     pub(super) compaction: CompactionParts,
     pub(super) repairs: Repairs,
-    pub(super) fills: Fills,
+    pub(super) snapshot_transfers: SnapshotTransfers,
     pub(super) find_unread: FindUnread,
 }
 
@@ -31,9 +31,14 @@ impl LogJobs {
             tasks.extend(self.start_for_dir(parts, dir, ages));
         }
         tasks.push(env.start_restarting_job(Job::Repairer, self.repairs.clone(), Repairs::run));
-        tasks.push(env.start_restarting_job(Job::SnapshotTransfer, self.fills.clone(), Fills::run));
+        tasks.push(env.start_restarting_job(
+            Job::SnapshotTransfer,
+            self.snapshot_transfers.clone(),
+            SnapshotTransfers::run,
+        ));
         tasks.push(env.start_restarting_job(Job::LogCleaner, self, |shared| {
-            Worker::new(shared.compaction, shared.fills, shared.repairs, shared.find_unread).run()
+            Worker::new(shared.compaction, shared.snapshot_transfers, shared.repairs, shared.find_unread)
+                .run()
         }));
         tasks
     }

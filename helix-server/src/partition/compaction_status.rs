@@ -39,7 +39,7 @@ impl KeptBatch {
 pub(crate) struct CompactionStatus {
     pub(crate) activity: Activity,
     /// The replica copies its head from others.
-    pub(crate) is_filling: bool,
+    pub(crate) is_transferring: bool,
     /// Records have died in the WAL since the last look for an erasure.
     pub(crate) has_removed: bool,
     /// Records below this offset may be much older than their arrival here says. `None` while this replica is

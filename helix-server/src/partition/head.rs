@@ -57,7 +57,7 @@ struct Cleaned {
     at_ms: i64,
 }
 
-/// What passes have done to a head, here or on the replicas that it was filled from.
+/// What passes have done to a head, here or on the replicas that it was copied from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Progress {
     /// Tombstones below this offset may have been removed.

@@ -330,7 +330,7 @@ impl PartitionView {
         self.mirrored().as_ref().is_some_and(|it| it.seal.is_none())
     }
 
-    /// What passes and fills note for operators.
+    /// What passes and snapshot transfers note for operators.
     pub(crate) fn compaction_status(&self) -> MutexGuard<'_, CompactionStatus> {
         self.compaction_status.lock()
     }

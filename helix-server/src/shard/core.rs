@@ -45,7 +45,7 @@ use crate::peers::{Inbound, ReceivePermit};
 use crate::shard::Shards;
 use crate::shard::channel::Nap;
 use crate::shard::checkpoint_queue::CheckpointQueue;
-use crate::shard::compaction::fill::Fills;
+use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::early::EarlyMessages;
 use crate::shard::head::{NamedPieces, named_pieces};
 use crate::shard::life_cycle::ReplicaEvent;
@@ -101,7 +101,7 @@ pub(crate) struct ShardContext {
     /// Groups whose log in the WAL is unusable.
     pub(crate) unusable: Arc<BTreeSet<GroupId>>,
     pub(crate) repairs: Repairs,
-    pub(crate) fills: Fills,
+    pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) founded: Arc<FoundedCluster>,
     /// The data directory.
     pub(crate) directory: Arc<dyn helix_wal::disk::Disk>,
@@ -378,7 +378,7 @@ impl Shard {
         if !self.may_overwrite(group, message.term) || !self.has_room_for(&message) {
             return;
         }
-        let Some(message) = self.hold_for_fill(message) else { return };
+        let Some(message) = self.hold_for_transfer(message) else { return };
         let outcome = self.raft.step(message);
         if outcome != StepOutcome::Handled {
             tracing::trace!(%group, kind, ?outcome, "dropped a message from a peer");

@@ -16,7 +16,7 @@ use crate::partition::head::{Head, Piece, PieceId};
 use crate::partition::reader::head::is_complete;
 use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
 use crate::shard::compaction::copied::Goal;
-use crate::shard::compaction::fill::Need;
+use crate::shard::compaction::snapshot_transfer::Need;
 use crate::shard::core::Shard;
 use crate::shard::entries::delete_pieces;
 use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
@@ -68,33 +68,33 @@ impl Shard {
         }
     }
 
-    /// Asks for a fill if a replica that has just been opened lacks pages.
+    /// Asks for a snapshot transfer if a replica that has just been opened lacks pages.
     pub(super) fn check_head(&self, group: GroupId) {
         let Some(view) = self.context.partitions.get(group) else { return };
         let head = view.head();
         let missing = Vec::from_iter(
             head.pieces.iter().filter(|piece| !is_complete(&self.context.dir(group).wal, piece)),
         );
-        // A fill may have given up pieces on purpose.
+        // A snapshot transfer may have given up pieces on purpose.
         if missing.iter().any(|piece| **piece != Piece::lost(piece.end)) {
             self.context.env.show(group, &Event::HeadIncomplete);
         }
         if !missing.is_empty() {
-            self.context.fills.want(group, Need::Head);
+            self.context.snapshot_transfers.want(group, Need::Head);
         }
     }
 
     /// No reachable node has a damaged entry. If that is because they have compacted it, they have its survivors.
-    pub(super) fn fill_over_damage(&self, group: GroupId, index: Index) {
+    pub(super) fn transfer_over_damage(&self, group: GroupId, index: Index) {
         let is_applied =
             self.replicas.get(group).is_some_and(|it| it.starts_after < index && index <= it.applied());
         if is_applied && self.context.partitions.get(group).is_some_and(|view| view.compactable().is_some()) {
-            self.context.fills.want(group, Need::Log);
+            self.context.snapshot_transfers.want(group, Need::Log);
         }
     }
 
     /// Keeps a snapshot with a head from the Raft core until the head is here. Returns all other messages.
-    pub(super) fn hold_for_fill(&self, message: Message<Command>) -> Option<Message<Command>> {
+    pub(super) fn hold_for_transfer(&self, message: Message<Command>) -> Option<Message<Command>> {
         let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
             return Some(message);
         };
@@ -115,13 +115,13 @@ impl Shard {
                 self.context.image.load().moves().of(group).is_some_and(|it| it.adds(self.context.me));
             let (start, end, epochs) = (state.log_start, state.next_offset, Arc::new(state.epochs));
             let goal = Goal { start, end, epochs, is_move };
-            self.context.fills.want(group, Need::Install(Box::new(message), goal));
+            self.context.snapshot_transfers.want(group, Need::Install(Box::new(message), goal));
         }
         None
     }
 
-    /// Takes the result of a pass or a fill. If the change ends in the log, `first_kept` is the entry after it.
-    /// Returns false, and deletes the new pieces, if the replica has changed meanwhile.
+    /// Takes the result of a pass or a snapshot transfer. If the change ends in the log, `first_kept` is the
+    /// entry after it. Returns false, and deletes the new pieces, if the replica has changed meanwhile.
     fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
         let NewHead { view, change, cause } = new;
         let group = view.group;
@@ -139,7 +139,7 @@ impl Shard {
         let is_replaced = matches!(cause, HeadCause::Install(_)) && change.from == 0;
         let base = before.starting_at(if is_replaced { i64::MAX } else { 0 });
         let is_taken = base.after(&change).filter(|_| is_current).is_some_and(|mut head| match cause {
-            HeadCause::Install(message) => self.install_filled(*message, head),
+            HeadCause::Install(message) => self.install_transferred(*message, head),
             HeadCause::Pass | HeadCause::Repair => self.write_start(group, start, &head),
             HeadCause::EndOfPass => {
                 let retention_ms = view.compactable().map_or(i64::MAX, |allowed| allowed.delete_retention_ms);
@@ -160,7 +160,7 @@ impl Shard {
     }
 
     /// Gives the Raft core the snapshot whose head is here now. Returns whether it has accepted it.
-    fn install_filled(&mut self, message: Message<Command>, head: Head) -> bool {
+    fn install_transferred(&mut self, message: Message<Command>, head: Head) -> bool {
         let (group, MessageBody::InstallSnapshot { snapshot }) = (message.group, &message.body) else {
             impossible!("a message without a snapshot was held for its head");
             return false;
@@ -169,18 +169,20 @@ impl Shard {
             impossible!("group {group} has a view, but is not open");
             return false;
         };
-        replica.filled = Some((snapshot.index, head));
+        replica.transferred = Some((snapshot.index, head));
         self.raft.step(message);
         self.process_ready();
-        self.replicas.get_mut(group).is_some_and(|replica| replica.filled.take().is_none())
+        self.replicas.get_mut(group).is_some_and(|replica| replica.transferred.take().is_none())
     }
 
     /// The head that goes with a snapshot from the leader at `index`.
     pub(super) fn head_to_install(&mut self, group: GroupId, index: Index) -> Head {
-        let filled =
-            self.replicas.get_mut(group).and_then(|replica| replica.filled.take_if(|(at, _)| *at == index));
+        let transferred = self
+            .replicas
+            .get_mut(group)
+            .and_then(|replica| replica.transferred.take_if(|(at, _)| *at == index));
         let none = || self.context.partitions.get(group).map(|view| view.head().discarded());
-        filled.map(|(_, head)| head).or_else(none).unwrap_or_default()
+        transferred.map(|(_, head)| head).or_else(none).unwrap_or_default()
     }
 
     /// A snapshot with this head is about to be written. Returns the pieces that can go once it is durable.

@@ -21,7 +21,7 @@ impl Shard {
             (replica.generation, replica.applied(), replica.track.committed_offset());
         let (wal, shards) = (self.context.dir(group).wal.clone(), self.context.shards.clone());
         let repairs = self.context.repairs.clone();
-        self.context.fills.retry(group);
+        self.context.snapshot_transfers.retry(group);
         self.context.env.spawn_blocking(move || {
             match limits::first_kept(&wal, group, log_start) {
                 Ok(Some(found)) => {

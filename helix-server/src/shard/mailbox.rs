@@ -234,7 +234,7 @@ pub(crate) enum HeadMessage {
     GroupDeleted { obsolete: Vec<PieceId> },
     /// This node leads the group, whose records are old enough to be compacted below this offset.
     Allow { end: i64 },
-    /// A pass or a fill has new pieces. `reply` tells whether they were taken.
+    /// A pass or a snapshot transfer has new pieces. `reply` tells whether they were taken.
     Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
 }
 
@@ -263,9 +263,9 @@ pub(crate) enum HeadCause {
     Pass,
     /// With this change, the pass has been through the whole head.
     EndOfPass,
-    /// A fill, after damage.
+    /// A snapshot transfer, after damage.
     Repair,
-    /// A fill, for this snapshot from the leader.
+    /// A snapshot transfer, for this snapshot from the leader.
     Install(Box<helix_raft::Message<Command>>),
 }
 

@@ -247,7 +247,7 @@ impl Shard {
     /// No reachable node has a damaged entry. If the replica waits for this entry, its log is truncated
     /// before it.
     pub(super) fn on_not_repaired(&mut self, group: GroupId, index: Index) {
-        self.fill_over_damage(group, index);
+        self.transfer_over_damage(group, index);
         if group == METADATA_GROUP {
             self.trim_over_damage(index);
         }
@@ -365,7 +365,7 @@ impl Shard {
                 .bounds(group.to_wal())
                 .map(|log| log.start_offset)
                 .unwrap_or_default(),
-            filled: None,
+            transferred: None,
             checkpointed: options.committed,
             applied_term: Term::ZERO,
             announced: None,

@@ -30,7 +30,7 @@ use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
 use crate::peers::codec::repair::RepairMessage;
 use crate::shard::Shards;
-use crate::shard::compaction::fill::{Fills, Need};
+use crate::shard::compaction::snapshot_transfer::{Need, SnapshotTransfers};
 
 /// The time limit for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ pub(crate) struct RepairParts {
     pub(crate) cluster: ClusterLink,
     pub(crate) leaders: Arc<LeaderTable>,
     pub(crate) shards: Shards,
-    pub(crate) fills: Fills,
+    pub(crate) snapshot_transfers: SnapshotTransfers,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -108,7 +108,7 @@ impl Repairs {
     /// Reports an entry that cannot be read, or a head.
     pub(crate) fn report(&self, group: GroupId, index: Index) {
         if index == HEAD_INDEX {
-            return self.inner.parts.fills.want(group, Need::Head);
+            return self.inner.parts.snapshot_transfers.want(group, Need::Head);
         }
         let known = {
             let mut known = self.inner.known.lock();
@@ -150,8 +150,8 @@ impl Repairs {
         });
     }
 
-    pub(crate) fn fills(&self) -> &Fills {
-        &self.inner.parts.fills
+    pub(crate) fn snapshot_transfers(&self) -> &SnapshotTransfers {
+        &self.inner.parts.snapshot_transfers
     }
 
     pub(crate) fn beyond_repair(&self) -> BTreeMap<GroupId, Option<i64>> {
@@ -175,9 +175,11 @@ impl Repairs {
                 self.inner.calls.respond(from, id, Response { records, _permit: permit });
             }
             RepairMessage::AskRecords { id, wanted } => {
-                self.inner.parts.fills.respond(from, id, wanted, permit);
+                self.inner.parts.snapshot_transfers.respond(from, id, wanted, permit);
             }
-            RepairMessage::Records { id, part } => self.inner.parts.fills.take(from, id, part, permit),
+            RepairMessage::Records { id, part } => {
+                self.inner.parts.snapshot_transfers.take(from, id, part, permit)
+            }
         }
     }
 

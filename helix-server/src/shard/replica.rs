@@ -31,7 +31,7 @@ pub(super) struct Replica {
     /// The offset of the first entry after `starts_after`.
     pub(super) start_offset: Offset,
     /// The head for the snapshot at this index, while the Raft core decides on that snapshot.
-    pub(super) filled: Option<(Index, Head)>,
+    pub(super) transferred: Option<(Index, Head)>,
     /// The index of the last checkpoint handed to the WAL.
     pub(super) checkpointed: Index,
     /// The term of the last applied entry.

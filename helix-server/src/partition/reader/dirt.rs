@@ -93,7 +93,7 @@ fn state(
         )
     } else if view.segments().last().is_some() {
         ("tiered", "compaction begins once the records in the store are deleted")
-    } else if status.is_filling {
+    } else if status.is_transferring {
         ("filling", "copying the compacted records from another replica")
     } else if !rules.is_enabled {
         ("disabled", "log.cleaner.enable is false on some node")

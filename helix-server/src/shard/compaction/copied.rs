@@ -1,4 +1,4 @@
-//! What a fill is to copy, what it keeps of its own head, and what it has so far.
+//! What a snapshot transfer is to copy, what it keeps of its own head, and what it has so far.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ pub(super) fn kept_end(
     Ok(head.end)
 }
 
-/// What a fill has so far: its own head below `from`, and copies from there up to `next`.
+/// What a snapshot transfer has so far: its own head below `from`, and copies from there up to `next`.
 pub(super) struct Copied {
     pub(super) from: i64,
     pub(super) next: i64,

@@ -99,7 +99,7 @@ pub(super) fn plan(
     if let Some(unread) = now.first_unread.filter(|unread| *unread < end && !now.is_disk_short) {
         end = end.min(kept_for_consumers(parts, view, unread, is_overdue)?);
     }
-    // A fill may have brought young records into the head.
+    // A snapshot transfer may have brought young records into the head.
     let is_head_young = is_unfinished && allowed.end < head.end;
     let end = end.max(head.end);
     let view = Arc::clone(view);
@@ -117,7 +117,8 @@ pub(super) fn plan(
     Ok((end > start && is_due(end) && !is_head_young).then_some(plan))
 }
 
-/// Where the newest entries begin, from which followers catch up. A fill would cost them the whole head.
+/// Where the newest entries begin, from which followers catch up. A snapshot transfer would cost them the
+/// whole head.
 fn kept_for_followers(
     parts: &CompactionParts,
     view: &PartitionView,

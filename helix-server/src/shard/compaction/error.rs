@@ -1,4 +1,4 @@
-//! Why a pass or a fill has ended early.
+//! Why a pass or a snapshot transfer has ended early.
 
 use helix_wal::{ImportError, ReadError};
 use thiserror::Error;

@@ -1,8 +1,9 @@
 //! Compaction: each replica turns the old part of its log into a head with the newest record of each key.
 //!
-//! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and runs a
-//! `pass` over it. A replica that lacks a head, or has a damaged one, gets a `fill` from a `source`. Both write
-//! pieces (`piece_writer`) and hand them to the shard, which alone changes heads (`shard/head.rs`).
+//! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and
+//! runs a `pass` over it. A replica that lacks a head, or has a damaged one, gets a `snapshot_transfer` from
+//! a `source`. Both write pieces (`piece_writer`) and hand them to the shard, which alone changes heads
+//! (`shard/head.rs`).
 
 pub(crate) mod ages;
 mod allow;
@@ -10,13 +11,13 @@ mod cleaner_copy;
 pub(super) mod copied;
 mod due;
 mod error;
-pub(crate) mod fill;
 pub(crate) mod holds;
 pub(crate) mod parts;
 mod pass;
 mod piece_writer;
 mod repair;
 mod select;
+pub(crate) mod snapshot_transfer;
 mod sorter;
 mod source;
 pub(crate) mod worker;

@@ -1,4 +1,4 @@
-//! What passes and fills need from the rest of the node.
+//! What passes and snapshot transfers need from the rest of the node.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Writes the records around damage into new pieces, for an operator who gives up what no replica can read.
 //!
-//! Only the leader does that. Other replicas with damage then get a fill from it.
+//! Only the leader does that. Other replicas with damage then get a snapshot transfer from it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tracing::warn;
 
 use super::copied::{Copied, Goal};
 use super::error::CompactionError;
-use super::fill::Fills;
+use super::snapshot_transfer::SnapshotTransfers;
 use super::source;
 use crate::entry::ToWal;
 use crate::ids::NodeId;
@@ -31,7 +31,7 @@ const SECOND_CHANCE: Duration = Duration::from_secs(2);
 
 /// A partition that this node leads.
 struct Repair<'a> {
-    fills: &'a Fills,
+    transfers: &'a SnapshotTransfers,
     view: Arc<PartitionView>,
     head: Arc<Head>,
     /// The nodes of the other replicas, each with whether its replica is in service.
@@ -39,7 +39,7 @@ struct Repair<'a> {
     damaged: Vec<(Range<i64>, Option<i32>)>,
 }
 
-impl Fills {
+impl SnapshotTransfers {
     /// Searches one piece, or as much of the log, and repairs it.
     pub(crate) async fn repair(
         &self,
@@ -52,7 +52,7 @@ impl Fills {
         let piece_end = head.pieces.get(number).map(|piece| piece.end);
         let start =
             if piece_end.is_some() { head.pieces[..number].last().map_or(0, |it| it.end) } else { head.end };
-        let mut repair = Repair { fills: self, view, head, others, damaged: Vec::new() };
+        let mut repair = Repair { transfers: self, view, head, others, damaged: Vec::new() };
         let mut read_bytes = 0;
         next = next.max(start);
         while next < piece_end.unwrap_or(end)
@@ -71,7 +71,7 @@ impl Fills {
 
 impl Repair<'_> {
     async fn rewrite(&mut self, offsets: Range<i64>) -> Result<(), CompactionError> {
-        let (parts, group) = (self.fills.parts(), self.view.group);
+        let (parts, group) = (self.transfers.parts(), self.view.group);
         let mut copied =
             Copied::after(parts, &self.view, &self.head, offsets.start, &Goal::own(&self.view, offsets.end));
         (copied.progress.gone, copied.progress.through) =
@@ -85,7 +85,7 @@ impl Repair<'_> {
         parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
         let wal = parts.wal(&self.view).clone();
         parts.step((), move |()| Ok(wal.sync_now().map_err(helix_wal::ImportError::from)?)).await?;
-        self.fills.retry(group);
+        self.transfers.retry(group);
         for (offsets, _) in self.damaged.iter().filter(|(_, node)| node.is_none()) {
             warn!(target: LOG_TARGET, %group, ?offsets, "an operator has dropped damaged records");
         }
@@ -94,7 +94,7 @@ impl Repair<'_> {
 
     /// The first records at these offsets, and where to continue.
     async fn read(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
-        let (parts, wanted) = (self.fills.parts(), self.wanted(&offsets)?);
+        let (parts, wanted) = (self.transfers.parts(), self.wanted(&offsets)?);
         let (view, head) = (Arc::clone(&self.view), Arc::clone(&self.head));
 
         let read = parts.step(parts.clone(), move |parts| match source::read_part(parts, wanted) {
@@ -113,12 +113,12 @@ impl Repair<'_> {
     async fn read_elsewhere(&mut self, offsets: Range<i64>) -> Result<(HeadPart, i64), CompactionError> {
         let mut silent = None;
         for &(node, is_in_service) in self.others {
-            let mut answer = self.fills.ask(node, self.wanted(&offsets)?).await;
+            let mut answer = self.transfers.ask(node, self.wanted(&offsets)?).await;
             if matches!(answer, Some((None, _))) {
                 // A replica also refuses for a moment after its start, or during a pass.
                 tokio::time::sleep(if self.damaged.is_empty() { SECOND_CHANCE } else { Duration::ZERO })
                     .await;
-                answer = self.fills.ask(node, self.wanted(&offsets)?).await;
+                answer = self.transfers.ask(node, self.wanted(&offsets)?).await;
             }
             match answer {
                 Some((Some(part), _)) => {
@@ -149,8 +149,11 @@ impl Repair<'_> {
 
     async fn is_readable_elsewhere(&self, offsets: Range<i64>) -> Result<bool, CompactionError> {
         for &(node, _) in self.others {
-            let (part, _) =
-                self.fills.ask(node, self.wanted(&offsets)?).await.ok_or(CompactionError::Silent(node))?;
+            let (part, _) = self
+                .transfers
+                .ask(node, self.wanted(&offsets)?)
+                .await
+                .ok_or(CompactionError::Silent(node))?;
             if part.is_some() {
                 return Ok(true);
             }

@@ -13,10 +13,10 @@ use tracing::{debug, warn};
 
 use super::due::{self, Circumstances, PassPlan};
 use super::error::CompactionError;
-use super::fill::Fills;
 use super::holds::{FindUnread, Holds, Unread};
 use super::parts::CompactionParts;
 use super::pass;
+use super::snapshot_transfer::SnapshotTransfers;
 use crate::backoff::Backoff;
 use crate::config::compaction::ByteRate;
 use crate::ordered::OrderBy;
@@ -38,7 +38,7 @@ const MAX_ANSWER_AGE: Duration = Duration::from_secs(5);
 /// Compacts the replicas of this node.
 pub(crate) struct Worker {
     parts: CompactionParts,
-    fills: Fills,
+    transfers: SnapshotTransfers,
     repairs: Repairs,
     find_unread: FindUnread,
     holds: Holds,
@@ -49,11 +49,11 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) fn new(
         parts: CompactionParts,
-        fills: Fills,
+        transfers: SnapshotTransfers,
         repairs: Repairs,
         find_unread: FindUnread,
     ) -> Self {
-        Self { parts, fills, repairs, find_unread, holds: Holds::default(), failures: HashMap::new() }
+        Self { parts, transfers, repairs, find_unread, holds: Holds::default(), failures: HashMap::new() }
     }
 
     /// Runs until the task is aborted.
@@ -112,7 +112,7 @@ impl Worker {
     }
 
     fn note_copied(&self, view: &PartitionView) {
-        let is_in_sync = self.fills.is_in_sync(view.group);
+        let is_in_sync = self.transfers.is_in_sync(view.group);
         let mut status = view.compaction_status();
         status.copied_end = is_in_sync.then(|| status.copied_end.unwrap_or(view.log_end()));
     }
@@ -130,7 +130,7 @@ impl Worker {
         views.retain(|view| {
             view.compactable().is_some()
                 && !has_failed(view.group)
-                && !self.fills.is_wanted(view.group)
+                && !self.transfers.is_wanted(view.group)
                 && !self.parts.dirs.is_copying(view.group)
         });
         // A pass stores its time, and tombstones expire by that.
@@ -146,9 +146,9 @@ impl Worker {
             is_source: false,
             first_unread,
         };
-        let (parts, fills, repairs) = (self.parts.clone(), self.fills.clone(), self.repairs.clone());
+        let (parts, transfers, repairs) = (self.parts.clone(), self.transfers.clone(), self.repairs.clone());
         let plan = move |view: Arc<PartitionView>| {
-            let (is_source, is_disk_short) = (fills.is_source(view.group), is_disk_short(&parts, &view));
+            let (is_source, is_disk_short) = (transfers.is_source(view.group), is_disk_short(&parts, &view));
             let plan = due::plan(&parts, &view, Circumstances { is_source, is_disk_short, ..now });
             let activity = match &plan {
                 Ok(None) if first_unread.is_some() => Activity::Unread,

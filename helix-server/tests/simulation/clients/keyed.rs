@@ -195,11 +195,12 @@ impl Keyed {
         };
         let seen = self.ledger.witness().seen();
         let has_happened = |path| seen.count(path) > before.count(path);
-        // A fill brings the state of another replica at once, and tombstones age by the node's clock.
+        // A snapshot transfer brings the state of another replica at once, and tombstones age by the node's
+        // clock.
         let is_in_time = begun.elapsed() < Duration::from_millis(self.plan.delete_retention_ms)
             || !has_happened(Path::TombstonesRemoved);
-        // Readers get a filled head only once its snapshot is stored.
-        let jumps = [Path::HeadFilled, Path::SnapshotInstalled, Path::ClockTurned];
+        // Readers get a transferred head only once its snapshot is stored.
+        let jumps = [Path::SectionTransferred, Path::SnapshotInstalled, Path::ClockTurned];
         let sees_tombstones = is_in_time && !jumps.into_iter().any(has_happened);
         if !self.ledger.has_lost(&partition())
             && let Err(text) = check(&read, &self.committed(), log_start..end, sees_tombstones)

@@ -37,28 +37,28 @@ pub(super) async fn put_at(world: &World, changes: &[(&str, Option<&str>)], time
     }
 }
 
-/// The keys with values that a replica shows, once it has been filled.
-async fn keys_after_fill(world: &World, table: &Keyed, place: Place) -> Vec<Bytes> {
+/// The keys with values that a replica shows, after a snapshot transfer.
+async fn keys_after_transfer(world: &World, table: &Keyed, place: Place) -> Vec<Bytes> {
     for _ in 0..100 {
-        let is_filled = world.witness.seen().count(Path::HeadFilled) > 0;
-        if let Some(read) = table.restore(place, 0).await.filter(|_| is_filled) {
+        let is_transferred = world.witness.seen().count(Path::SectionTransferred) > 0;
+        if let Some(read) = table.restore(place, 0).await.filter(|_| is_transferred) {
             assert_eq!(world.witness.verdict(), None);
             return read.into_values().filter_map(|(key, value)| value.and(key)).collect();
         }
         tokio::time::sleep(SETTLED).await;
     }
-    panic!("the replica is not filled");
+    panic!("the replica gets no snapshot transfer");
 }
 
 #[test]
-fn a_damaged_head_is_filled_again() {
+fn a_damaged_head_is_copied_again() {
     for place in 0..3 {
         block_on(async {
             let world = calm_cluster(0).await;
             let table = table(&world).await;
             put(&world, &[("a", Some("1")), ("b", Some(MARKED)), ("a", Some("2"))]).await;
             world.machines[place].damage_bytes(MARKED.as_bytes());
-            assert_eq!(keys_after_fill(&world, &table, place).await, ["b", "a"]);
+            assert_eq!(keys_after_transfer(&world, &table, place).await, ["b", "a"]);
         });
     }
 }
@@ -78,7 +78,7 @@ fn a_key_stays_deleted_if_its_tombstone_is_damaged_here_and_gone_elsewhere() {
         // The tombstone leaves the memory.
         put(&world, &[("c", Some(&"-".repeat(5000)))]).await;
         world.machines[2].damage_bytes(MARKED.as_bytes());
-        assert_eq!(keys_after_fill(&world, &table, 2).await, ["a", "b", "c"]);
+        assert_eq!(keys_after_transfer(&world, &table, 2).await, ["a", "b", "c"]);
     });
 }
 

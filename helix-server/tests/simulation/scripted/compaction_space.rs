@@ -105,7 +105,7 @@ fn a_follower_that_has_missed_a_tombstone_needs_no_room_for_two_tables() {
         world.machines[2].start();
         tokio::time::sleep(60 * SETTLED).await;
         assert_eq!(offsets(&table, 2).await.len(), 200);
-        assert!(world.witness.seen().count(Path::HeadFilled) > 1);
+        assert!(world.witness.seen().count(Path::SectionTransferred) > 1);
         assert_eq!(world.witness.verdict(), None);
     });
 }

@@ -493,7 +493,7 @@ impl Inner {
     }
 
     fn on_head_changed(&mut self, is_filled: bool, loses_tombstones: bool) {
-        self.seen.reach(if is_filled { Path::HeadFilled } else { Path::Compacted });
+        self.seen.reach(if is_filled { Path::SectionTransferred } else { Path::Compacted });
         if loses_tombstones && !is_filled {
             self.seen.reach(Path::TombstonesRemoved);
         }

@@ -57,7 +57,7 @@ paths! {
     LastingSickness,
     Compacted,
     TombstonesRemoved,
-    HeadFilled,
+    SectionTransferred,
     TableRestored,
     TransactionCommitted,
     TransactionAborted,

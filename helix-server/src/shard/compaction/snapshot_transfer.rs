@@ -1,5 +1,6 @@
-//! Copies the records of a head from other replicas, by offset. One task for each node does that for followers
-//! that are behind the start of the leader's log, and for replicas with damage that no repair of entries can undo.
+//! Snapshot transfer: copies the records of a head from other replicas, by offset. One task for each node
+//! does that for followers that are behind the start of the leader's log, and for replicas with damage that
+//! no repair of entries can undo.
 //!
 //! A replica keeps the sound beginning of its own head, and serves and votes with what it has until the end,
 //! unless its disk is too small for both heads.
@@ -38,6 +39,9 @@ use crate::peers::codec::repair::{HeadPart, RepairMessage, WantedRecords};
 use crate::shard::mailbox::{HeadCause, NewHead};
 use crate::shard::throttle::Throttle;
 
+/// The module's former path. Its messages keep this target, because operators' log filters may name it.
+const LOG_TARGET: &str = "helix_server::shard::compaction::fill";
+
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A replica counts as a source for this long after a request.
 const SOURCE_TIME: Duration = Duration::from_secs(10);
@@ -46,16 +50,16 @@ const ROUNDS: u32 = 2;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed repair doubles within these limits, because each attempt reads the head.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
-/// A fill gives up after starting again this often, so that the others get their turn.
+/// A snapshot transfer gives up after starting again this often, so that the others get their turn.
 const MAX_RESTARTS: u32 = 3;
-/// This many moves run side by side, and as many other fills, which never wait for a move.
+/// This many moves run side by side, and as many other snapshot transfers, which never wait for a move.
 const MAX_RUNNING: usize = 8;
 /// More responses at once could overflow the queue of their sender.
 const MAX_REQUESTS: usize = 2;
 /// A replica that waits for the throttle or for space tells its source so this often.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Why a replica needs a fill.
+/// Why a replica needs a snapshot transfer.
 #[derive(Debug, Clone)]
 pub(crate) enum Need {
     /// A page of its head is damaged.
@@ -89,16 +93,16 @@ struct Wanted {
     source: Option<NodeId>,
 }
 
-/// Takes requests for fills, and responds to those of other nodes.
+/// Takes requests for snapshot transfers, and responds to those of other nodes.
 #[derive(Clone)]
-pub(crate) struct Fills(Arc<Inner>);
+pub(crate) struct SnapshotTransfers(Arc<Inner>);
 
 struct Inner {
     parts: CompactionParts,
     cluster: ClusterLink,
     leaders: Arc<LeaderTable>,
     throttle: Arc<Throttle>,
-    /// Includes the fill that runs.
+    /// Includes the transfers that are running.
     wanted: Mutex<BTreeMap<GroupId, Wanted>>,
     added: Notify,
     requests: Budget,
@@ -107,7 +111,7 @@ struct Inner {
     requested: Mutex<BTreeMap<GroupId, Instant>>,
 }
 
-impl Fills {
+impl SnapshotTransfers {
     pub(crate) fn new(
         parts: CompactionParts,
         cluster: ClusterLink,
@@ -129,7 +133,7 @@ impl Fills {
         }))
     }
 
-    /// Queues a fill.
+    /// Queues a snapshot transfer.
     pub(crate) fn want(&self, group: GroupId, need: Need) {
         let mut wanted = self.0.wanted.lock();
         match wanted.get_mut(&group) {
@@ -170,9 +174,9 @@ impl Fills {
             .is_some_and(|view| view.head().pieces.iter().any(|piece| piece.bytes == 0))
     }
 
-    fn show(&self, group: GroupId, is_filling: bool) {
+    fn show(&self, group: GroupId, is_transferring: bool) {
         if let Some(view) = self.0.parts.partitions.get(group) {
-            view.compaction_status().is_filling = is_filling;
+            view.compaction_status().is_transferring = is_transferring;
         }
     }
 
@@ -198,20 +202,25 @@ impl Fills {
             let group = self.0.parts.partitions.get(wanted.group).map(|view| view.group);
             return self.0.requested.lock().extend(group.map(|group| (group, Instant::now())));
         }
-        let fills = self.clone();
+        let transfers = self.clone();
         self.0.parts.env.spawn_blocking(move || {
             let (_permit, group) = (permit, wanted.group);
-            let part = source::read_part(&fills.0.parts, wanted).unwrap_or_else(|error| {
+            let part = source::read_part(&transfers.0.parts, wanted).unwrap_or_else(|error| {
                 if matches!(error, helix_wal::ReadError::Damaged { index, .. } if index.0 == HEAD_INDEX.0) {
-                    fills.want(group, Need::Head);
+                    transfers.want(group, Need::Head);
                 }
-                debug!(%group, %error, "cannot read the records that another node requests");
+                debug!(
+                    target: LOG_TARGET,
+                    %group,
+                    %error,
+                    "cannot read the records that another node requests"
+                );
                 None
             });
             if part.is_some() {
-                fills.0.requested.lock().insert(group, Instant::now());
+                transfers.0.requested.lock().insert(group, Instant::now());
             }
-            fills.0.cluster.send_repair(to, &RepairMessage::Records { id, part });
+            transfers.0.cluster.send_repair(to, &RepairMessage::Records { id, part });
         });
     }
 
@@ -220,7 +229,7 @@ impl Fills {
         self.0.calls.respond(from, id, (part, permit));
     }
 
-    /// Runs the fills until the task is aborted.
+    /// Runs the snapshot transfers until the task is aborted.
     pub(crate) async fn run(self) {
         let (mut running, mut is_move) = (FuturesUnordered::new(), BTreeMap::new());
         let mut remind_at = Instant::now();
@@ -242,7 +251,8 @@ impl Fills {
         }
     }
 
-    /// Adds to the `running` fills, each with whether it is a move. Also returns when the next pause ends.
+    /// Adds to the `running` transfers, each with whether it is a move. Also returns when the next pause
+    /// ends.
     fn take_due(&self, running: &mut BTreeMap<GroupId, bool>) -> (Vec<(GroupId, Need)>, Option<Instant>) {
         let (wanted, now) = (self.0.wanted.lock(), Instant::now());
         let mut due = Vec::new();
@@ -271,9 +281,14 @@ impl Fills {
 
     async fn attempt(&self, group: GroupId, need: Need) -> GroupId {
         let (rank, is_retried) = (need.rank(), matches!(need, Need::Head));
-        let outcome = self.fill(group, need).await;
+        let outcome = self.transfer(group, need).await;
         if let Err(error) = &outcome {
-            warn!(%group, %error, "cannot copy the compacted records from other replicas; trying again later");
+            warn!(
+                target: LOG_TARGET,
+                %group,
+                %error,
+                "cannot copy the compacted records from other replicas; trying again later"
+            );
             if let Some(view) = self.0.parts.partitions.get(group).filter(|_| is_retried) {
                 let reason = format!(
                     "its compacted records are damaged, and can't be copied: {error}. If no other \
@@ -301,7 +316,7 @@ impl Fills {
         group
     }
 
-    async fn fill(&self, group: GroupId, need: Need) -> Result<(), CompactionError> {
+    async fn transfer(&self, group: GroupId, need: Need) -> Result<(), CompactionError> {
         let parts = &self.0.parts;
         let Some(view) = parts.partitions.get(group) else { return Ok(()) };
         let head = view.head();
@@ -336,7 +351,13 @@ impl Fills {
         let change = copied.finish(parts, own.version, goal.end).await?;
         let (view, from) = (own.view, change.from);
         parts.hand_over(NewHead { view, change, cause }).await?;
-        info!(%group, from, to = goal.end, "copied the compacted records from other replicas");
+        info!(
+            target: LOG_TARGET,
+            %group,
+            from,
+            to = goal.end,
+            "copied the compacted records from other replicas"
+        );
         Ok(())
     }
 
@@ -415,7 +436,7 @@ impl Fills {
     }
 }
 
-/// The replica that is being filled.
+/// The replica that receives the snapshot transfer.
 struct Own {
     view: Arc<PartitionView>,
     /// Of its head.
