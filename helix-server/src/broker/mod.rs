@@ -385,11 +385,11 @@ impl Broker {
         Ok(view)
     }
 
-    /// The number of stored pieces that belong to no head. Only running passes and snapshot transfers should
-    /// have any.
+    /// The number of stored cleaned segments that belong to no head. Only running passes and snapshot
+    /// transfers should have any.
     pub fn loose_pieces(&self) -> usize {
         let views = self.parts.partitions.all();
-        self.dirs().online().map(|dir| crate::partition::reader::head::loose_pieces(&dir.wal, &views)).sum()
+        self.dirs().online().map(|dir| crate::partition::reader::head::loose_segments(&dir.wal, &views)).sum()
     }
 
     /// A partition replica of this node, unless it still waits for its history.

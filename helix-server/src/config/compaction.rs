@@ -42,9 +42,9 @@ impl Default for TopicCompaction {
 /// The sizes in which heads are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeadSizes {
-    /// The usual size of a piece of a head.
+    /// The usual size of a cleaned segment.
     pub piece_bytes: u64,
-    /// The usual size of a page of a piece.
+    /// The usual size of a page of a cleaned segment.
     pub page_bytes: usize,
 }
 

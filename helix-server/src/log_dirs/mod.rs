@@ -17,15 +17,15 @@ pub(crate) use self::dir::LogDir;
 use crate::durable::directories::{DirChange, DirId, Directories};
 use crate::durable::directory_match::Offline;
 use crate::entry::ToWal;
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::view::PartitionView;
 use crate::watch;
 
 /// A change for the state file, and what follows once it is durable.
 pub(crate) type DirUpdate = (DirChange, Box<dyn FnOnce() + Send>);
 
-/// Copies that don't count, by group and directory, with their pieces.
-pub(crate) type Leftovers = BTreeMap<(GroupId, usize), BTreeSet<PieceId>>;
+/// Copies that don't count, by group and directory, with their cleaned segments.
+pub(crate) type Leftovers = BTreeMap<(GroupId, usize), BTreeSet<CleanedSegmentId>>;
 
 /// Where the log of a replica is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

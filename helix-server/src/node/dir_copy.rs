@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::broker::Broker;
 use crate::entry::{EntryTag, ToRaft, ToWal};
 use crate::log_dirs::LogDir;
-use crate::partition::head::{Piece, PieceId};
+use crate::partition::head::{CleanedSegment, CleanedSegmentId};
 use crate::partition::reader::head::{HEAD_INDEX, is_complete};
 use crate::partition::view::PartitionView;
 use crate::shard::future_replica::bare_snapshot;
@@ -49,8 +49,8 @@ pub(super) struct DirCopy<'a> {
     pub(super) target: Arc<LogDir>,
     /// The last entry of the copy.
     pub(super) last: (LogIndex, Term),
-    /// The copy of each piece. A WAL never takes an id twice, and the replica may move back.
-    pub(super) pieces: BTreeMap<PieceId, PieceId>,
+    /// The copy of each cleaned segment. A WAL never takes an id twice, and the replica may move back.
+    pub(super) segments: BTreeMap<CleanedSegmentId, CleanedSegmentId>,
 }
 
 impl DirCopy<'_> {
@@ -58,11 +58,11 @@ impl DirCopy<'_> {
         self.broker.dirs().of(&self.view)
     }
 
-    /// Returns the pieces that the source no longer needs.
-    pub(super) async fn run(&mut self) -> Result<BTreeSet<PieceId>, CopyError> {
+    /// Returns the cleaned segments that the source no longer needs.
+    pub(super) async fn run(&mut self) -> Result<BTreeSet<CleanedSegmentId>, CopyError> {
         let group = self.view.group;
         self.write(vec![bare_snapshot(group, Default::default())], Durability::Synced).await?;
-        let ClosedReplica { states: [old, new], pieces } = self.catch_up_and_close().await?;
+        let ClosedReplica { states: [old, new], segments } = self.catch_up_and_close().await?;
         // If the source fails, its shard takes the replica offline.
         self.source().sync().await?;
         let finished = tokio::time::timeout(SWITCH_TIMEOUT, self.finish(new.clone()))
@@ -74,15 +74,15 @@ impl DirCopy<'_> {
             .parts
             .shards
             .send(group, ShardMessage::Dir(DirMessage::Reopen(group, dir.number, state, reopened)));
-        done.await.map_err(|_| CopyError::Overtaken).and(finished).map(|()| pieces)
+        done.await.map_err(|_| CopyError::Overtaken).and(finished).map(|()| segments)
     }
 
     async fn catch_up_and_close(&mut self) -> Result<ClosedReplica, CopyError> {
         loop {
-            for piece in &self.view.head().pieces.clone() {
-                if !self.pieces.contains_key(&piece.id) {
-                    self.pace(piece.bytes as usize).await?;
-                    self.copy_piece(*piece).await?;
+            for segment in &self.view.head().segments.clone() {
+                if !self.segments.contains_key(&segment.id) {
+                    self.pace(segment.bytes as usize).await?;
+                    self.copy_segment(*segment).await?;
                 }
             }
             let (committed, mut round_bytes) = (LogIndex(self.view.applied_index()), 0);
@@ -99,7 +99,7 @@ impl DirCopy<'_> {
             let ((reply, closed), view) = (oneshot::channel(), Arc::clone(&self.view));
             self.broker.parts.shards.send(
                 view.group,
-                ShardMessage::Dir(DirMessage::Close { view, copies: self.pieces.clone(), reply }),
+                ShardMessage::Dir(DirMessage::Close { view, copies: self.segments.clone(), reply }),
             );
             match closed.await {
                 Ok(closed) => return Ok(closed),
@@ -166,21 +166,21 @@ impl DirCopy<'_> {
         self.write(records, Durability::PageCache).await.map(|()| Some(bytes))
     }
 
-    async fn copy_piece(&mut self, piece: Piece) -> Result<(), CopyError> {
+    async fn copy_segment(&mut self, segment: CleanedSegment) -> Result<(), CopyError> {
         let (source, target, id) = (
             self.source().wal.clone(),
             self.target.wal.clone(),
-            PieceId::random(self.broker.env().random_u64()),
+            CleanedSegmentId::random(self.broker.env().random_u64()),
         );
-        self.pieces.insert(piece.id, id);
+        self.segments.insert(segment.id, id);
         let copied = self.blocking(move || {
-            let pages = source.bounds(piece.id.group()).filter(|_| is_complete(&source, &piece));
+            let pages = source.bounds(segment.id.group()).filter(|_| is_complete(&source, &segment));
             let (pages, mut next) =
-                (pages.ok_or(ReadError::UnknownGroup(piece.id.group()))?.last_index, LogIndex(1));
+                (pages.ok_or(ReadError::UnknownGroup(segment.id.group()))?.last_index, LogIndex(1));
             target.prepare_import(pages.0);
-            let mut import = target.import(id.group(), piece.bytes)?;
+            let mut import = target.import(id.group(), segment.bytes)?;
             while let Some(part) =
-                Some(source.scan(piece.id.group(), next, PART)?).filter(|it| !it.is_empty())
+                Some(source.scan(segment.id.group(), next, PART)?).filter(|it| !it.is_empty())
             {
                 for Record { index, base_offset, offset_count, max_timestamp_ms, payload, .. } in
                     part.into_iter().map(|it| it.record)
@@ -195,11 +195,11 @@ impl DirCopy<'_> {
                     next = index.next();
                 }
             }
-            if import.finish()?.bytes == piece.bytes { Ok(()) } else { Err(CopyError::Overtaken) }
+            if import.finish()?.bytes == segment.bytes { Ok(()) } else { Err(CopyError::Overtaken) }
         });
         match copied.await {
             // A pass or retention has replaced it.
-            Err(_) if !self.view.head().pieces.contains(&piece) => Ok(()),
+            Err(_) if !self.view.head().segments.contains(&segment) => Ok(()),
             Err(CopyError::Read(_)) => {
                 Err(ReadError::Damaged { group: self.view.group.to_wal(), index: HEAD_INDEX.to_wal() }.into())
             }

@@ -18,9 +18,9 @@ use super::dir_copy::{CopyError, DirCopy};
 use crate::broker::Broker;
 use crate::durable::directories::{DirChange, DirId};
 use crate::log_dirs::{Leftovers, Location, LogDir};
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::view::PartitionView;
-use crate::shard::entries::delete_pieces;
+use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::future_replica::bare_snapshot;
 use crate::shard::throttle::Bucket;
 
@@ -34,7 +34,7 @@ const READERS_TIMEOUT: Duration = Duration::from_secs(30);
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(600);
 
 struct Leftover {
-    pieces: BTreeSet<PieceId>,
+    segments: BTreeSet<CleanedSegmentId>,
     readers: Weak<PartitionView>,
     since: Instant,
 }
@@ -54,7 +54,7 @@ pub(super) async fn run(broker: Arc<Broker>, found: Leftovers) {
     if moves.broker.dirs().is_single() {
         return;
     }
-    found.into_iter().for_each(|(place, pieces)| moves.leave(place, pieces, Weak::new()));
+    found.into_iter().for_each(|(place, segments)| moves.leave(place, segments, Weak::new()));
     join(moves.keep_moving(), moves.keep_clearing()).await;
 }
 
@@ -115,19 +115,19 @@ impl DirMoves {
             view,
             target,
             last: Default::default(),
-            pieces: BTreeMap::new(),
+            segments: BTreeMap::new(),
         };
         let outcome = copy.run().await;
-        let DirCopy { view, target, mut pieces, .. } = copy;
+        let DirCopy { view, target, mut segments, .. } = copy;
         match outcome {
-            Ok(old_pieces) => {
+            Ok(old_segments) => {
                 info!(%group, to, "moved a replica to another log directory");
-                view.head().pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
-                delete_pieces(&target.wal, pieces.into_values());
-                self.leave((group, view.dir()), old_pieces, Arc::downgrade(&view));
+                view.head().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
+                delete_cleaned_segments(&target.wal, segments.into_values());
+                self.leave((group, view.dir()), old_segments, Arc::downgrade(&view));
             }
             Err(error) => {
-                self.leave((group, target.number), pieces.into_values().collect(), Weak::new());
+                self.leave((group, target.number), segments.into_values().collect(), Weak::new());
                 if let CopyError::Read(error) = &error {
                     broker.repairs().report_failed_read(error);
                 }
@@ -150,8 +150,13 @@ impl DirMoves {
         group
     }
 
-    fn leave(&self, place: (GroupId, usize), pieces: BTreeSet<PieceId>, readers: Weak<PartitionView>) {
-        self.leftovers.lock().insert(place, Leftover { pieces, readers, since: Instant::now() });
+    fn leave(
+        &self,
+        place: (GroupId, usize),
+        segments: BTreeSet<CleanedSegmentId>,
+        readers: Weak<PartitionView>,
+    ) {
+        self.leftovers.lock().insert(place, Leftover { segments, readers, since: Instant::now() });
     }
 
     async fn keep_clearing(&self) {
@@ -200,7 +205,7 @@ impl DirMoves {
             return;
         }
         if let Some(leftover) = self.leftovers.lock().remove(&(group, number)) {
-            delete_pieces(&dir.wal, leftover.pieces);
+            delete_cleaned_segments(&dir.wal, leftover.segments);
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::controller::commands::METADATA_GROUP;
 use crate::entry::{ToRaft, ToWal};
 use crate::env::{Env, Event};
 use crate::ops::fatal::Fatal;
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::table::PartitionTable;
 use crate::watch;
 
@@ -283,7 +283,7 @@ fn committed(
 ) -> helix_wal::LogIndex {
     let index = if group == METADATA_GROUP {
         metadata.get().0
-    } else if PieceId::of(group.to_wal()).is_some() {
+    } else if CleanedSegmentId::of(group.to_wal()).is_some() {
         u64::MAX
     } else {
         partitions.get(group).map_or(0, |view| view.applied_index())

@@ -12,7 +12,7 @@ use crate::config::live::LiveConfig;
 use crate::durable::scrub_cursor;
 use crate::entry::ToRaft;
 use crate::env::Env;
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::reader::head::HEAD_INDEX;
 use crate::partition::table::PartitionTable;
 use crate::shard::Shards;
@@ -84,11 +84,11 @@ impl Scrubber {
 
     fn report(&self, DamagedRange { group, first, last }: &DamagedRange) {
         warn!(%group, %first, %last, "found damaged entries in an old part of the log");
-        let Some(piece) = PieceId::of(*group) else {
+        let Some(segment) = CleanedSegmentId::of(*group) else {
             return self.repairs.report(group.to_raft(), first.to_raft());
         };
         if let Some(owner) =
-            self.partitions.all().iter().find(|view| view.head().pieces.iter().any(|it| it.id == piece))
+            self.partitions.all().iter().find(|view| view.head().segments.iter().any(|it| it.id == segment))
         {
             self.repairs.report(owner.group, HEAD_INDEX);
         }

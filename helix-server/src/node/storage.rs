@@ -29,12 +29,12 @@ use crate::entry::ToRaft;
 use crate::env::Env;
 use crate::log_dirs::{DirUpdate, Leftovers, LogDir, LogDirs};
 use crate::ops::fatal::Fatal;
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::table::PartitionTable;
 use crate::peers::PeerMarks;
 use crate::shard::Shards;
 use crate::shard::head::delete_unnamed;
-use crate::shard::head::named_pieces;
+use crate::shard::head::named_segments;
 
 /// Why the node can't use its data. It then does not start: it never falls back to keeping data in memory.
 #[derive(Debug, Error)]
@@ -251,7 +251,7 @@ impl Logs {
         mut found: helix_wal::Recovered,
         state: &mut StateFile,
     ) -> Result<(), state_file::WriteStateError> {
-        let pieces = take_pieces(&mut found);
+        let cleaned_segments = take_cleaned_segments(&mut found);
         let (damaged, unusable) = (damaged_entries(&found), unusable(&found));
         let groups: HashMap<_, _> =
             found.groups.into_iter().map(|(group, it)| (group.to_raft(), it)).collect();
@@ -264,8 +264,8 @@ impl Logs {
                 Vec::from_iter(groups.keys().filter(is_stray).map(|it| DirChange::Emptied(*it, dir.id)));
             state.record_directories(&strays)?;
         }
-        delete_unnamed(&dir.wal, pieces, &groups);
-        let (Directories { assigned, .. }, mut named) = (state.directories(), named_pieces(&groups));
+        delete_unnamed(&dir.wal, cleaned_segments, &groups);
+        let (Directories { assigned, .. }, mut named) = (state.directories(), named_segments(&groups));
         let counts = |group: &GroupId| assigned.get(group).unwrap_or(&DirId::PRIMARY) == &dir.id;
         self.damaged.extend(damaged.into_iter().filter(|(group, _)| counts(group)));
         self.unusable.extend(unusable.into_iter().filter(counts));
@@ -393,14 +393,15 @@ fn report_damage(recovered: &helix_wal::Recovered) {
     }
 }
 
-/// Takes the pieces of heads out of what was recovered: they are no replicas, and their partitions check them.
-fn take_pieces(recovered: &mut helix_wal::Recovered) -> BTreeSet<PieceId> {
-    let pieces = recovered.groups.keys().copied().filter_map(PieceId::of).collect();
-    let is_replica = |group: &helix_wal::GroupId| PieceId::of(*group).is_none();
+/// Takes the cleaned segments out of what was recovered: they are no replicas, and their partitions check
+/// them.
+fn take_cleaned_segments(recovered: &mut helix_wal::Recovered) -> BTreeSet<CleanedSegmentId> {
+    let cleaned_segments = recovered.groups.keys().copied().filter_map(CleanedSegmentId::of).collect();
+    let is_replica = |group: &helix_wal::GroupId| CleanedSegmentId::of(*group).is_none();
     recovered.groups.retain(|group, _| is_replica(group));
     recovered.possibly_truncated.retain(is_replica);
     recovered.inconsistent.retain(is_replica);
-    pieces
+    cleaned_segments
 }
 
 /// The entries that are known to be damaged.
@@ -409,7 +410,8 @@ fn damaged_entries(recovered: &helix_wal::Recovered) -> Vec<(GroupId, Index)> {
         DamageScope::Entries(ranges) => &ranges[..],
         DamageScope::State(_) | DamageScope::Unknown { .. } => &[],
     });
-    let ranges = of_damage.chain(&recovered.missing).filter(|range| PieceId::of(range.group).is_none());
+    let ranges =
+        of_damage.chain(&recovered.missing).filter(|range| CleanedSegmentId::of(range.group).is_none());
     ranges.map(|range| (range.group.to_raft(), range.first.to_raft())).collect()
 }
 

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The ids of partitions end here.
-const FIRST_PIECE: u64 = 1 << 62;
+const FIRST_SEGMENT_ID: u64 = 1 << 62;
 /// A tombstone may stay this share of `delete.retention.ms` longer, so that few passes have to be remembered.
 const RETENTION_PARTS: i64 = 16;
 
@@ -14,19 +14,19 @@ const RETENTION_PARTS: i64 = 16;
 /// deleted.
 pub(crate) const LOOK_AGAIN: Option<i64> = Some(-1);
 
-/// Names the WAL group of a piece.
+/// Names the WAL group of a cleaned segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct PieceId(u64);
+pub(crate) struct CleanedSegmentId(u64);
 
-impl PieceId {
+impl CleanedSegmentId {
     /// Random ids need no counter that outlives the process. The WAL refuses one that is in use.
     pub(crate) const fn random(bits: u64) -> Self {
-        Self(FIRST_PIECE | bits >> 2)
+        Self(FIRST_SEGMENT_ID | bits >> 2)
     }
 
-    /// The piece that a WAL group is, if it is one.
+    /// The cleaned segment that a WAL group is, if it is one.
     pub(crate) fn of(group: helix_wal::GroupId) -> Option<Self> {
-        (group.0 >= FIRST_PIECE).then_some(Self(group.0))
+        (group.0 >= FIRST_SEGMENT_ID).then_some(Self(group.0))
     }
 
     pub(crate) const fn group(self) -> helix_wal::GroupId {
@@ -34,19 +34,20 @@ impl PieceId {
     }
 }
 
-/// A part of a head. It has the surviving records from the end of the piece before it up to its own.
+/// A part of a head. It has the surviving records from the end of the cleaned segment before it up to its
+/// own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Piece {
-    pub(crate) id: PieceId,
+pub(crate) struct CleanedSegment {
+    pub(crate) id: CleanedSegmentId,
     pub(crate) end: i64,
-    /// Its size in the WAL. A piece with another size has lost pages.
+    /// Its size in the WAL. A cleaned segment with another size has lost pages.
     pub(crate) bytes: u64,
 }
 
-impl Piece {
+impl CleanedSegment {
     /// Stands for records that this replica lacks.
     pub(crate) const fn lost(end: i64) -> Self {
-        Self { id: PieceId(FIRST_PIECE), end, bytes: 0 }
+        Self { id: CleanedSegmentId(FIRST_SEGMENT_ID), end, bytes: 0 }
     }
 }
 
@@ -122,7 +123,7 @@ impl Progress {
 /// The head of a replica. Only its snapshot names it. The default is none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) segments: Vec<CleanedSegment>,
     /// The offset at which the log begins.
     pub(crate) end: i64,
     pub(crate) progress: Progress,
@@ -131,21 +132,22 @@ pub(crate) struct Head {
     pub(crate) version: u64,
 }
 
-/// New pieces in place of the records from `from` up to `to`. Both are ends of pieces or of log entries.
+/// New cleaned segments in place of the records from `from` up to `to`. Both are ends of segments or of log
+/// entries.
 #[derive(Debug)]
 pub(crate) struct HeadChange {
     /// The version of the head on which it builds.
     pub(crate) version: u64,
     pub(crate) from: i64,
     pub(crate) to: i64,
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) segments: Vec<CleanedSegment>,
     pub(crate) progress: Progress,
 }
 
 impl Head {
     /// A head up to `end` whose snapshot is unreadable. It reads like one that is damaged throughout.
     pub(crate) fn lost(end: i64) -> Self {
-        Self { pieces: vec![Piece::lost(end)], end, ..Self::default() }
+        Self { segments: vec![CleanedSegment::lost(end)], end, ..Self::default() }
     }
 
     pub(crate) const fn exists(&self) -> bool {
@@ -153,24 +155,24 @@ impl Head {
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.pieces.iter().map(|piece| piece.bytes).sum()
+        self.segments.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// The number of the first piece that ends above `offset`.
-    pub(crate) fn piece_at(&self, offset: i64) -> usize {
-        self.pieces.partition_point(|piece| piece.end <= offset)
+    /// The number of the first cleaned segment that ends above `offset`.
+    pub(crate) fn segment_at(&self, offset: i64) -> usize {
+        self.segments.partition_point(|segment| segment.end <= offset)
     }
 
-    pub(crate) fn pieces_from(&self, offset: i64) -> &[Piece] {
-        &self.pieces[self.piece_at(offset)..]
+    pub(crate) fn segments_from(&self, offset: i64) -> &[CleanedSegment] {
+        &self.segments[self.segment_at(offset)..]
     }
 
-    /// Without the pieces that clients can no longer read.
+    /// Without the cleaned segments that clients can no longer read.
     pub(crate) fn starting_at(&self, log_start: i64) -> Self {
         if self.end <= log_start {
             return Self { version: self.version, ..Self::default() };
         }
-        Self { pieces: self.pieces_from(log_start).to_vec(), progress: self.progress.clone(), ..*self }
+        Self { segments: self.segments_from(log_start).to_vec(), progress: self.progress.clone(), ..*self }
     }
 
     /// No head, in place of this one.
@@ -180,10 +182,10 @@ impl Head {
 
     /// The head after a change; `None` if another change has come first.
     pub(crate) fn after(&self, change: &HeadChange) -> Option<Self> {
-        let pieces =
-            [&self.pieces[..self.piece_at(change.from)], &change.pieces, self.pieces_from(change.to)];
+        let segments =
+            [&self.segments[..self.segment_at(change.from)], &change.segments, self.segments_from(change.to)];
         (change.version == self.version).then(|| Self {
-            pieces: pieces.concat(),
+            segments: segments.concat(),
             end: self.end.max(change.to),
             progress: change.progress.clone(),
             version: self.version + 1,
@@ -195,24 +197,26 @@ impl Head {
 mod tests {
     use super::*;
 
-    fn pieces(ends: &[i64]) -> Vec<Piece> {
-        ends.iter().map(|&end| Piece { id: PieceId::random(end as u64 * 4), end, bytes: 1 }).collect()
+    fn segments(ends: &[i64]) -> Vec<CleanedSegment> {
+        ends.iter()
+            .map(|&end| CleanedSegment { id: CleanedSegmentId::random(end as u64 * 4), end, bytes: 1 })
+            .collect()
     }
 
     #[test]
     fn a_change_replaces_its_range_whatever_retention_has_done_meanwhile() {
-        let head = Head { pieces: pieces(&[10, 20, 30, 40]), end: 45, ..Head::default() };
+        let head = Head { segments: segments(&[10, 20, 30, 40]), end: 45, ..Head::default() };
         let change = |from, to, ends: &[i64]| HeadChange {
             version: 0,
             from,
             to,
-            pieces: pieces(ends),
+            segments: segments(ends),
             progress: Progress::default(),
         };
-        let after = |head: &Head, change| head.after(&change).map(|head| (head.pieces, head.end));
-        assert_eq!(after(&head, change(10, 30, &[25])), Some((pieces(&[10, 25, 40]), 45)));
-        assert_eq!(after(&head, change(30, 60, &[])), Some((pieces(&[10, 20, 30]), 60)));
-        assert_eq!(after(&head.starting_at(20), change(10, 30, &[25])), Some((pieces(&[25, 40]), 45)));
+        let after = |head: &Head, change| head.after(&change).map(|head| (head.segments, head.end));
+        assert_eq!(after(&head, change(10, 30, &[25])), Some((segments(&[10, 25, 40]), 45)));
+        assert_eq!(after(&head, change(30, 60, &[])), Some((segments(&[10, 20, 30]), 60)));
+        assert_eq!(after(&head.starting_at(20), change(10, 30, &[25])), Some((segments(&[25, 40]), 45)));
         assert_eq!(after(&head.discarded(), change(10, 30, &[25])), None);
         assert!(head.starting_at(44).exists() && !head.starting_at(45).exists());
     }

@@ -289,7 +289,7 @@ impl PartitionView {
     }
 
     /// What compaction has left of the records before the log. It is published before the log loses them, and
-    /// before the pieces of the previous head are deleted.
+    /// before the cleaned segments of the previous head are deleted.
     pub(crate) fn head(&self) -> Arc<Head> {
         self.head.load_full()
     }

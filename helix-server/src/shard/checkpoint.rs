@@ -45,8 +45,9 @@ impl GroupCheckpoint {
     }
 }
 
-/// The WAL record of a snapshot, with the head of this replica. Heads never travel, and checkpoints lack them: a
-/// power failure may void a checkpoint, and the one before it would name pieces that are gone.
+/// The WAL record of a snapshot, with the head of this replica. Heads never travel, and checkpoints lack
+/// them: a power failure may void a checkpoint, and the one before it would name cleaned segments that are
+/// gone.
 pub(super) fn snapshot_with_head(group: GroupId, snapshot: &Snapshot<Command>, head: &Head) -> Record {
     let record = snapshot_record(group, snapshot);
     if !head.exists() {

@@ -47,7 +47,7 @@ use crate::shard::channel::Nap;
 use crate::shard::checkpoint_queue::CheckpointQueue;
 use crate::shard::compaction::snapshot_transfer::SnapshotTransfers;
 use crate::shard::early::EarlyMessages;
-use crate::shard::head::{NamedPieces, named_pieces};
+use crate::shard::head::{NamedSegments, named_segments};
 use crate::shard::life_cycle::ReplicaEvent;
 use crate::shard::mailbox::{Mailbox, MoveMessage, ShardMessage};
 use crate::shard::pair_state::{Arbitration, Pairs};
@@ -133,8 +133,8 @@ pub(crate) struct Shard {
     pub(super) generations: u64,
     /// What the WAL has recovered of groups that are not open yet.
     pub(super) recovered: HashMap<GroupId, RecoveredGroup>,
-    /// A replica's pieces outlast its record, until its deletion is durable.
-    pub(super) named_pieces: NamedPieces,
+    /// A replica's cleaned segments outlast its record, until its deletion is durable.
+    pub(super) named_segments: NamedSegments,
     pub(super) tails: Tails,
     /// Closed groups that `tails` still lists. They are removed together, in one pass.
     pub(super) without_tail: BTreeSet<GroupId>,
@@ -184,7 +184,7 @@ impl Shard {
             work: Work::default(),
             peer_news: PeerNews::default(),
             generations: 0,
-            named_pieces: named_pieces(&recovered),
+            named_segments: named_segments(&recovered),
             recovered,
             without_tail: BTreeSet::new(),
             permits: Vec::new(),

@@ -12,7 +12,7 @@ use super::mailbox::{MoveMessage, ShardMessage};
 use crate::entry::ToWal;
 use crate::ids::METADATA_GROUP;
 use crate::invariant::impossible;
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 use crate::partition::reader::salvage::Salvage;
 
 /// The pause after a file could not be written.
@@ -87,7 +87,8 @@ impl Shard {
             it.lone_voter().is_some() || (it.voters.len() <= 2 && it.voters.contains(&self.context.me))
         };
         let is_sole = |group: &GroupId| self.raft.status(*group).is_some_and(|it| is_needed(&it.membership));
-        let unknown = self.recovered.keys().copied().filter(|group| PieceId::of(group.to_wal()).is_none());
+        let unknown =
+            self.recovered.keys().copied().filter(|group| CleanedSegmentId::of(group.to_wal()).is_none());
         let mut groups: Vec<GroupId> =
             self.replicas.groups().into_iter().filter(is_sole).chain(unknown).collect();
         groups.sort_unstable();

@@ -6,7 +6,7 @@ use helix_wal::{ReadError, ReadLimit, Record, RecordKind, Wal};
 use thiserror::Error;
 
 use crate::entry::{self, Command, ToWal};
-use crate::partition::head::PieceId;
+use crate::partition::head::CleanedSegmentId;
 
 /// The most entries read from the WAL at a time. Each takes memory in addition to its payload.
 pub(super) const MAX_RECORDS_PER_READ: usize = 4096;
@@ -41,9 +41,9 @@ pub(super) fn delete_record(group: helix_wal::GroupId) -> Record {
     }
 }
 
-/// Deletes pieces that no snapshot names, durable or not.
-pub(crate) fn delete_pieces(wal: &Wal, pieces: impl IntoIterator<Item = PieceId>) {
-    wal.delete_eventually(pieces.into_iter().map(PieceId::group).map(delete_record).collect());
+/// Deletes cleaned segments that no snapshot names, durable or not.
+pub(crate) fn delete_cleaned_segments(wal: &Wal, segments: impl IntoIterator<Item = CleanedSegmentId>) {
+    wal.delete_eventually(segments.into_iter().map(CleanedSegmentId::group).map(delete_record).collect());
 }
 
 /// Why entries cannot be read from the WAL.

@@ -17,7 +17,7 @@ use crate::durable::directories::DirChange;
 use crate::entry::ToWal;
 use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::{Head, PieceId};
+use crate::partition::head::{CleanedSegmentId, Head};
 use crate::partition::view::PartitionView;
 
 /// A snapshot without state or members. At index 0 it clears a log.
@@ -32,7 +32,7 @@ impl Shard {
     pub(super) fn close_for_move(
         &mut self,
         view: &Arc<PartitionView>,
-        copies: &BTreeMap<PieceId, PieceId>,
+        copies: &BTreeMap<CleanedSegmentId, CleanedSegmentId>,
         reply: oneshot::Sender<ClosedReplica>,
     ) {
         self.process_ready();
@@ -42,10 +42,10 @@ impl Shard {
         let Some(hard_state) = self.replicas.record(group).hard_state else {
             return impossible!("group {group} was open without a term and vote");
         };
-        let pieces = self.named_pieces.get(&group).cloned().unwrap_or_default();
+        let segments = self.named_segments.get(&group).cloned().unwrap_or_default();
         // A replica opens with a term and vote that are on disk.
         self.context.votes.persist(group, hard_state, move |stored| match stored {
-            Ok(()) => drop(reply.send(ClosedReplica { states, pieces })),
+            Ok(()) => drop(reply.send(ClosedReplica { states, segments })),
             Err(error) => fatal.report_disk(format!("a vote could not be stored: {error}")),
         });
     }
@@ -53,7 +53,7 @@ impl Shard {
     fn states_to_move(
         &self,
         view: &Arc<PartitionView>,
-        copies: &BTreeMap<PieceId, PieceId>,
+        copies: &BTreeMap<CleanedSegmentId, CleanedSegmentId>,
     ) -> Option<[Vec<Record>; 2]> {
         let (group, head) = (view.group, view.head());
         self.context.partitions.get(group).filter(|now| Arc::ptr_eq(now, view))?;
@@ -66,8 +66,8 @@ impl Shard {
             && self.context.dirs.wal(view).bounds(group.to_wal())?.start_index == start.to_wal();
         let (mut copied, term) =
             (Head::clone(&head), self.raft.term_at(group, applied).filter(|_| is_settled)?.to_wal());
-        for piece in &mut copied.pieces {
-            piece.id = *copies.get(&piece.id)?;
+        for segment in &mut copied.segments {
+            segment.id = *copies.get(&segment.id)?;
         }
         let checkpoint = Record {
             term,
@@ -100,7 +100,7 @@ impl Shard {
         }
         let mut state = state.into_iter().map(|record| StoredRecord { record, lsn: Lsn(0) });
         let log = RecoveredGroup { bounds, checkpoint: state.next_back(), snapshot: state.next() };
-        self.name_pieces(group, &stored_head(&log).unwrap_or_default());
+        self.name_segments(group, &stored_head(&log).unwrap_or_default());
         self.recovered.insert(group, log);
         if self.context.dir(group).number == number {
             self.on_recorded(group, number);

@@ -1,6 +1,8 @@
-//! The heads of a shard's replicas: changes them, and deletes the pieces that no snapshot names any more.
+//! The heads of a shard's replicas: changes them, and deletes the cleaned segments that no snapshot names any
+//! more.
 //!
-//! The order is always the same. New pieces are durable first, then the snapshot, and only then do old pieces go.
+//! The order is always the same. New cleaned segments are durable first, then the snapshot, and only then do
+//! old segments go.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,40 +14,41 @@ use crate::entry::Command;
 use crate::env::Event;
 use crate::invariant::impossible;
 use crate::partition::checkpoint::PartitionCheckpoint;
-use crate::partition::head::{Head, Piece, PieceId};
+use crate::partition::head::{CleanedSegment, CleanedSegmentId, Head};
 use crate::partition::reader::head::is_complete;
 use crate::shard::checkpoint::{GroupCheckpoint, stored_head};
 use crate::shard::compaction::copied::Goal;
 use crate::shard::compaction::snapshot_transfer::Need;
 use crate::shard::core::Shard;
-use crate::shard::entries::delete_pieces;
+use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::mailbox::{HeadCause, HeadMessage, NewHead};
 
-/// The pieces that the stored snapshot of each group names, or a later one that may be stored.
-pub(super) type NamedPieces = HashMap<GroupId, BTreeSet<PieceId>>;
+/// The cleaned segments that the stored snapshot of each group names, or a later one that may be stored.
+pub(super) type NamedSegments = HashMap<GroupId, BTreeSet<CleanedSegmentId>>;
 
-/// The pieces that the snapshots of recovered groups name.
-pub(crate) fn named_pieces(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedPieces {
+/// The cleaned segments that the snapshots of recovered groups name.
+pub(crate) fn named_segments(recovered: &HashMap<GroupId, RecoveredGroup>) -> NamedSegments {
     let heads = recovered
         .iter()
         .filter_map(|(group, found)| Some((*group, stored_head(found).filter(Head::exists)?)));
-    heads.map(|(group, head)| (group, head.pieces.iter().map(|piece| piece.id).collect())).collect()
+    heads.map(|(group, head)| (group, head.segments.iter().map(|segment| segment.id).collect())).collect()
 }
 
-/// Deletes the pieces that a crash has left without a snapshot, unless an unreadable snapshot may name them.
+/// Deletes the cleaned segments that a crash has left without a snapshot, unless an unreadable snapshot may
+/// name them.
 pub(crate) fn delete_unnamed(
     wal: &Wal,
-    mut pieces: BTreeSet<PieceId>,
+    mut segments: BTreeSet<CleanedSegmentId>,
     recovered: &HashMap<GroupId, RecoveredGroup>,
 ) {
-    if pieces.is_empty() {
+    if segments.is_empty() {
         return;
     }
     for found in recovered.values() {
         let Some(head) = stored_head(found) else { return };
-        head.pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
+        head.segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
     }
-    delete_pieces(wal, pieces);
+    delete_cleaned_segments(wal, segments);
 }
 
 /// The head with which a partition is opened.
@@ -73,10 +76,10 @@ impl Shard {
         let Some(view) = self.context.partitions.get(group) else { return };
         let head = view.head();
         let missing = Vec::from_iter(
-            head.pieces.iter().filter(|piece| !is_complete(&self.context.dir(group).wal, piece)),
+            head.segments.iter().filter(|segment| !is_complete(&self.context.dir(group).wal, segment)),
         );
-        // A snapshot transfer may have given up pieces on purpose.
-        if missing.iter().any(|piece| **piece != Piece::lost(piece.end)) {
+        // A snapshot transfer may have given up cleaned segments on purpose.
+        if missing.iter().any(|segment| **segment != CleanedSegment::lost(segment.end)) {
             self.context.env.show(group, &Event::HeadIncomplete);
         }
         if !missing.is_empty() {
@@ -121,7 +124,8 @@ impl Shard {
     }
 
     /// Takes the result of a pass or a snapshot transfer. If the change ends in the log, `first_kept` is the
-    /// entry after it. Returns false, and deletes the new pieces, if the replica has changed meanwhile.
+    /// entry after it. Returns false, and deletes the new cleaned segments, if the replica has changed
+    /// meanwhile.
     fn change_head(&mut self, new: NewHead, first_kept: Option<(Index, Offset)>) -> bool {
         let NewHead { view, change, cause } = new;
         let group = view.group;
@@ -151,10 +155,11 @@ impl Shard {
             self.context.env.show(group, &event);
         }
         // Retention may have passed some of them, too.
-        let is_named = |id: &PieceId| self.named_pieces.get(&group).is_some_and(|named| named.contains(id));
-        delete_pieces(
+        let is_named =
+            |id: &CleanedSegmentId| self.named_segments.get(&group).is_some_and(|named| named.contains(id));
+        delete_cleaned_segments(
             self.context.dirs.wal(&view),
-            change.pieces.iter().map(|piece| piece.id).filter(|id| !is_named(id)),
+            change.segments.iter().map(|segment| segment.id).filter(|id| !is_named(id)),
         );
         is_taken
     }
@@ -185,25 +190,29 @@ impl Shard {
         transferred.map(|(_, head)| head).or_else(none).unwrap_or_default()
     }
 
-    /// A snapshot with this head is about to be written. Returns the pieces that can go once it is durable.
-    pub(super) fn name_pieces(&mut self, group: GroupId, head: &Head) -> Vec<PieceId> {
-        let now: BTreeSet<PieceId> = head.pieces.iter().map(|piece| piece.id).collect();
-        if now.is_empty() && !self.named_pieces.contains_key(&group) {
+    /// A snapshot with this head is about to be written. Returns the cleaned segments that can go once it is
+    /// durable.
+    pub(super) fn name_segments(&mut self, group: GroupId, head: &Head) -> Vec<CleanedSegmentId> {
+        let now: BTreeSet<CleanedSegmentId> = head.segments.iter().map(|segment| segment.id).collect();
+        if now.is_empty() && !self.named_segments.contains_key(&group) {
             return Vec::new();
         }
-        let named = self.named_pieces.entry(group).or_default();
+        let named = self.named_segments.entry(group).or_default();
         named.extend(&now);
         named.difference(&now).copied().collect()
     }
 
-    /// A snapshot without these pieces is durable.
-    pub(super) fn delete_obsolete(&mut self, group: GroupId, pieces: &[PieceId]) {
-        if let Some(named) = self.named_pieces.get_mut(&group) {
+    /// A snapshot without these cleaned segments is durable.
+    pub(super) fn delete_obsolete(&mut self, group: GroupId, segments: &[CleanedSegmentId]) {
+        if let Some(named) = self.named_segments.get_mut(&group) {
             // A deleted group has no directory any more.
-            let pieces = Vec::from_iter(pieces.iter().copied().filter(|piece| named.remove(piece)));
-            self.context.dirs.online().for_each(|dir| delete_pieces(&dir.wal, pieces.iter().copied()));
+            let segments = Vec::from_iter(segments.iter().copied().filter(|segment| named.remove(segment)));
+            self.context
+                .dirs
+                .online()
+                .for_each(|dir| delete_cleaned_segments(&dir.wal, segments.iter().copied()));
             if named.is_empty() {
-                self.named_pieces.remove(&group);
+                self.named_segments.remove(&group);
             }
         }
         if let Some(view) = self.context.partitions.get(group) {

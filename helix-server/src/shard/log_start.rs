@@ -6,7 +6,7 @@ use tracing::{debug, warn};
 
 use crate::env::Event;
 use crate::invariant::impossible;
-use crate::partition::head::{Head, PieceId};
+use crate::partition::head::{CleanedSegmentId, Head};
 use crate::partition::reader::limits;
 use crate::shard::checkpoint::{checkpoint_record, snapshot_with_head};
 use crate::shard::core::Shard;
@@ -37,7 +37,7 @@ impl Shard {
         });
     }
 
-    /// Lets the WAL reclaim the entries and pieces before the first entry that is kept.
+    /// Lets the WAL reclaim the entries and cleaned segments before the first entry that is kept.
     pub(super) fn on_first_kept_found(
         &mut self,
         group: GroupId,
@@ -90,7 +90,7 @@ impl Shard {
         let Some(term) = self.raft.term_at(group, index) else { return false };
         let Some(snapshot) = self.snapshot_at(group, index, term, offset) else { return false };
         let Some(checkpoint) = self.checkpoint_of(group) else { return false };
-        let obsolete = self.name_pieces(group, &head);
+        let obsolete = self.name_segments(group, &head);
         let Some(replica) = self.replicas.get_mut(group) else {
             impossible!("taking a snapshot has closed group {group}");
             return false;
@@ -104,8 +104,8 @@ impl Shard {
         if is_same_start && planted("head-in-checkpoint") {
             records.remove(0);
         }
-        let has_pieces = head.exists() || !obsolete.is_empty();
-        let is_repeated = has_pieces || view.segments().last().is_some();
+        let has_cleaned_segments = head.exists() || !obsolete.is_empty();
+        let is_repeated = has_cleaned_segments || view.segments().last().is_some();
         view.set_head(head);
         if !obsolete.is_empty() && planted("pieces-go-first") {
             self.delete_obsolete(group, &obsolete);
@@ -113,7 +113,7 @@ impl Shard {
             return true;
         }
         let shards = self.context.shards.clone();
-        let durability = if has_pieces { Durability::Synced } else { Durability::PageCache };
+        let durability = if has_cleaned_segments { Durability::Synced } else { Durability::PageCache };
         self.context.dir(group).append(records, durability, move |result| match result {
             Ok(()) => shards.send(group, ShardMessage::LogStartRecorded { group, index, term, obsolete }),
             Err(error) => {
@@ -132,7 +132,7 @@ impl Shard {
         group: GroupId,
         index: Index,
         term: Term,
-        obsolete: &[PieceId],
+        obsolete: &[CleanedSegmentId],
     ) {
         self.context.env.show(group, &Event::LogStartMoved { index });
         self.raft.log_start_moved(group, index, term);

@@ -32,7 +32,7 @@ use crate::ops::force_election::{Forced, ReplicaState};
 use crate::partition::append_request::{AppendReply, AppendRequest};
 use crate::partition::copy::CheckedCopy;
 use crate::partition::epochs::EpochNumbering;
-use crate::partition::head::{Head, HeadChange, PieceId};
+use crate::partition::head::{CleanedSegmentId, Head, HeadChange};
 use crate::partition::history::History;
 use crate::partition::log_start_request::LogStartRequest;
 use crate::partition::producers::ProducerBatch;
@@ -93,12 +93,12 @@ pub(crate) enum ShardMessage {
         range: CommittedRange,
         entries: Result<Vec<Entry<Command>>, Unreadable>,
     },
-    /// A snapshot is on disk, with this head and without the `obsolete` pieces.
+    /// A snapshot is on disk, with this head and without the `obsolete` cleaned segments.
     SnapshotInstalled {
         group: GroupId,
         snapshot: helix_raft::Snapshot<Command>,
         head: Head,
-        obsolete: Vec<PieceId>,
+        obsolete: Vec<CleanedSegmentId>,
     },
     /// A node became reachable or unreachable.
     PeerLiveness { replica: ReplicaId, liveness: Liveness },
@@ -117,8 +117,8 @@ pub(crate) enum ShardMessage {
     LeaderLogStart(GroupId, i32, i64),
     /// The first entry of a group that is kept once its log start has moved, and that entry's offset.
     FirstKeptFound { group: GroupId, generation: u64, index: Index, base_offset: Offset },
-    /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` pieces.
-    LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<PieceId> },
+    /// The WAL has stored the snapshot that begins a group's log. It lacks the `obsolete` cleaned segments.
+    LogStartRecorded { group: GroupId, index: Index, term: Term, obsolete: Vec<CleanedSegmentId> },
     /// Concerns the head of a compacted partition.
     Head(GroupId, HeadMessage),
     /// Concerns this replica of a tiered partition.
@@ -207,10 +207,10 @@ pub(crate) enum DirMessage {
     Refill(GroupId, usize),
     /// Whether the leader of this epoch can do without the log of a follower.
     Consent { group: GroupId, epoch: i32, follower: ReplicaId, reply: oneshot::Sender<bool> },
-    /// Close this replica for the end of its move, if all its pieces have `copies`.
+    /// Close this replica for the end of its move, if all its cleaned segments have `copies`.
     Close {
         view: Arc<PartitionView>,
-        copies: BTreeMap<PieceId, PieceId>,
+        copies: BTreeMap<CleanedSegmentId, CleanedSegmentId>,
         reply: oneshot::Sender<ClosedReplica>,
     },
     /// Open a closed replica again in this directory, which has its whole log and this state, synced.
@@ -221,8 +221,8 @@ pub(crate) enum DirMessage {
 pub(crate) struct ClosedReplica {
     /// The replica's snapshot, if it has one, and its checkpoint: for the source, and for the target.
     pub(crate) states: [Vec<helix_wal::Record>; 2],
-    /// The pieces in the source directory.
-    pub(crate) pieces: BTreeSet<PieceId>,
+    /// The cleaned segments in the source directory.
+    pub(crate) segments: BTreeSet<CleanedSegmentId>,
 }
 
 /// What a shard is told about the head of a group.
@@ -230,11 +230,11 @@ pub(crate) struct ClosedReplica {
 pub(crate) enum HeadMessage {
     /// The WAL has not stored a snapshot with a head.
     StartRefused,
-    /// The deletion of the group with these pieces is durable.
-    GroupDeleted { obsolete: Vec<PieceId> },
+    /// The deletion of the group with these cleaned segments is durable.
+    GroupDeleted { obsolete: Vec<CleanedSegmentId> },
     /// This node leads the group, whose records are old enough to be compacted below this offset.
     Allow { end: i64 },
-    /// A pass or a snapshot transfer has new pieces. `reply` tells whether they were taken.
+    /// A pass or a snapshot transfer has new cleaned segments. `reply` tells whether they were taken.
     Change { new: Box<NewHead>, first_kept: Option<(Index, Offset)>, reply: oneshot::Sender<bool> },
 }
 

@@ -175,7 +175,7 @@ impl Shard {
         self.change_state(group, ReplicaEvent::Deleted);
         self.recovered.remove(&group);
         self.context.leaders.forget(group);
-        let (shards, obsolete) = (self.context.shards.clone(), self.name_pieces(group, &Head::default()));
+        let (shards, obsolete) = (self.context.shards.clone(), self.name_segments(group, &Head::default()));
         let votes = Arc::clone(&self.context.votes);
         // An offline directory deletes its copy when it is back.
         let dirs = Arc::clone(&self.context.dirs);
@@ -185,7 +185,7 @@ impl Shard {
         for other in dirs.online().filter(|it| it.number != own.number) {
             other.wal.delete_eventually(vec![delete_record(group.to_wal())]);
         }
-        // A crash must not bring the log back without its pieces or its vote.
+        // A crash must not bring the log back without its cleaned segments or its vote.
         own.append(vec![delete_record(group.to_wal())], Durability::Synced, move |result| {
             // The WAL refuses a second deletion: a crash after the first has left the vote.
             if let Some(error) = result.err().filter(|it| !matches!(it, AppendError::Invalid { .. })) {

@@ -497,7 +497,7 @@ impl Shard {
     /// Replaces a group's log with a snapshot, on disk first, then in memory.
     fn install(&mut self, group: GroupId, snapshot: Snapshot<Command>) {
         let head = self.head_to_install(group, snapshot.index);
-        let obsolete = self.name_pieces(group, &head);
+        let obsolete = self.name_segments(group, &head);
         let Some(replica) = self.replicas.get_mut(group) else { return };
         (replica.starts_after, replica.start_offset) = (snapshot.index, snapshot.payload.base_offset);
         replica.checkpointed = snapshot.index;

@@ -121,7 +121,7 @@ impl Shard {
     /// The log has been deleted: opens the replica again, empty, unless it is released.
     pub(super) fn end_reset(&mut self, group: GroupId, after: AfterReset) -> Result<(), String> {
         self.context.env.show(group, &Event::LogDiscarded);
-        let obsolete = self.name_pieces(group, &Head::default());
+        let obsolete = self.name_segments(group, &Head::default());
         self.delete_obsolete(group, &obsolete);
         // No group counts on a released log, whatever it has lost.
         if after != AfterReset::Recover

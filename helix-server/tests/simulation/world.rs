@@ -182,11 +182,11 @@ impl World {
         }
     }
 
-    /// Whether no node keeps a piece that belongs to no head: nothing would ever delete it.
-    fn names_all_pieces(&self) -> Result<(), String> {
+    /// Whether no node keeps a cleaned segment that belongs to no head: nothing would ever delete it.
+    fn names_all_cleaned_segments(&self) -> Result<(), String> {
         match self.nodes.services().iter().map(|node| node.broker.loose_pieces()).sum::<usize>() {
             0 => Ok(()),
-            count => Err(format!("{count} pieces belong to no head")),
+            count => Err(format!("{count} cleaned segments belong to no head")),
         }
     }
 
@@ -488,9 +488,9 @@ async fn settle(
             .and_then(|()| world.witness.agreement())
             .and_then(|()| world.has_members(1))
             .and_then(|()| world.is_raised());
-        match is_whole.clone().and_then(|()| world.names_all_pieces()) {
+        match is_whole.clone().and_then(|()| world.names_all_cleaned_segments()) {
             Ok(()) => return Ok(()),
-            // A node keeps the pieces that a damaged snapshot may have named until its next start.
+            // A node keeps the cleaned segments that a damaged snapshot may have named until its next start.
             Err(_) if Instant::now() >= deadline && is_whole.is_ok() && faults.kill_damaged(world) => {
                 deadline += RECOVERY_TIMEOUT;
             }

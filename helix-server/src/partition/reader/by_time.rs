@@ -2,7 +2,7 @@
 
 use helix_wal::{GroupId, LogIndex, Offset, Payload, ReadError, ReadLimit, Wal};
 
-use super::head::{in_piece, with_head};
+use super::head::{in_segment, with_head};
 use super::records::has_records;
 use super::{local_start, trimmed_end};
 use crate::entry::ToWal;
@@ -21,8 +21,9 @@ pub(crate) fn first_at_or_after(
         (view.group.to_wal(), local_start(wal, view), view.high_watermark());
     let since = Since { wal, lookup, group, target_ms, log_start, high_watermark };
     with_head(view, |head| {
-        for piece in head.pieces_from(log_start) {
-            if let Some(found) = in_piece(wal, view, piece, |group| Since { group, ..since }.find_indexed())?
+        for segment in head.segments_from(log_start) {
+            if let Some(found) =
+                in_segment(wal, view, segment, |group| Since { group, ..since }.find_indexed())?
             {
                 return Ok(Some(found));
             }
@@ -38,7 +39,8 @@ pub(crate) fn written_ms(wal: &Wal, view: &PartitionView, offset: i64) -> Option
     }
     let at = Offset(u64::try_from(offset).ok()?);
     let head = view.head();
-    let groups = head.pieces_from(offset).iter().map(|piece| piece.id.group()).chain([view.group.to_wal()]);
+    let groups =
+        head.segments_from(offset).iter().map(|segment| segment.id.group()).chain([view.group.to_wal()]);
     let written_ms = groups.map(|group| wal.written_at(group, at)).find_map(Result::transpose)?;
     written_ms.ok().filter(|written_ms| *written_ms >= 0)
 }
@@ -125,8 +127,10 @@ pub(crate) fn of_max_timestamp(
     let high_watermark = view.high_watermark();
     with_head(view, |head| {
         let mut found = Vec::new();
-        for piece in head.pieces_from(view.log_start()) {
-            found.extend(in_piece(wal, view, piece, |piece| newest_of(wal, lookup, piece, high_watermark))?);
+        for segment in head.segments_from(view.log_start()) {
+            found.extend(in_segment(wal, view, segment, |segment| {
+                newest_of(wal, lookup, segment, high_watermark)
+            })?);
         }
         found.extend(newest_of(wal, lookup, view.group.to_wal(), high_watermark)?);
         Ok(found.into_iter().max_by_key(|found| (found.timestamp_ms, -found.offset)))

@@ -1,4 +1,4 @@
-//! How readers reach the head of a compacted partition and its pieces.
+//! How readers reach the head of a compacted partition and its segments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,13 +7,14 @@ use helix_raft::Index;
 use helix_wal::{GroupId, LogIndex, Offset, ReadError, Wal};
 
 use crate::entry::ToWal;
-use crate::partition::head::{Head, Piece, PieceId};
+use crate::partition::head::{CleanedSegment, CleanedSegmentId, Head};
 use crate::partition::view::PartitionView;
 
 /// The index under which damage in a head is reported. No entry has it.
 pub(crate) const HEAD_INDEX: Index = Index::ZERO;
 
-/// Reads with the current head, and again if that changes meanwhile: its pieces, or the log after it, may be gone.
+/// Reads with the current head, and again if that changes meanwhile: its cleaned segments, or the log after
+/// it, may be gone.
 pub(super) fn with_head<T>(view: &PartitionView, read: impl Fn(&Head) -> T) -> T {
     loop {
         let head = view.head();
@@ -24,42 +25,43 @@ pub(super) fn with_head<T>(view: &PartitionView, read: impl Fn(&Head) -> T) -> T
     }
 }
 
-/// Whether the WAL has all pages of a piece. Reads none of them.
-pub(crate) fn is_complete(wal: &Wal, piece: &Piece) -> bool {
-    wal.bounds(piece.id.group()).is_some_and(|bounds| bounds.bytes == piece.bytes)
+/// Whether the WAL has all pages of a cleaned segment. Reads none of them.
+pub(crate) fn is_complete(wal: &Wal, segment: &CleanedSegment) -> bool {
+    wal.bounds(segment.id.group()).is_some_and(|bounds| bounds.bytes == segment.bytes)
 }
 
-/// Whether the pages of a piece are readable from this offset on. Reads all of them.
-pub(crate) fn is_sound(wal: &Wal, piece: &Piece, offset: i64) -> Result<bool, ReadError> {
-    if !is_complete(wal, piece) {
+/// Whether the pages of a cleaned segment are readable from this offset on. Reads all of them.
+pub(crate) fn is_sound(wal: &Wal, segment: &CleanedSegment, offset: i64) -> Result<bool, ReadError> {
+    if !is_complete(wal, segment) {
         return Ok(false);
     }
-    let first = page_at(wal, piece.id.group(), offset).unwrap_or(LogIndex(1));
-    Ok(wal.find_unreadable(piece.id.group(), first)?.iter().all(|damaged| damaged.last < first))
+    let first = page_at(wal, segment.id.group(), offset).unwrap_or(LogIndex(1));
+    Ok(wal.find_unreadable(segment.id.group(), first)?.iter().all(|damaged| damaged.last < first))
 }
 
-/// The first page of a piece that ends above `offset`.
-pub(super) fn page_at(wal: &Wal, piece: GroupId, offset: i64) -> Result<LogIndex, ReadError> {
-    Ok(wal.index_at_offset(piece, Offset(offset as u64))?.unwrap_or(LogIndex(1)))
+/// The first page of a cleaned segment that ends above `offset`.
+pub(super) fn page_at(wal: &Wal, segment: GroupId, offset: i64) -> Result<LogIndex, ReadError> {
+    Ok(wal.index_at_offset(segment, Offset(offset as u64))?.unwrap_or(LogIndex(1)))
 }
 
-/// The number of pieces in the WAL that none of these replicas names.
-pub(crate) fn loose_pieces(wal: &Wal, views: &[Arc<PartitionView>]) -> usize {
-    let mut pieces: BTreeSet<PieceId> = wal.groups().into_iter().filter_map(PieceId::of).collect();
+/// The number of cleaned segments in the WAL that none of these replicas names.
+pub(crate) fn loose_segments(wal: &Wal, views: &[Arc<PartitionView>]) -> usize {
+    let mut segments: BTreeSet<CleanedSegmentId> =
+        wal.groups().into_iter().filter_map(CleanedSegmentId::of).collect();
     for view in views {
-        view.head().pieces.iter().for_each(|piece| _ = pieces.remove(&piece.id));
+        view.head().segments.iter().for_each(|segment| _ = segments.remove(&segment.id));
     }
-    pieces.len()
+    segments.len()
 }
 
-/// Reads from the WAL group of a piece. Its damage becomes that of the partition's head.
-pub(super) fn in_piece<T>(
+/// Reads from the WAL group of a cleaned segment. Its damage becomes that of the partition's head.
+pub(super) fn in_segment<T>(
     wal: &Wal,
     view: &PartitionView,
-    piece: &Piece,
+    segment: &CleanedSegment,
     read: impl FnOnce(GroupId) -> Result<T, ReadError>,
 ) -> Result<T, ReadError> {
-    match is_complete(wal, piece).then(|| read(piece.id.group())) {
+    match is_complete(wal, segment).then(|| read(segment.id.group())) {
         None | Some(Err(ReadError::Damaged { .. } | ReadError::UnknownGroup(_))) => {
             Err(ReadError::Damaged { group: view.group.to_wal(), index: HEAD_INDEX.to_wal() })
         }

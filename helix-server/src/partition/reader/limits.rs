@@ -3,7 +3,7 @@
 use helix_raft::{GroupId, Index};
 use helix_wal::{Offset, ReadError, ReadLimit, Wal};
 
-use super::head::{in_piece, page_at, with_head};
+use super::head::{in_segment, page_at, with_head};
 use super::trimmed_end;
 use crate::entry::ToWal;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
@@ -118,14 +118,14 @@ fn first_young_in_head(
     oldest_ms: i64,
 ) -> Result<Option<i64>, ReadError> {
     let mut start = 0;
-    for piece in head.pieces_from(view.log_start()) {
-        let page = in_piece(wal, view, piece, |piece| {
-            let first = page_at(wal, piece, view.log_start())?;
-            let Some(index) = wal.next_written_since(piece, first, oldest_ms)? else { return Ok(None) };
-            Ok(wal.scan(piece, index, ReadLimit { max_bytes: 1, max_records: 1 })?.pop())
+    for segment in head.segments_from(view.log_start()) {
+        let page = in_segment(wal, view, segment, |segment| {
+            let first = page_at(wal, segment, view.log_start())?;
+            let Some(index) = wal.next_written_since(segment, first, oldest_ms)? else { return Ok(None) };
+            Ok(wal.scan(segment, index, ReadLimit { max_bytes: 1, max_records: 1 })?.pop())
         })?;
         let Some(page) = page.map(|stored| stored.record) else {
-            start = piece.end;
+            start = segment.end;
             continue;
         };
         if page.index.0 > 1 {
@@ -151,13 +151,14 @@ fn first_of_newest_in_head(
         Err(ReadError::UnknownGroup(_)) => bytes,
         log_bytes => bytes.saturating_sub(log_bytes?),
     };
-    for piece in head.pieces.iter().rev() {
-        if left_bytes <= piece.bytes {
-            return in_piece(wal, view, piece, |piece| {
-                wal.index_keeping(piece, left_bytes)?.map_or(Ok(0), |index| base_offset(wal, piece, index))
+    for segment in head.segments.iter().rev() {
+        if left_bytes <= segment.bytes {
+            return in_segment(wal, view, segment, |segment| {
+                wal.index_keeping(segment, left_bytes)?
+                    .map_or(Ok(0), |index| base_offset(wal, segment, index))
             });
         }
-        left_bytes -= piece.bytes;
+        left_bytes -= segment.bytes;
     }
     Ok(0)
 }

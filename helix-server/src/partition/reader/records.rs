@@ -5,10 +5,10 @@ use helix_wal::{
     ComingRead, LogIndex, Offset, ReadError, ReadLimit, ReadPlan, Record, RecordKind, StoredRecord, Wal,
 };
 
-use super::head::{in_piece, with_head};
+use super::head::{in_segment, with_head};
 use crate::entry::{EntryTag, ToWal};
 use crate::partition::batch::thin::empty_at;
-use crate::partition::head::{Head, Piece};
+use crate::partition::head::{CleanedSegment, Head};
 use crate::partition::slices::{self, Slice};
 use crate::partition::view::PartitionView;
 
@@ -70,25 +70,28 @@ pub(crate) fn read(
                 Stored::Hidden
             });
         }
-        match head.pieces_from(wanted.offset).first() {
-            Some(piece) => in_piece(wal, view, piece, |piece| read_piece(wal, piece, wanted, at_least_one)),
+        match head.segments_from(wanted.offset).first() {
+            Some(segment) => {
+                in_segment(wal, view, segment, |segment| read_segment(wal, segment, wanted, at_least_one))
+            }
             None => read_log(wal, plan, Wanted { offset: head.end, ..wanted }, at_least_one),
         }
     })
 }
 
-/// A piece ends with a batch, so no gap leaves the reader empty-handed. It may return batches beyond the wanted end.
-fn read_piece(
+/// A cleaned segment ends with a batch, so no gap leaves the reader empty-handed. It may return batches
+/// beyond the wanted end.
+fn read_segment(
     wal: &Wal,
-    piece: helix_wal::GroupId,
+    segment: helix_wal::GroupId,
     wanted: Wanted,
     at_least_one: bool,
 ) -> Result<Stored, ReadError> {
-    let Some(first) = wal.index_at_offset(piece, Offset(wanted.offset as u64))? else {
+    let Some(first) = wal.index_at_offset(segment, Offset(wanted.offset as u64))? else {
         return Ok(Stored::Removed);
     };
     let mut out = Slice::default();
-    for page in read_up_to_damage(wal, &ReadPlan::default(), piece, first, wanted.limit())? {
+    for page in read_up_to_damage(wal, &ReadPlan::default(), segment, first, wanted.limit())? {
         if out.bytes == 0 && page.record.base_offset.0 > wanted.offset as u64 && planted("void-ends-fetch") {
             break;
         }
@@ -105,16 +108,17 @@ fn read_piece(
     Ok(Stored::Records(Slice { cut: true, ..out }))
 }
 
-/// The next pages of a piece, or the next entries with records before `wanted.end`, past the caches. Also returns
-/// the offset at which to continue. `None` if retention or a snapshot has removed them since `head` was current.
+/// The next pages of a cleaned segment, or the next entries with records before `wanted.end`, past the
+/// caches. Also returns the offset at which to continue. `None` if retention or a snapshot has removed them
+/// since `head` was current.
 pub(crate) fn scan(
     wal: &Wal,
     view: &PartitionView,
     head: &Head,
     wanted: Wanted,
 ) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
-    if let Some(piece) = head.pieces_from(wanted.offset).first() {
-        return scan_piece(wal, view, piece, wanted);
+    if let Some(segment) = head.segments_from(wanted.offset).first() {
+        return scan_segment(wal, view, segment, wanted);
     }
     let offset = wanted.offset.max(head.end);
     if offset >= wanted.end {
@@ -130,18 +134,18 @@ pub(crate) fn scan(
     Ok(next.map(|next| (entries, next)))
 }
 
-fn scan_piece(
+fn scan_segment(
     wal: &Wal,
     view: &PartitionView,
-    piece: &Piece,
+    segment: &CleanedSegment,
     wanted: Wanted,
 ) -> Result<Option<(Vec<Record>, i64)>, ReadError> {
-    match in_piece(wal, view, piece, |piece| scan_group(wal, piece, wanted)) {
+    match in_segment(wal, view, segment, |segment| scan_group(wal, segment, wanted)) {
         Ok(pages) => {
-            let next = pages.last().map_or(piece.end, |last| last.next_offset().0 as i64);
+            let next = pages.last().map_or(segment.end, |last| last.next_offset().0 as i64);
             Ok(Some((pages, next)))
         }
-        Err(_) if !view.head().pieces.contains(piece) => Ok(None),
+        Err(_) if !view.head().segments.contains(segment) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -176,7 +180,7 @@ fn read_up_to_damage(
 /// aborted or damaged, and clients get to the end of a partition only with a batch.
 pub(crate) fn end_of_head(view: &PartitionView, offset: i64) -> Option<Slice> {
     let head = view.head();
-    if offset >= head.end || !head.pieces_from(offset).is_empty() || !view.may_show(&head) {
+    if offset >= head.end || !head.segments_from(offset).is_empty() || !view.may_show(&head) {
         return None;
     }
     let batch = empty_at(head.end - 1, view.epochs().epoch_at(head.end - 1).unwrap_or(-1));

@@ -12,7 +12,7 @@ use crate::entry::ToWal;
 use crate::partition::batch::export::Exported;
 use crate::partition::batch::stored::StoredRecords;
 use crate::partition::batch::{Allowance, BatchHeader, Effort, Marker};
-use crate::partition::head::{Head, PieceId};
+use crate::partition::head::{CleanedSegmentId, Head};
 use crate::partition::slices;
 use crate::partition::view::PartitionView;
 
@@ -104,8 +104,8 @@ impl Salvage {
         head: &Head,
         mut visit: impl FnMut(&BatchHeader, &Bytes) -> io::Result<()>,
     ) -> io::Result<usize> {
-        let pieces = head.pieces.iter().map(|piece| piece.id.group());
-        pieces.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
+        let segments = head.segments.iter().map(|segment| segment.id.group());
+        segments.chain([self.group.to_wal()]).map(|group| self.scan(group, &mut visit)).sum()
     }
 
     fn scan(
@@ -128,7 +128,7 @@ impl Salvage {
             damaged += usize::from(entries.is_empty());
             (next, limit) = (next + entries.len().max(1) as u64, READ_LIMIT);
             let with_records =
-                entries.iter().filter(|it| PieceId::of(group).is_some() || has_records(&it.record));
+                entries.iter().filter(|it| CleanedSegmentId::of(group).is_some() || has_records(&it.record));
             for batch in with_records.flat_map(|entry| slices::batches(&entry.record.payload)) {
                 visit(&BatchHeader::parse(&batch).map_err(io::Error::other)?, &batch)?;
             }

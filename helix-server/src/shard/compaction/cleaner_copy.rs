@@ -1,7 +1,8 @@
-//! The second half of a pass: copies the survivors into new pieces, first those of the head, then those of the log.
+//! The second half of a pass: copies the survivors into new cleaned segments, first those of the head, then
+//! those of the log.
 //!
 //! It goes by rising offsets, and each step of the way is a valid head: the older values of a key go no later
-//! than its tombstone. A piece in which nothing is dead stays as it is, unread.
+//! than its tombstone. A cleaned segment in which nothing is dead stays as it is, unread.
 
 use std::ops::Range;
 
@@ -11,19 +12,19 @@ use helix_wal::{Record, Wal};
 use super::due::PassPlan;
 use super::error::CompactionError;
 use super::parts::{CompactionParts, STEP_UNPACKED_BYTES, Steps};
-use super::piece_writer::PieceWriter;
+use super::segment_writer::SegmentWriter;
 use super::select::{Count, Survivors};
 use crate::partition::batch::thin::filter_batch;
 use crate::partition::batch::{Allowance, BatchHeader, Compression, Effort, newest_record};
 use crate::partition::compaction_status::KeptBatch;
-use crate::partition::head::{LOOK_AGAIN, Piece};
+use crate::partition::head::{CleanedSegment, LOOK_AGAIN};
 use crate::partition::reader::records::{self, Wanted};
 use crate::partition::slices;
 
-/// New pieces for a range of offsets.
+/// New cleaned segments for a range of offsets.
 pub(super) struct CopiedRange {
     pub(super) range: Range<i64>,
-    pub(super) pieces: Vec<Piece>,
+    pub(super) segments: Vec<CleanedSegment>,
     /// The pass ends with it.
     pub(super) is_last: bool,
 }
@@ -52,14 +53,14 @@ impl Positions {
 pub(super) struct CleanerCopy {
     wal: Wal,
     plan: PassPlan,
-    piece_bytes: u64,
+    segment_bytes: u64,
     step_bytes: usize,
     survivors: Survivors,
-    writer: PieceWriter,
-    /// What the writer has replaces this range. It ends where a piece or an entry does.
+    writer: SegmentWriter,
+    /// What the writer has replaces this range. It ends where a cleaned segment or an entry does.
     range: Range<i64>,
-    /// Part of the piece after the range has been copied.
-    is_in_piece: bool,
+    /// Part of the cleaned segment after the range has been copied.
+    is_in_segment: bool,
     moved_bytes: u64,
 }
 
@@ -67,14 +68,14 @@ impl CleanerCopy {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, survivors: Survivors) -> Self {
         Self {
             wal: parts.wal(&plan.view).clone(),
-            writer: PieceWriter::new(parts, &plan.view),
+            writer: SegmentWriter::new(parts, &plan.view),
             plan,
-            piece_bytes: parts.sizes.piece_bytes,
+            segment_bytes: parts.sizes.piece_bytes,
             step_bytes: parts.sizes.step_bytes(),
             survivors,
 
             range: 0..0,
-            is_in_piece: false,
+            is_in_segment: false,
             moved_bytes: 0,
         }
     }
@@ -84,44 +85,49 @@ impl CleanerCopy {
         self.survivors.kept.as_ref()
     }
 
-    fn step_in_piece(&mut self, number: usize, piece: Piece) -> Result<Option<CopiedRange>, CompactionError> {
-        if !self.is_in_piece {
+    fn step_in_segment(
+        &mut self,
+        number: usize,
+        segment: CleanedSegment,
+    ) -> Result<Option<CopiedRange>, CompactionError> {
+        if !self.is_in_segment {
             let Count { records, survivors } = self.survivors.counts[number];
             let stays = survivors == records && records > 0 && !self.is_joined(number);
-            let coming_bytes = piece.bytes * survivors / records.max(1);
-            let fits = self.writer.bytes() + coming_bytes <= self.piece_bytes;
+            let coming_bytes = segment.bytes * survivors / records.max(1);
+            let fits = self.writer.bytes() + coming_bytes <= self.segment_bytes;
             if !self.range.is_empty() && (stays || !fits) {
                 return self.cut(false);
             }
             if stays {
-                self.skip_below(piece.end)?;
-                self.range = piece.end..piece.end;
+                self.skip_below(segment.end)?;
+                self.range = segment.end..segment.end;
                 return Ok(None);
             }
         }
-        let next = self.next_survivor(piece.end);
-        self.is_in_piece = next.is_some();
+        let next = self.next_survivor(segment.end);
+        self.is_in_segment = next.is_some();
         match next {
             Some(offset) => self.copy_from(offset).map(|_| None),
             None => {
-                self.range.end = piece.end;
+                self.range.end = segment.end;
                 Ok(None)
             }
         }
     }
 
-    /// Whether a small piece is rewritten together with a neighbour, so that the number of pieces stays low.
+    /// Whether a small cleaned segment is rewritten together with a neighbour, so that the number of segments
+    /// stays low.
     fn is_joined(&self, number: usize) -> bool {
-        let (head, half_bytes) = (&self.plan.head, self.piece_bytes / 2);
-        let is_small = |piece: &Piece| piece.bytes < half_bytes;
-        let has_next = head.pieces.get(number + 1).map_or(self.plan.end > head.end, is_small);
-        is_small(&head.pieces[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
+        let (head, half_bytes) = (&self.plan.head, self.segment_bytes / 2);
+        let is_small = |segment: &CleanedSegment| segment.bytes < half_bytes;
+        let has_next = head.segments.get(number + 1).map_or(self.plan.end > head.end, is_small);
+        is_small(&head.segments[number]) && (has_next || (1..half_bytes).contains(&self.writer.bytes()))
     }
 
     fn cut(&mut self, is_last: bool) -> Result<Option<CopiedRange>, CompactionError> {
         let end = self.range.end;
-        let pieces = self.writer.take_pieces()?;
-        Ok(Some(CopiedRange { range: std::mem::replace(&mut self.range, end..end), pieces, is_last }))
+        let segments = self.writer.take_segments()?;
+        Ok(Some(CopiedRange { range: std::mem::replace(&mut self.range, end..end), segments, is_last }))
     }
 
     fn next_survivor(&self, end: i64) -> Option<i64> {
@@ -207,9 +213,9 @@ impl Steps for CleanerCopy {
     fn step(&mut self) -> Result<Option<CopiedRange>, CompactionError> {
         // Retention continues meanwhile.
         self.skip_below(self.plan.view.log_start())?;
-        let number = self.plan.head.piece_at(self.range.end);
-        if let Some(piece) = self.plan.head.pieces.get(number).copied() {
-            return self.step_in_piece(number, piece);
+        let number = self.plan.head.segment_at(self.range.end);
+        if let Some(segment) = self.plan.head.segments.get(number).copied() {
+            return self.step_in_segment(number, segment);
         }
         let Some(offset) = self.next_survivor(self.plan.end) else {
             self.range.end = self.plan.end;
@@ -217,7 +223,7 @@ impl Steps for CleanerCopy {
         };
         let Some(next) = self.copy_from(offset)? else { return Ok(None) };
         self.range.end = next;
-        if self.writer.bytes() >= self.piece_bytes { self.cut(false) } else { Ok(None) }
+        if self.writer.bytes() >= self.segment_bytes { self.cut(false) } else { Ok(None) }
     }
 
     fn moved_bytes(&self) -> u64 {

@@ -7,7 +7,7 @@ use helix_wal::Payload;
 
 use super::error::CompactionError;
 use super::parts::CompactionParts;
-use super::piece_writer::PieceWriter;
+use super::segment_writer::SegmentWriter;
 use crate::partition::batch::BatchHeader;
 use crate::partition::epochs::EpochCache;
 use crate::partition::head::{Head, HeadChange, Progress};
@@ -57,11 +57,11 @@ pub(super) fn kept_end(
         return Ok(0);
     }
     let mut end = 0;
-    for piece in head.pieces_from(goal.start) {
-        if !(if is_checked { is_sound(wal, piece, goal.start)? } else { is_complete(wal, piece) }) {
+    for segment in head.segments_from(goal.start) {
+        if !(if is_checked { is_sound(wal, segment, goal.start)? } else { is_complete(wal, segment) }) {
             return Ok(end);
         }
-        end = piece.end;
+        end = segment.end;
     }
     Ok(head.end)
 }
@@ -73,7 +73,7 @@ pub(super) struct Copied {
     /// That of the last part.
     stamp: Option<u64>,
     pub(super) progress: Progress,
-    pub(super) writer: PieceWriter,
+    pub(super) writer: SegmentWriter,
     /// Only with a planted bug.
     pub(super) takes_any_part: bool,
 }
@@ -86,7 +86,7 @@ impl Copied {
         from: i64,
         goal: &Goal,
     ) -> Self {
-        let (progress, writer) = (own.progress.below(from), PieceWriter::new(parts, view));
+        let (progress, writer) = (own.progress.below(from), SegmentWriter::new(parts, view));
         Self {
             from,
             next: from.max(goal.start),
@@ -112,8 +112,8 @@ impl Copied {
         part: HeadPart,
         end: i64,
     ) -> Result<Self, CompactionError> {
-        let (piece_bytes, now_ms) = (parts.sizes.piece_bytes, parts.env.stamp_ms());
-        Ok(parts.step(self, move |it| it.add(part, end, piece_bytes, now_ms)).await?.0)
+        let (segment_bytes, now_ms) = (parts.sizes.piece_bytes, parts.env.stamp_ms());
+        Ok(parts.step(self, move |it| it.add(part, end, segment_bytes, now_ms)).await?.0)
     }
 
     /// Makes the copies durable, for the head of this version.
@@ -123,17 +123,17 @@ impl Copied {
         version: u64,
         to: i64,
     ) -> Result<HeadChange, CompactionError> {
-        let (Self { from, mut progress, .. }, pieces) =
-            parts.step(self, |it| it.writer.take_pieces()).await?;
+        let (Self { from, mut progress, .. }, segments) =
+            parts.step(self, |it| it.writer.take_segments()).await?;
         progress.stamp = parts.env.random_u64();
-        Ok(HeadChange { version, from, to, pieces, progress })
+        Ok(HeadChange { version, from, to, segments, progress })
     }
 
     fn add(
         &mut self,
         part: HeadPart,
         end: i64,
-        piece_bytes: u64,
+        segment_bytes: u64,
         now_ms: i64,
     ) -> Result<(), CompactionError> {
         self.progress.gone = self.progress.gone.max(part.gone);
@@ -153,8 +153,8 @@ impl Copied {
         if is_rest_empty {
             self.next = end;
         }
-        if self.writer.bytes() >= piece_bytes {
-            self.writer.end_piece()?;
+        if self.writer.bytes() >= segment_bytes {
+            self.writer.end_segment()?;
         }
         if self.next > before { Ok(()) } else { Err(CompactionError::NoSource) }
     }

@@ -40,7 +40,7 @@ pub(super) struct PassPlan {
     pub(super) dirty_ppm: u64,
     /// `max.compaction.lag.ms` has passed.
     pub(super) is_overdue: bool,
-    /// The first piece may have deleted records, which have a deadline too.
+    /// The first cleaned segment may have deleted records, which have a deadline too.
     pub(super) purges: bool,
     rules: TopicCompaction,
 }

@@ -2,8 +2,8 @@
 //!
 //! The leader says what may be compacted (`allow`). One `worker` for each node finds out what is `due`, and
 //! runs a `pass` over it. A replica that lacks a head, or has a damaged one, gets a `snapshot_transfer` from
-//! a `source`. Both write pieces (`piece_writer`) and hand them to the shard, which alone changes heads
-//! (`shard/head.rs`).
+//! a `source`. Both write cleaned segments (`segment_writer`) and hand them to the shard, which alone changes
+//! heads (`shard/head.rs`).
 
 pub(crate) mod ages;
 mod allow;
@@ -14,8 +14,8 @@ mod error;
 pub(crate) mod holds;
 pub(crate) mod parts;
 mod pass;
-mod piece_writer;
 mod repair;
+mod segment_writer;
 mod select;
 pub(crate) mod snapshot_transfer;
 mod sorter;

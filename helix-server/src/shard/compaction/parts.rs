@@ -15,7 +15,7 @@ use crate::partition::reader::limits;
 use crate::partition::table::PartitionTable;
 use crate::partition::view::PartitionView;
 use crate::shard::Shards;
-use crate::shard::entries::delete_pieces;
+use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::mailbox::{HeadCause, NewHead};
 
 /// A step ends with the batch that takes it beyond this many unpacked bytes.
@@ -24,7 +24,7 @@ pub(super) const STEP_UNPACKED_BYTES: u64 = 64 << 20;
 /// Each one holds a decompressor, and more would only wait for the disk.
 const MAX_PASSES: usize = 8;
 
-/// On a full disk, work waits for the space of the pieces that it has replaced, this often ...
+/// On a full disk, work waits for the space of the cleaned segments that it has replaced, this often ...
 const SPACE_CHECKS: u32 = 30;
 /// ... for this long.
 const SPACE_PAUSE: Duration = Duration::from_secs(1);
@@ -82,13 +82,17 @@ impl CompactionParts {
         }
     }
 
-    /// Has the shard change a head. If it refuses, the new pieces are deleted.
+    /// Has the shard change a head. If it refuses, the new cleaned segments are deleted.
     pub(super) async fn hand_over(&self, new: NewHead) -> Result<(), CompactionError> {
         let (wal, group, to) = (self.wal(&new.view).clone(), new.view.group, new.change.to);
         let first_kept = if !matches!(new.cause, HeadCause::Install(_)) && to > new.view.head().end {
             let found = self.step((), move |()| Ok(limits::first_kept(&wal, group, to)?)).await;
-            let delete =
-                |_: &_| delete_pieces(self.wal(&new.view), new.change.pieces.iter().map(|piece| piece.id));
+            let delete = |_: &_| {
+                delete_cleaned_segments(
+                    self.wal(&new.view),
+                    new.change.segments.iter().map(|segment| segment.id),
+                )
+            };
             found.inspect_err(delete)?.1
         } else {
             None

@@ -11,7 +11,7 @@ use super::error::CompactionError;
 use super::parts::{CompactionParts, Steps};
 use super::select::{Selection, Survivors};
 use crate::partition::head::{HeadChange, LOOK_AGAIN};
-use crate::shard::entries::delete_pieces;
+use crate::shard::entries::delete_cleaned_segments;
 use crate::shard::mailbox::{HeadCause, NewHead};
 
 /// After a step, the pass leaves cores and disk to clients for as long as the step took, but no longer than this.
@@ -33,10 +33,10 @@ pub(super) async fn run(
         (plan.head.bytes() + survivors.log_bytes, survivors.keyless_records);
     let mut copy = CleanerCopy::new(parts, plan.clone(), survivors);
     for version in plan.head.version.. {
-        let (next, CopiedRange { range, pieces, is_last }) = until_result(parts, copy, is_urgent).await?;
+        let (next, CopiedRange { range, segments, is_last }) = until_result(parts, copy, is_urgent).await?;
         copy = next;
         if plan.is_withdrawn() {
-            delete_pieces(parts.wal(&plan.view), pieces.iter().map(|piece| piece.id));
+            delete_cleaned_segments(parts.wal(&plan.view), segments.iter().map(|segment| segment.id));
             return Err(CompactionError::Overtaken);
         }
         if loses_tombstones {
@@ -46,7 +46,7 @@ pub(super) async fn run(
             progress.first_tombstone = if copy.kept().is_some() { LOOK_AGAIN } else { first_tombstone };
         }
         let change =
-            HeadChange { version, from: range.start, to: range.end, pieces, progress: progress.clone() };
+            HeadChange { version, from: range.start, to: range.end, segments, progress: progress.clone() };
         let cause = if is_last { HeadCause::EndOfPass } else { HeadCause::Pass };
         parts.hand_over(NewHead { view: Arc::clone(&plan.view), change, cause }).await?;
         if is_last {

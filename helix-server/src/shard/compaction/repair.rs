@@ -1,4 +1,5 @@
-//! Writes the records around damage into new pieces, for an operator who gives up what no replica can read.
+//! Writes the records around damage into new cleaned segments, for an operator who gives up what no replica
+//! can read.
 //!
 //! Only the leader does that. Other replicas with damage then get a snapshot transfer from it.
 
@@ -40,7 +41,7 @@ struct Repair<'a> {
 }
 
 impl SnapshotTransfers {
-    /// Searches one piece, or as much of the log, and repairs it.
+    /// Searches one cleaned segment, or as much of the log, and repairs it.
     pub(crate) async fn repair(
         &self,
         view: Arc<PartitionView>,
@@ -48,22 +49,25 @@ impl SnapshotTransfers {
         request: RepairRequest,
     ) -> Result<Repaired, CompactionError> {
         let (head, end, mut next) = (view.head(), view.stable_end(), request.from.max(view.log_start()));
-        let number = head.piece_at(next);
-        let piece_end = head.pieces.get(number).map(|piece| piece.end);
-        let start =
-            if piece_end.is_some() { head.pieces[..number].last().map_or(0, |it| it.end) } else { head.end };
+        let number = head.segment_at(next);
+        let segment_end = head.segments.get(number).map(|segment| segment.end);
+        let start = if segment_end.is_some() {
+            head.segments[..number].last().map_or(0, |it| it.end)
+        } else {
+            head.end
+        };
         let mut repair = Repair { transfers: self, view, head, others, damaged: Vec::new() };
         let mut read_bytes = 0;
         next = next.max(start);
-        while next < piece_end.unwrap_or(end)
-            && (piece_end.is_some() || read_bytes < self.parts().sizes.piece_bytes)
+        while next < segment_end.unwrap_or(end)
+            && (segment_end.is_some() || read_bytes < self.parts().sizes.piece_bytes)
         {
             let part;
-            (part, next) = repair.read(next..piece_end.unwrap_or(end)).await?;
+            (part, next) = repair.read(next..segment_end.unwrap_or(end)).await?;
             read_bytes += part.batches.len() as u64;
         }
         if let Some((last, _)) = repair.damaged.last().filter(|_| !request.is_dry_run) {
-            repair.rewrite(start..piece_end.unwrap_or(last.end)).await?;
+            repair.rewrite(start..segment_end.unwrap_or(last.end)).await?;
         }
         Ok(Repaired { left: next..end, damaged: repair.damaged })
     }
@@ -194,13 +198,13 @@ fn damage_end(wal: &Wal, view: &PartitionView, head: &Head, offset: i64) -> Resu
         Some(index) => Ok(wal.base_offset_at(group, index.next())?.map(|base| base.0 as i64)),
         None => Ok(None),
     };
-    let Some(piece) = head.pieces_from(offset).first() else {
+    let Some(segment) = head.segments_from(offset).first() else {
         let end = view.high_watermark();
         return Ok(next_in(view.group.to_wal())?.unwrap_or(end));
     };
-    match is_complete(wal, piece).then(|| next_in(piece.id.group())) {
-        None | Some(Err(ReadError::Damaged { .. })) => Ok(piece.end),
-        Some(next) => Ok(next?.unwrap_or(piece.end)),
+    match is_complete(wal, segment).then(|| next_in(segment.id.group())) {
+        None | Some(Err(ReadError::Damaged { .. })) => Ok(segment.end),
+        Some(next) => Ok(next?.unwrap_or(segment.end)),
     }
 }
 

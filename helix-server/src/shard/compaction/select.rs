@@ -25,7 +25,7 @@ const RECORD_BYTES: usize = 4 * size_of::<u64>();
 /// A batch with more records is read twice, so that they need not wait in memory for its end.
 const MAX_WAITING_RECORDS: i32 = 16 << 10;
 
-/// How many records a piece has, and how many of them survive.
+/// How many records a cleaned segment has, and how many of them survive.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Count {
     pub(super) records: u64,
@@ -38,7 +38,7 @@ pub(super) struct Survivors {
     pub(super) offsets: Sorted<1>,
     /// The first of the batches that stay whole.
     pub(super) kept: Option<KeptBatch>,
-    /// For each piece of the head, and then for the log.
+    /// For each segment of the head, and then for the log.
     pub(super) counts: Vec<Count>,
     pub(super) first_tombstone: Option<i64>,
     /// The offset after the last tombstone that goes; 0 if none does.
@@ -76,8 +76,8 @@ impl Selection {
     pub(super) fn new(parts: &CompactionParts, plan: PassPlan, shares: u64) -> Self {
         let capacity = (parts.config.get().memory().key_bytes / parts.max_passes() / RECORD_BYTES)
             .min((plan.end - plan.start) as usize);
-        let mut counts = vec![Count::default(); plan.head.pieces.len() + 1];
-        counts[plan.head.piece_at(plan.start)].records = plan.purges.into();
+        let mut counts = vec![Count::default(); plan.head.segments.len() + 1];
+        counts[plan.head.segment_at(plan.start)].records = plan.purges.into();
         Self {
             wal: parts.wal(&plan.view).clone(),
             step_bytes: parts.sizes.step_bytes(),
@@ -104,8 +104,8 @@ impl Selection {
             Wanted { group: view.group, offset: self.position, end: *end, max_bytes: self.step_bytes };
         let (entries, next) =
             records::scan(&self.wal, view, head, wanted)?.ok_or(CompactionError::Overtaken)?;
-        let piece = head.piece_at(self.position);
-        let is_log = piece == head.pieces.len();
+        let segment = head.segment_at(self.position);
+        let is_log = segment == head.segments.len();
         let allowance = Allowance::new(Effort::Full);
         for batch in entries.iter().flat_map(|entry| slices::batches(&entry.payload)) {
             let header = BatchHeader::parse(&batch)?;
@@ -118,7 +118,7 @@ impl Selection {
             }
             self.read_bytes += batch.len() as u64;
             self.log_bytes += if is_log && self.is_first_share() { batch.len() as u64 } else { 0 };
-            self.note_batch(piece, &header, &batch, &allowance)?;
+            self.note_batch(segment, &header, &batch, &allowance)?;
         }
         self.position = next;
         Ok(())
@@ -126,7 +126,7 @@ impl Selection {
 
     fn note_batch(
         &mut self,
-        piece: usize,
+        segment: usize,
         header: &BatchHeader,
         batch: &[u8],
         allowance: &Allowance,
@@ -135,7 +135,7 @@ impl Selection {
             return Ok(());
         }
         if header.is_control() {
-            self.counts[piece].records += 1;
+            self.counts[segment].records += 1;
             return if self.is_last(header.base_offset) {
                 self.judge(header.base_offset, false)
             } else {
@@ -155,16 +155,16 @@ impl Selection {
             Ok::<(), BatchError>(())
         });
         match checked {
-            Ok(()) if may_wait => waiting.iter().try_for_each(|record| self.note(piece, record)),
-            Ok(()) => for_each_key(batch, allowance, &hasher, |record| self.note(piece, &record)),
+            Ok(()) if may_wait => waiting.iter().try_for_each(|record| self.note(segment, record)),
+            Ok(()) => for_each_key(batch, allowance, &hasher, |record| self.note(segment, &record)),
             Err(_) if !self.is_first_share() => Ok(()),
-            Err(error) => self.keep_whole(piece, KeptBatch::new(header, &error)),
+            Err(error) => self.keep_whole(segment, KeptBatch::new(header, &error)),
         }
     }
 
-    fn keep_whole(&mut self, piece: usize, batch: KeptBatch) -> Result<(), CompactionError> {
-        self.counts[piece].records += 1;
-        self.counts[piece].survivors += 1;
+    fn keep_whole(&mut self, segment: usize, batch: KeptBatch) -> Result<(), CompactionError> {
+        self.counts[segment].records += 1;
+        self.counts[segment].survivors += 1;
         self.survivors.push([(batch.offsets.end - 1) as u64 * 2 + 1])?;
         if !planted("kept-batch-revives") {
             self.plan.expired_end = self.plan.expired_end.min(batch.offsets.start);
@@ -173,11 +173,11 @@ impl Selection {
         Ok(())
     }
 
-    fn note(&mut self, piece: usize, record: &KeyedRecord<SipHasher13>) -> Result<(), CompactionError> {
+    fn note(&mut self, segment: usize, record: &KeyedRecord<SipHasher13>) -> Result<(), CompactionError> {
         if record.offset < self.plan.start {
             return Ok(());
         }
-        self.counts[piece].records += u64::from(self.is_first_share());
+        self.counts[segment].records += u64::from(self.is_first_share());
         match record.key.map(|key| key.finish128().as_u64()) {
             Some((_, low)) if low % self.shares.end != self.shares.start => Ok(()),
             Some((high, low)) => self
@@ -214,7 +214,7 @@ impl Selection {
         if is_tombstone {
             self.first_tombstone = Some(self.first_tombstone.map_or(offset, |first| first.min(offset)));
         }
-        self.counts[self.plan.head.piece_at(offset)].survivors += 1;
+        self.counts[self.plan.head.segment_at(offset)].survivors += 1;
         Ok(self.survivors.push([offset as u64 * 2])?)
     }
 }

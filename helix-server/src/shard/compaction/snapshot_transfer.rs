@@ -31,7 +31,7 @@ use crate::entry::Command;
 use crate::ids::NodeId;
 use crate::ordered::OrderBy;
 use crate::partition::compaction_status::Activity;
-use crate::partition::head::{Head, HeadChange, Piece};
+use crate::partition::head::{CleanedSegment, Head, HeadChange};
 use crate::partition::reader::head::HEAD_INDEX;
 use crate::partition::view::PartitionView;
 use crate::peers::ReceivePermit;
@@ -166,12 +166,12 @@ impl SnapshotTransfers {
         self.0.leaders.get(group).is_some_and(|it| it.in_sync.contains(&self.0.cluster.own_disk()))
     }
 
-    fn lacks_pieces(&self, group: GroupId) -> bool {
+    fn lacks_segments(&self, group: GroupId) -> bool {
         self.0
             .parts
             .partitions
             .get(group)
-            .is_some_and(|view| view.head().pieces.iter().any(|piece| piece.bytes == 0))
+            .is_some_and(|view| view.head().segments.iter().any(|segment| segment.bytes == 0))
     }
 
     fn show(&self, group: GroupId, is_transferring: bool) {
@@ -300,8 +300,8 @@ impl SnapshotTransfers {
         let mut wanted = self.0.wanted.lock();
         match wanted.get_mut(&group) {
             Some(known) if known.need.rank() > rank => {}
-            // It may have given up pieces.
-            Some(known) if outcome.is_err() && !is_retried && self.lacks_pieces(group) => {
+            // It may have given up cleaned segments.
+            Some(known) if outcome.is_err() && !is_retried && self.lacks_segments(group) => {
                 (known.need, known.source) = (Need::Head, None);
             }
             // Leaders and the repair of entries ask again by themselves.
@@ -456,7 +456,7 @@ impl Own {
         }
     }
 
-    /// Gives up the pieces that have been copied again, if producers would be refused otherwise.
+    /// Gives up the cleaned segments that have been copied again, if producers would be refused otherwise.
     async fn make_room(&mut self, parts: &CompactionParts, copied: &Copied) -> Result<(), CompactionError> {
         if !self.may_go
             || parts.wal(&self.view).check_space(2 * parts.sizes.piece_bytes, SpaceClass::Normal).is_ok()
@@ -464,12 +464,12 @@ impl Own {
             return Ok(());
         }
         let head = self.view.head();
-        let replaced = &head.pieces[head.piece_at(copied.from)..head.piece_at(copied.next)];
-        let Some(to) = replaced.iter().rfind(|piece| piece.bytes > 0).map(|piece| piece.end) else {
+        let replaced = &head.segments[head.segment_at(copied.from)..head.segment_at(copied.next)];
+        let Some(to) = replaced.iter().rfind(|segment| segment.bytes > 0).map(|segment| segment.end) else {
             return Ok(());
         };
         let (version, from, progress) = (self.version, copied.from, head.progress.clone());
-        let change = HeadChange { version, from, to, pieces: vec![Piece::lost(to)], progress };
+        let change = HeadChange { version, from, to, segments: vec![CleanedSegment::lost(to)], progress };
         parts.hand_over(NewHead { view: Arc::clone(&self.view), change, cause: HeadCause::Repair }).await?;
         self.version += 1;
         parts.wait_for_space(&self.view).await;

@@ -24,8 +24,8 @@ use crate::partition::compaction_status::Activity;
 use crate::partition::view::PartitionView;
 use crate::shard::repair::Repairs;
 
-/// The disk is short of space if producers cannot use this many pieces of it.
-const SHORT_PIECES: u64 = 8;
+/// The disk is short of space if producers cannot use the space of this many cleaned segments.
+const SHORT_SEGMENTS: u64 = 8;
 /// A pass reads the whole partition, so one that fails is repeated ever more rarely, down to once in this time.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -105,7 +105,7 @@ impl Worker {
 
     /// Each pass would take the whole of a limited rate, or of the last free space.
     fn has_room_beside(&self, view: &PartitionView, passes: usize) -> bool {
-        let needed_bytes = (passes as u64 + 1) * SHORT_PIECES * self.parts.sizes.piece_bytes;
+        let needed_bytes = (passes as u64 + 1) * SHORT_SEGMENTS * self.parts.sizes.piece_bytes;
         passes < self.parts.max_passes()
             && self.parts.config.get().cleaner_rate == ByteRate::UNLIMITED
             && self.parts.wal(view).check_space(needed_bytes, SpaceClass::Normal).is_ok()
@@ -217,5 +217,5 @@ fn state_of(view: &PartitionView) -> (u64, i64) {
 }
 
 fn is_disk_short(parts: &CompactionParts, view: &PartitionView) -> bool {
-    parts.wal(view).check_space(SHORT_PIECES * parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
+    parts.wal(view).check_space(SHORT_SEGMENTS * parts.sizes.piece_bytes, SpaceClass::Normal).is_err()
 }

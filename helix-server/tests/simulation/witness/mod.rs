@@ -502,7 +502,7 @@ impl Inner {
     fn on_head_incomplete(&mut self, place: Place, group: GroupId) {
         if self.replicas.get(&(place, group)).is_some_and(|replica| !replica.damaged) {
             self.report_violation(format!(
-                "node {}, group {group}: its snapshot names a missing piece",
+                "node {}, group {group}: its snapshot names a missing cleaned segment",
                 place + 1
             ));
         }

@@ -1,4 +1,4 @@
-//! Writes batches as the pages of new pieces. All calls may block on the disk.
+//! Writes batches as the pages of new cleaned segments. All calls may block on the disk.
 
 use std::ops::Range;
 
@@ -11,24 +11,24 @@ use crate::entry::EntryTag;
 use crate::env::Env;
 use crate::partition::batch::thin::outside_transaction;
 use crate::partition::batch::{BATCH_HEADER_BYTES, BatchHeader};
-use crate::partition::head::{Piece, PieceId};
+use crate::partition::head::{CleanedSegment, CleanedSegmentId};
 use crate::partition::view::PartitionView;
-use crate::shard::entries::delete_pieces;
+use crate::shard::entries::delete_cleaned_segments;
 
-/// Dropping it deletes the pieces that were not taken.
-pub(super) struct PieceWriter {
+/// Dropping it deletes the cleaned segments that were not taken.
+pub(super) struct SegmentWriter {
     wal: Wal,
     env: Env,
     sizes: HeadSizes,
     page: Vec<u8>,
     page_offsets: Range<i64>,
     page_newest_ms: i64,
-    import: Option<(PieceId, Import)>,
-    pieces: Vec<Piece>,
+    import: Option<(CleanedSegmentId, Import)>,
+    segments: Vec<CleanedSegment>,
     bytes: u64,
 }
 
-impl PieceWriter {
+impl SegmentWriter {
     pub(super) fn new(parts: &CompactionParts, view: &PartitionView) -> Self {
         // Nothing else may have been written there.
         if !parts.dirs.of(view).is_primary() {
@@ -42,12 +42,12 @@ impl PieceWriter {
             page_offsets: 0..0,
             page_newest_ms: 0,
             import: None,
-            pieces: Vec::new(),
+            segments: Vec::new(),
             bytes: 0,
         }
     }
 
-    /// The bytes added since the last piece was ended by the caller.
+    /// The bytes added since the last cleaned segment was ended by the caller.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -80,7 +80,7 @@ impl PieceWriter {
         let (_, import) = match &mut self.import {
             Some(import) => import,
             None => {
-                let id = PieceId::random(self.env.random_u64());
+                let id = CleanedSegmentId::random(self.env.random_u64());
                 self.import.insert((id, self.wal.import(id.group(), 2 * self.sizes.piece_bytes)?))
             }
         };
@@ -97,27 +97,27 @@ impl PieceWriter {
     fn finish_import(&mut self) -> Result<(), CompactionError> {
         if let Some((id, import)) = self.import.take() {
             let bounds = import.finish()?;
-            self.pieces.push(Piece { id, end: bounds.next_offset.0 as i64, bytes: bounds.bytes });
+            self.segments.push(CleanedSegment { id, end: bounds.next_offset.0 as i64, bytes: bounds.bytes });
         }
         Ok(())
     }
 
-    /// Makes everything durable. The next batch begins another piece.
-    pub(super) fn end_piece(&mut self) -> Result<(), CompactionError> {
+    /// Makes everything durable. The next batch begins another cleaned segment.
+    pub(super) fn end_segment(&mut self) -> Result<(), CompactionError> {
         self.bytes = 0;
         self.write_page()?;
         self.finish_import()
     }
 
-    /// Ends the piece and returns all of them. The caller must hand them to the shard.
-    pub(super) fn take_pieces(&mut self) -> Result<Vec<Piece>, CompactionError> {
-        self.end_piece()?;
-        Ok(std::mem::take(&mut self.pieces))
+    /// Ends the cleaned segment and returns all of them. The caller must hand them to the shard.
+    pub(super) fn take_segments(&mut self) -> Result<Vec<CleanedSegment>, CompactionError> {
+        self.end_segment()?;
+        Ok(std::mem::take(&mut self.segments))
     }
 }
 
-impl Drop for PieceWriter {
+impl Drop for SegmentWriter {
     fn drop(&mut self) {
-        delete_pieces(&self.wal, self.pieces.iter().map(|piece| piece.id));
+        delete_cleaned_segments(&self.wal, self.segments.iter().map(|segment| segment.id));
     }
 }
